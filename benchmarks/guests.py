@@ -68,7 +68,7 @@ def boot(cloud: GuestCloud, name: str) -> Guest:
 
 def footprint(cloud: GuestCloud, guest: Guest, of_simulated: tuple[float, float]) -> None:
     """Memory, and the CPU that is used while nothing happens."""
-    others = {"control plane": cloud.pid, **cloud.yard.pids()}
+    others = {"control plane": cloud.pid, **cloud.yard.get_pids()}
     _memory("memory of a guest with 192 MiB", guest.qemu())
     _memory("memory of all else, above a simulated cloud", list(others.values()), of_simulated)
     for name, pid in others.items():

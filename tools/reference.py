@@ -29,7 +29,7 @@ from kilonova.http.policy import RELOAD_SECONDS, Rule, compute_rules
 from kilonova.http.versions import ALWAYS, Since, Versions, show
 from kilonova.lab.faults.kinds import KINDS, Parameter
 from kilonova.placement.app import OPS
-from kilonova.placement.policy import rules as placement_rules
+from kilonova.placement.policy import build_rules as placement_rules
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.wiring.metrics import TABLES
 from kilonova.workflows.catalogue import WORKFLOWS
@@ -371,9 +371,9 @@ def guest_hardware() -> Iterator[str]:
     yield "Of two names, the first that is set counts. A server with an invalid value goes to ERROR, and its fault"
     yield "lists the valid ones. [NUMA, pinning, huge pages and PCI](../operate/numa-and-pci.md) have their own page."
     for title, rows, below in (
-        ("Machine and devices", (*properties.COMBINED, *properties.OF_DOMAIN), ""),
-        ("Each local disk", properties.OF_DISK, "devices/disk/"),
-        ("Each network interface", properties.OF_INTERFACE, "devices/interface/"),
+        ("Machine and devices", (*properties.COMBINED, *properties.DOMAIN_PROPERTIES), ""),
+        ("Each local disk", properties.DISK_PROPERTIES, "devices/disk/"),
+        ("Each network interface", properties.INTERFACE_PROPERTIES, "devices/interface/"),
     ):
         yield from ("", f"## {title}", "")
         head = ("Name", "Values", "Default", "Meaning", "In the domain")

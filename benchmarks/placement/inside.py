@@ -18,11 +18,11 @@ from benchmarks.placement.worlds import World
 from kilonova.core import ids
 from kilonova.http.op import Request, compile_op
 from kilonova.placement.api import candidate_query, candidate_view
-from kilonova.placement.api.allocation_candidates import OPS, SHARING
+from kilonova.placement.api.allocation_candidates import OPS, SHARING_TRAIT
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.candidates import search, snapshot_update
 from kilonova.placement.candidates.request import Query
-from kilonova.placement.candidates.snapshot import Snapshot, memory_size
+from kilonova.placement.candidates.snapshot import ProviderSnapshot, compute_memory_size
 from kilonova.placement.store import claims, loading
 from kilonova.placement.store.claims import Claim, IncompleteConsumer
 from kilonova.placement.store.snapshot_cache import PlacementView, SnapshotCache
@@ -37,10 +37,10 @@ def inside(url: str, api: World) -> dict[str, Figures]:
     try:
         figures = {"start": _start(database)}
         snapshots = SnapshotCache(Writer(database))
-        view = snapshots.current()
+        view = snapshots.get_current()
         if api.shape != "wide":
             figures["refresh"] = _refresh(view.snapshot) | _refresh_with_store(database, api)
-        view = snapshots.current()
+        view = snapshots.get_current()
         return figures | {f"query: {name}": _query(view, path) for name, path in queries.candidates(api).items()}
     finally:
         database.dispose()
@@ -50,7 +50,7 @@ def _start(database: Database) -> Figures:
     """Reading everything and arranging it; what it takes of memory."""
     before = _resident()
     with database.read() as connection:
-        read, facts = _timed(lambda: loading.all_providers(connection))
+        read, facts = _timed(lambda: loading.read_all_providers(connection))
     built, snapshot = _timed(partial(snapshot_update.build, facts))
     del facts
     count = max(1, snapshot.live)
@@ -58,32 +58,32 @@ def _start(database: Database) -> Figures:
         "read": read,
         "arrange": built,
         "providers": snapshot.live,
-        "bytes_of_numpy_per_provider": round(memory_size(snapshot) / count),
+        "bytes_of_numpy_per_provider": round(compute_memory_size(snapshot) / count),
         "bytes_resident_per_provider": round((_resident() - before) / count),
     }
 
 
-def _refresh(snapshot: Snapshot) -> Figures:
+def _refresh(snapshot: ProviderSnapshot) -> Figures:
     """Return one provider's use changed, in memory."""
     shown = next(shown for shown in snapshot.info if shown is not None and shown.classes)
     usage = {shown.id: (7, dict.fromkeys(shown.classes, 3))}
-    return {"with_usage": _least(lambda: snapshot_update.with_usage(snapshot, usage), 200)}
+    return {"with_usage": _least(lambda: snapshot_update.update_usage(snapshot, usage), 200)}
 
 
 def _refresh_with_store(database: Database, api: World) -> Figures:
     """From a claim's commit to a view that has it: in the process that wrote, and in another one."""
     writer, other = Writer(database), SnapshotCache(Writer(database))
     snapshots = SnapshotCache(writer)
-    names = snapshots.current().names
-    other.current()
+    names = snapshots.get_current().names
+    other.get_current()
     own: list[float] = []
     others: list[float] = []
     for n in range(50):
         wanted = Claim(ids.new_uuid(), api.claim(n % api.hosts), "p", "u", "INSTANCE", True, None)
         claims.write(writer, names, [wanted], known={}, incomplete=IncompleteConsumer())
-        own.append(_timed(snapshots.current)[0])
-        others.append(_timed(other.current)[0])
-    idle = _least(snapshots.current, 200)
+        own.append(_timed(snapshots.get_current)[0])
+        others.append(_timed(other.get_current)[0])
+    idle = _least(snapshots.get_current, 200)
     return {
         "own_claim": sorted(own)[len(own) // 2],
         "claim_of_another": sorted(others)[len(others) // 2],
@@ -94,7 +94,7 @@ def _refresh_with_store(database: Database, api: World) -> Figures:
 def _query(view: PlacementView, path: str) -> Figures:
     """Search and encoding; encoding once as the first of its kind, then with the kept summaries."""
     query = _read(path, view)
-    sharing = view.names.trait_ids.get(SHARING)
+    sharing = view.names.trait_ids.get(SHARING_TRAIT)
     answers = search.find(view.snapshot, query, sharing=sharing)
     first, body = _timed(lambda: candidate_view.encode(answers, view.snapshot, view.names))
     return {
@@ -115,7 +115,7 @@ def _read(path: str, view: PlacementView) -> Query:
     request.version, request.compiled = VERSIONS.maximum, compile_op(OPS[0], VERSIONS.maximum)
     assert request.compiled.query is not None
     request.query = request.compiled.query.read(values)
-    return candidate_query.read(request, view.names)
+    return candidate_query.parse(request, view.names)
 
 
 class _NoApp:

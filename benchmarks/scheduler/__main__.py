@@ -50,7 +50,7 @@ def measure(made: Region, kind: Kind, decisions: int) -> dict[str, Any]:
     decide(1)
     single = [decide(1) for _ in range(decisions)]
     walls = sorted(wall for wall, _ in single)
-    seconds = traces.newest()[0].seconds
+    seconds = traces.list_newest_first()[0].seconds
     result = {
         "first_ms": round(first, 1),
         "p50_ms": round(median(walls), 2),
@@ -62,7 +62,7 @@ def measure(made: Region, kind: Kind, decisions: int) -> dict[str, Any]:
         rounds = [decide(BATCH) for _ in range(max(3, decisions // 10))]
         result["batch_per_s"] = round(BATCH * 1000 / median(wall for wall, _ in rounds))
         result["batch_cpu_per_s"] = round(BATCH * 1000 / median(cpu for _, cpu in rounds))
-        seconds = traces.newest()[0].seconds
+        seconds = traces.list_newest_first()[0].seconds
         result["batch_stages"] = {name: round(spent * 1000, 2) for name, spent in seconds.items()}
     return result
 
@@ -73,7 +73,7 @@ def bytes_per_host(made: Region, hosts: int) -> int:
     gc.collect()
     tracemalloc.start()
     before = tracemalloc.get_traced_memory()[0]
-    snapshot = store.snapshot()
+    snapshot = store.get_snapshot()
     gc.collect()
     taken = tracemalloc.get_traced_memory()[0] - before
     tracemalloc.stop()

@@ -27,7 +27,7 @@ from kilonova.core.pci.devices import Offered
 from kilonova.core.pci.placement import addresses_of
 from kilonova.core.scheduling.host_fit import Fitted, HardwareRequest, Room, fit
 from kilonova.virt.driver import Driver, Inventory, Pinning, need
-from kilonova.virt.host import Held
+from kilonova.virt.host import DedicatedResources
 
 
 class ClaimRefused(KilonovaError):
@@ -45,14 +45,14 @@ class _Hardware:
 
 
 @dataclass(frozen=True, slots=True)
-class Left:
+class FreeResources:
     """A host's free NUMA resources and PCI pools, serialized by `core.numa.wire` and `core.pci.pools`."""
 
     numa_topology: str | None = None
     pci_stats: str | None = None
 
 
-NOTHING = Left()
+NO_FREE_RESOURCES = FreeResources()
 
 
 class Claims:
@@ -63,16 +63,16 @@ class Claims:
         self._inventory = need(driver, Inventory)
         self.memory = MemoryClaims(driver, settings)
         self._lock = threading.Lock()
-        self._under_way: dict[str, dict[str, Held]] = {}
-        self._known: dict[tuple[object, ...], _Hardware] = {}
+        self._pending: dict[str, dict[str, DedicatedResources]] = {}
+        self._hardware_cache: dict[tuple[object, ...], _Hardware] = {}
 
-    def matters(self, host: str) -> bool:
+    def has_dedicated_hardware(self, host: str) -> bool:
         """Return whether the host has a NUMA topology or PCI devices that it can dedicate to guests."""
-        offered_hardware = self._hardware(host)
+        offered_hardware = self._get_hardware(host)
         return offered_hardware.topology is not None or bool(offered_hardware.devices)
 
     @contextmanager
-    def made(
+    def claim(
         self,
         host: str,
         guest: GuestSpec,
@@ -86,29 +86,29 @@ class Claims:
         A guest that is already on the host keeps its resources, unless `beside` is set for a second copy, as in a
         resize. limits, providers: as in `Spawn`. Raises ClaimRefused.
         """
-        request = _wanted(guest)
+        request = _build_request(guest)
         if not request:
             yield guest
             return
         with self._lock:
-            held = self._claimed(host, guest.uuid, request, limits, providers, beside)
-            self._under_way.setdefault(host, {})[guest.uuid] = held
+            held = self._allocate(host, guest.uuid, request, limits, providers, beside)
+            self._pending.setdefault(host, {})[guest.uuid] = held
         try:
             yield msgspec.structs.replace(guest, numa_topology=held.numa_topology, pci_devices=held.pci_devices)
         finally:
             with self._lock:
-                if self._under_way[host].get(guest.uuid) is held:  # else another start of the guest has taken it over
-                    del self._under_way[host][guest.uuid]
+                if self._pending[host].get(guest.uuid) is held:  # else another start of the guest has taken it over
+                    del self._pending[host][guest.uuid]
 
-    def left(self, hosts: Sequence[str]) -> dict[str, Left]:
+    def get_free_resources(self, hosts: Sequence[str]) -> dict[str, FreeResources]:
         """Return the free NUMA and PCI resources by host. Omits hosts that have none to dedicate."""
-        relevant = [host for host in hosts if self.matters(host)]
+        relevant = [host for host in hosts if self.has_dedicated_hardware(host)]
         if not relevant:
             return {}
         held = need(self._driver, Pinning).held(relevant)
-        return {host: self._left(self._hardware(host), held.get(host, ())) for host in relevant}
+        return {host: self._serialize_free(self._get_hardware(host), held.get(host, ())) for host in relevant}
 
-    def _claimed(
+    def _allocate(
         self,
         host: str,
         server: str,
@@ -116,64 +116,66 @@ class Claims:
         limits: Mapping[str, float],
         providers: Mapping[str, Sequence[str]],
         beside: bool,
-    ) -> Held:
+    ) -> DedicatedResources:
         existing = {row.server: row for row in need(self._driver, Pinning).held([host]).get(host, ())}
         if server in existing and not beside:  # the command is repeated, and its guest exists
             return existing[server]
-        pending = [row for row in self._under_way.get(host, {}).values() if row.server != server]
+        pending = [row for row in self._pending.get(host, {}).values() if row.server != server]
         others = list(dict.fromkeys((*existing.values(), *pending)))
-        offered_hardware = self._hardware(host)
+        offered_hardware = self._get_hardware(host)
         ratios = Limits(**limits) if limits else None
         pack = self._settings.packing_host_numa_cells_allocation_strategy
-        available = self._room(offered_hardware, others)
+        available = self._compute_free_hardware(offered_hardware, others)
         cards = addresses_of(self._inventory.identity(host).uuid, providers, available.pools) if providers else None
         fitted = fit(available, request, ratios, providers=cards, pack=pack)
         if not isinstance(fitted, Fitted):
             raise ClaimRefused(host=host, reason=str(fitted))
         topology = "" if fitted.topology is None else guest_text(fitted.topology)
-        return Held(server, topology, self._chosen(offered_hardware.devices, fitted, others))
+        return DedicatedResources(server, topology, self._choose_devices(offered_hardware.devices, fitted, others))
 
-    def _hardware(self, host: str) -> _Hardware:
+    def _get_hardware(self, host: str) -> _Hardware:
         """Return the hardware that a host offers, cached across identical hosts, which most in a process are."""
         state = self._inventory.state(host)
         kind = (state.vcpus, state.cells, state.devices)
-        offered_hardware = self._known.get(kind)
+        offered_hardware = self._hardware_cache.get(kind)
         if offered_hardware is None:
             offered_hardware = _Hardware(
-                hardware.topology(state, self._settings), hardware.devices(state, self._settings)
+                hardware.build_topology(state, self._settings), hardware.list_assignable_devices(state, self._settings)
             )
-            self._known[kind] = offered_hardware
+            self._hardware_cache[kind] = offered_hardware
         return offered_hardware
 
-    def _room(self, offered_hardware: _Hardware, held: Sequence[Held]) -> Room:
+    def _compute_free_hardware(self, offered_hardware: _Hardware, held: Sequence[DedicatedResources]) -> Room:
         topology = offered_hardware.topology
         if topology is not None:
             topology = used_by(topology, (read_guest(row.numa_topology) for row in held if row.numa_topology))
         providers = self._settings.report_in_placement
-        return Room(topology, pci.pools_of(offered_hardware.devices, _taken(held), providers=providers))
+        return Room(topology, pci.pools_of(offered_hardware.devices, _list_used_addresses(held), providers=providers))
 
-    def _left(self, offered_hardware: _Hardware, held: Sequence[Held]) -> Left:
-        available = self._room(offered_hardware, held)
+    def _serialize_free(self, offered_hardware: _Hardware, held: Sequence[DedicatedResources]) -> FreeResources:
+        available = self._compute_free_hardware(offered_hardware, held)
         topology = None if available.topology is None else host_text(available.topology)
-        return Left(topology, pci.to_text(available.pools) if offered_hardware.devices else None)
+        return FreeResources(topology, pci.to_text(available.pools) if offered_hardware.devices else None)
 
-    def _chosen(self, devices: Sequence[Offered], fitted: Fitted, others: Sequence[Held]) -> tuple[str, ...]:
+    def _choose_devices(
+        self, devices: Sequence[Offered], fitted: Fitted, others: Sequence[DedicatedResources]
+    ) -> tuple[str, ...]:
         """Choose the addresses of free devices from the selected PCI pools, lowest first."""
         families, providers = pci.families_of(devices), self._settings.report_in_placement
         chosen: list[str] = []
         for picks in fitted.devices:
             for kind, count in picks:
-                free = pci.free(devices, [*_taken(others), *chosen])
+                free = pci.free(devices, [*_list_used_addresses(others), *chosen])
                 matching = [row for row in free if pci.kind_of(row, families, providers=providers) == kind]
                 chosen += [row.device.address for row in matching[:count]]
         return tuple(chosen)
 
 
-def _wanted(guest: GuestSpec) -> HardwareRequest:
+def _build_request(guest: GuestSpec) -> HardwareRequest:
     extra_specs = guest.flavor.get("extra_specs") or {}
     topology = guest_topology(guest.vcpus, guest.memory_mb, extra_specs, guest.image.properties)
     return HardwareRequest(topology, guest.pci_requests)
 
 
-def _taken(held: Sequence[Held]) -> list[str]:
+def _list_used_addresses(held: Sequence[DedicatedResources]) -> list[str]:
     return [address for row in held for address in row.pci_devices]

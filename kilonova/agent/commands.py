@@ -21,11 +21,11 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.core import context
 from kilonova.core.errors import KilonovaError, TryAgain
 from kilonova.virt.driver import (
+    ColdMigration,
     Console,
     CrashDumps,
     Devices,
     Driver,
-    Growing,
     GuestAborted,
     GuestFailed,
     GuestNotFound,
@@ -33,13 +33,13 @@ from kilonova.virt.driver import (
     GuestUnharmed,
     Inventory,
     Lifecycle,
-    Moving,
     NotInDriver,
     Rescue,
     Shares,
     Snapshots,
-    Swapping,
+    VolumeExtend,
     VolumeSnapshots,
+    VolumeSwap,
     need,
     offers,
     silent_hosts,
@@ -48,13 +48,13 @@ from kilonova.virt.driver import (
 Result = dict[str, Any]
 
 
-class Unfinished(TryAgain):
+class CommandUnfinished(TryAgain):
     """The command is still running in the hypervisor. The agent calls its handler again shortly."""
 
     code, message = "command_unfinished", "The command is still running."
 
 
-class DiskKept(KilonovaError):
+class DiskRemovalFailed(KilonovaError):
     """A rebuild failed to remove the old guest, which therefore still has its root disk."""
 
     code, message = DISK_KEPT, "The guest still has its old disk: {reason}"
@@ -83,12 +83,12 @@ def spawn(driver: Driver, claims: Claims, request: guest_commands.Spawn) -> Resu
     if request.replace and _exists(driver, host, request.guest.uuid):
         need(driver, Lifecycle).remove(host, request.guest.uuid, ())
     with (
-        claims.memory.made(host, request.guest),
-        claims.made(host, request.guest, request.limits, request.devices_from) as guest,
+        claims.memory.claim(host, request.guest),
+        claims.claim(host, request.guest, request.limits, request.devices_from) as guest,
     ):
         _mount_shares(driver, host, guest)
         started = need(driver, Lifecycle).start(host, guest, paused=request.paused)
-    return _made(started, guest)
+    return _build_spawn_result(started, guest)
 
 
 def _exists(driver: Driver, host: str, server: str) -> bool:
@@ -99,8 +99,8 @@ def _exists(driver: Driver, host: str, server: str) -> bool:
     return True
 
 
-def _made(started: GuestState, guest: GuestSpec) -> Result:
-    result = _state(started)
+def _build_spawn_result(started: GuestState, guest: GuestSpec) -> Result:
+    result = _build_state_result(started)
     if guest.numa_topology:
         result["numa_topology"] = guest.numa_topology
     if guest.pci_devices:
@@ -121,30 +121,30 @@ def power(driver: Driver, claims: Claims, request: guest_commands.Power) -> Resu
         return {}
     if request.state == "reboot-hard":  # sent by conductors of release 0.1.0
         lifecycle.power(host, server, "shutdown", 0)
-        return _state(lifecycle.power(host, server, "running", request.timeout))
+        return _build_state_result(lifecycle.power(host, server, "running", request.timeout))
     if request.state == "running" and request.guest is not None:
         lifecycle.guest(host, server)  # a guest that is lost must not come back with an empty disk
-        with claims.made(host, request.guest) as guest:
+        with claims.claim(host, request.guest) as guest:
             _mount_shares(driver, host, guest)
-            return _state(lifecycle.start(host, guest))
+            return _build_state_result(lifecycle.start(host, guest))
     reached = lifecycle.power(host, server, request.state, request.timeout)
     for share in request.shares:
         need(driver, Shares).unmount(host, server, share)
     for disk in request.disks:
         need(driver, Devices).detach(host, server, disk, request.timeout)
-    return _state(reached)
+    return _build_state_result(reached)
 
 
 def reboot(driver: Driver, claims: Claims, request: guest_commands.Reboot) -> Result:
     """Hard-reboot a guest by recreating all but its disks, and return its `power_state`."""
     lifecycle, host = need(driver, Lifecycle), request.ticket.host
-    with claims.made(host, request.guest) as guest:
+    with claims.claim(host, request.guest) as guest:
         lifecycle.remove(host, guest.uuid, request.disks, keep="all")
         _mount_shares(driver, host, guest)
-        return _state(lifecycle.start(host, _existing(guest)))
+        return _build_state_result(lifecycle.start(host, _mark_existing(guest)))
 
 
-def _existing(guest: GuestSpec) -> GuestSpec:
+def _mark_existing(guest: GuestSpec) -> GuestSpec:
     return msgspec.structs.replace(guest, existing=True)
 
 
@@ -154,34 +154,34 @@ def rebuild(driver: Driver, claims: Claims, request: guest_commands.Rebuild) -> 
     An existing guest keeps its CPUs and devices. Raises DiskRemovalFailed if the old guest cannot be removed.
     """
     lifecycle, host = need(driver, Lifecycle), request.ticket.host
-    with claims.made(host, request.guest) as guest:
+    with claims.claim(host, request.guest) as guest:
         try:
             with suppress(GuestNotFound):
                 lifecycle.power(host, guest.uuid, "shutdown", request.timeout)
             lifecycle.remove(host, guest.uuid, request.disks, keep="ephemeral" if request.keep_ephemeral else "nothing")
         except (GuestFailed, GuestAborted) as error:
-            raise DiskKept(reason=error.text) from error
+            raise DiskRemovalFailed(reason=error.text) from error
         try:
             started = lifecycle.start(host, guest, paused=request.paused)
         except GuestUnharmed as error:  # it has lost its disk all the same
             raise GuestFailed(reason=error.text) from error
-    return _made(started, guest)
+    return _build_spawn_result(started, guest)
 
 
 def rescue(driver: Driver, claims: Claims, request: guest_commands.Rescue) -> Result:
     """Boot a guest from a rescue image, and return its `power_state`."""
-    with claims.made(request.ticket.host, request.guest) as guest:
+    with claims.claim(request.ticket.host, request.guest) as guest:
         _mount_shares(driver, request.ticket.host, guest)
-        return _state(
+        return _build_state_result(
             need(driver, Rescue).rescue(request.ticket.host, guest, request.image, request.device, request.bus)
         )
 
 
 def unrescue(driver: Driver, claims: Claims, request: guest_commands.Unrescue) -> Result:
     """Boot a rescued guest from its own disks, and return its `power_state`."""
-    with claims.made(request.ticket.host, request.guest) as guest:
+    with claims.claim(request.ticket.host, request.guest) as guest:
         _mount_shares(driver, request.ticket.host, guest)
-        return _state(need(driver, Rescue).unrescue(request.ticket.host, guest))
+        return _build_state_result(need(driver, Rescue).unrescue(request.ticket.host, guest))
 
 
 def snapshot(driver: Driver, _claims: Claims, request: guest_commands.Snapshot) -> Result:
@@ -194,7 +194,7 @@ def snapshot(driver: Driver, _claims: Claims, request: guest_commands.Snapshot) 
 
 def pack(driver: Driver, claims: Claims, request: guest_commands.Pack) -> Result:
     """Shut a guest down for a resize, and return the data that the destination needs to copy it."""
-    migrator = need(driver, Moving)
+    migrator = need(driver, ColdMigration)
     power(driver, claims, request.shutdown)
     return dict(migrator.pack(request.ticket.host, request.ticket.server, request.migration))
 
@@ -204,16 +204,16 @@ def unpack(driver: Driver, claims: Claims, request: guest_commands.Unpack) -> Re
 
     The copy claims its own CPUs and devices, even on the same host as the original.
     """
-    migrator, lifecycle, host = need(driver, Moving), need(driver, Lifecycle), request.ticket.host
+    migrator, lifecycle, host = need(driver, ColdMigration), need(driver, Lifecycle), request.ticket.host
     migrator.discard(
         host, request.guest.uuid, request.migration, "copy", request.guest.disks
     )  # from an interrupted attempt
-    with claims.made(host, request.guest, request.limits, request.devices_from, beside=True) as guest:
+    with claims.claim(host, request.guest, request.limits, request.devices_from, beside=True) as guest:
         migrator.unpack(host, guest, request.migration, request.packed)
         if request.start:
             _mount_shares(driver, host, guest)
             lifecycle.start(host, guest, paused=True)
-    return _made(lifecycle.guest(host, guest.uuid), guest)
+    return _build_spawn_result(lifecycle.guest(host, guest.uuid), guest)
 
 
 def activate(driver: Driver, claims: Claims, request: guest_commands.Activate) -> Result:
@@ -223,21 +223,21 @@ def activate(driver: Driver, claims: Claims, request: guest_commands.Activate) -
     """
     lifecycle, host, server = need(driver, Lifecycle), request.ticket.host, request.ticket.server
     try:
-        need(driver, Moving).activate(host, server, request.migration, request.version)
+        need(driver, ColdMigration).activate(host, server, request.migration, request.version)
     except (GuestNotFound, NotInDriver):
         if not (request.if_packed and _exists(driver, host, server)):
             raise
     if request.guest is not None:
-        with claims.made(host, request.guest) as guest:
+        with claims.claim(host, request.guest) as guest:
             _mount_shares(driver, host, guest)
-            lifecycle.start(host, _existing(guest), paused=request.paused)
+            lifecycle.start(host, _mark_existing(guest), paused=request.paused)
     return {}
 
 
 def discard(driver: Driver, _claims: Claims, request: guest_commands.Discard) -> Result:
     """Delete a resized guest's original or copy."""
-    if offers(driver, Moving):  # else the host has no version
-        need(driver, Moving).discard(
+    if offers(driver, ColdMigration):  # else the host has no version
+        need(driver, ColdMigration).discard(
             request.ticket.host, request.ticket.server, request.migration, request.version, request.disks
         )
     return {}
@@ -249,7 +249,7 @@ def crash_dump(driver: Driver, _claims: Claims, request: guest_commands.CrashDum
     return {}
 
 
-def device(driver: Driver, _claims: Claims, request: guest_commands.DeviceChange) -> Result:
+def change_device(driver: Driver, _claims: Claims, request: guest_commands.DeviceChange) -> Result:
     """Attach a volume or interface to a guest, or detach it."""
     devices, ticket = need(driver, Devices), request.ticket
     changed = [item for item in (request.disk, request.vif) if item is not None]
@@ -263,13 +263,13 @@ def device(driver: Driver, _claims: Claims, request: guest_commands.DeviceChange
 
 def grow_disk(driver: Driver, _claims: Claims, request: guest_commands.GrowDisk) -> Result:
     """Notify a guest that an attached volume was extended."""
-    need(driver, Growing).grow(request.ticket.host, request.ticket.server, request.disk)
+    need(driver, VolumeExtend).grow(request.ticket.host, request.ticket.server, request.disk)
     return {}
 
 
 def swap_disk(driver: Driver, _claims: Claims, request: guest_commands.SwapDisk) -> Result:
     """Replace an attached volume with another, copying its data."""
-    need(driver, Swapping).swap(request.ticket.host, request.ticket.server, request.old, request.new)
+    need(driver, VolumeSwap).swap(request.ticket.host, request.ticket.server, request.old, request.new)
     return {}
 
 
@@ -295,7 +295,7 @@ def _mount_shares(driver: Driver, host: str, guest: GuestSpec) -> None:
         need(driver, Shares).mount(host, guest.uuid, share)
 
 
-def _state(guest: GuestState) -> Result:
+def _build_state_result(guest: GuestState) -> Result:
     return {"power_state": guest.power_state}
 
 
@@ -313,7 +313,7 @@ COMMANDS: Final = (
     Command(guest_commands.guest_activate, activate),
     Command(guest_commands.guest_discard, discard, moves_usage=True),
     Command(guest_commands.guest_crash_dump, crash_dump),
-    Command(guest_commands.guest_device, device),
+    Command(guest_commands.guest_device, change_device),
     Command(guest_commands.guest_grow_disk, grow_disk),
     Command(guest_commands.guest_swap_disk, swap_disk),
     Command(guest_commands.guest_volume_snapshot, volume_snapshot),
@@ -334,7 +334,7 @@ def check_complete(rows: Iterable[str], commands: Iterable[Command]) -> None:
 # -- synchronous calls -----------------------------------------------------------------------------------------------
 
 
-def console_output(driver: Driver, request: ConsoleOutput) -> ConsoleText:
+def get_console_output(driver: Driver, request: ConsoleOutput) -> ConsoleText:
     """Return the last lines of a guest's console. The text after the last line break counts as a line, as in Nova.
 
     Raises GuestNotFound, HostUnknown and NotInDriver.

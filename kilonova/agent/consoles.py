@@ -9,7 +9,7 @@ from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAccess, ConsoleOf
 from kilonova.virt.driver import ConsoleUnavailable, Driver, RemoteConsoles, need
 
 
-def proxies_of(conf: Any) -> dict[str, str]:
+def get_proxy_urls(conf: Any) -> dict[str, str]:
     """Return the public proxy URL of each enabled console type."""
     types = {
         "novnc": (conf.vnc.enabled, conf.vnc.novncproxy_base_url),

@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 
 from kilonova.agent.claims import Claims
-from kilonova.agent.commands import COMMANDS, Command, Unfinished
+from kilonova.agent.commands import COMMANDS, Command, CommandUnfinished
 from kilonova.agent.state import AgentState
 from kilonova.bus import calls
 from kilonova.bus.bus import Bus
@@ -49,7 +49,7 @@ class _Job:
 
 
 @dataclass(slots=True, eq=False)
-class _Line:
+class _ServerQueue:
     """The queue of commands for one server.
 
     running: the first job has started. passed: an urgent command has overtaken it with a new queue, so this queue ends
@@ -61,7 +61,7 @@ class _Line:
     passed: bool = False
 
 
-class Dispatch:
+class Dispatcher:
     """Queues incoming commands per server, runs them, and reports their results to the conductor.
 
     moved: called with the host after a command that changes its resource usage. put_off: called when a command is
@@ -79,10 +79,10 @@ class Dispatch:
         put_off: Callable[[], object] = lambda: None,
         max_concurrent_snapshots: int = 0,
     ) -> None:
-        self._bus, self._driver, self._claims, self._state, self._moved = bus, driver, claims, state, moved
+        self._bus, self._driver, self._claims, self._state, self._on_usage_changed = bus, driver, claims, state, moved
         self._lock = threading.Lock()
-        self._in_hand: dict[str, Ticket] = {}
-        self._lines: dict[str, _Line] = {}
+        self._in_flight: dict[str, Ticket] = {}
+        self._queues: dict[str, _ServerQueue] = {}
         self._removals: dict[tuple[str, str], _Job] = {}  # by server and host: the last one that overtook a command
         self._pools: dict[str, Pool] = {}
         if not driver.quick:
@@ -93,27 +93,27 @@ class Dispatch:
                 "urgent": Pool("agent-urgent", _URGENT_THREADS, service="agent"),
             }
         self._stopping = False
-        self._put_off, self._waiting = put_off, deque[Callable[[], None]]()
+        self._on_deferred, self._deferred = put_off, deque[Callable[[], None]]()
 
-    def handlers(self, commands: Iterable[Command] = COMMANDS) -> dict[str, Callable[[Context, Any], None]]:
+    def build_handlers(self, commands: Iterable[Command] = COMMANDS) -> dict[str, Callable[[Context, Any], None]]:
         """Return an RPC handler for each command, by name, for `Bus.serve`."""
-        return {command.row.name: self._handler(command) for command in commands}
+        return {command.row.name: self._build_handler(command) for command in commands}
 
-    def _handler(self, command: Command) -> Callable[[Context, Any], None]:
+    def _build_handler(self, command: Command) -> Callable[[Context, Any], None]:
         def handle(ctx: Context, request: Any) -> None:
             self._receive(_Job(command, request, ctx))
 
         return handle
 
-    def in_hand(self) -> tuple[str, ...]:
+    def list_in_flight(self) -> tuple[str, ...]:
         """Return the ids of the commands that were accepted and have not finished."""
         with self._lock:
-            return tuple(self._in_hand)
+            return tuple(self._in_flight)
 
     def resume(self) -> None:
         """Retry the deferred commands."""
-        for _ in range(len(self._waiting)):
-            self._waiting.popleft()()
+        for _ in range(len(self._deferred)):
+            self._deferred.popleft()()
 
     def stop(self) -> None:
         """Wait for running commands to end, and drop the queued ones, which the conductor will resend."""
@@ -127,9 +127,9 @@ class Dispatch:
             return
         try:
             admitted = self._state.admit(ticket)
-            overridden = not admitted and self._state.overridden(ticket)
+            overridden = not admitted and self._state.is_overridden(ticket)
         except TryAgain as error:
-            self._wait(error, partial(self._receive, job))
+            self._defer(error, partial(self._receive, job))
             return
         if overridden:
             self._refuse_overridden(job)
@@ -138,16 +138,16 @@ class Dispatch:
             LOG.warning("Command %s for server %s has the stale epoch %s", ticket.id, ticket.server, ticket.epoch)
             return
         with self._lock:
-            repeated = ticket.id in self._in_hand
-            self._in_hand[ticket.id] = ticket  # the report goes out under the newest epoch
+            repeated = ticket.id in self._in_flight
+            self._in_flight[ticket.id] = ticket  # the report goes out under the newest epoch
             if repeated:
                 return
-            queue = self._lines.get(ticket.server)
+            queue = self._queues.get(ticket.server)
             if queue is not None and not job.command.row.urgent:
                 queue.jobs.append(job)
                 return
-            queue = self._lines[ticket.server] = self._line_of(job, queue)
-        self._run_line(queue)
+            queue = self._queues[ticket.server] = self._create_queue(job, queue)
+        self._run_queue(queue)
 
     def _refuse_overridden(self, job: _Job) -> None:
         """Report a command of an overridden workflow as failed.
@@ -160,12 +160,12 @@ class Dispatch:
         report = CommandReport(ticket, False, error_code=calls.WORKFLOW_OVERRIDDEN, error=text, retriable=False)
         self._report(report, job.ctx)
 
-    def _line_of(self, job: _Job, passed: _Line | None) -> _Line:
+    def _create_queue(self, job: _Job, passed: _ServerQueue | None) -> _ServerQueue:
         """Create a queue that starts with `job` and overtakes the queue `passed`. The caller holds the lock.
 
         Waiting commands move behind the job, except those of its own workflow, which has abandoned them.
         """
-        queue = _Line(deque([job]))
+        queue = _ServerQueue(deque([job]))
         if passed is None:
             return queue
         passed.passed = True
@@ -174,12 +174,12 @@ class Dispatch:
         for waiting in list(passed.jobs)[passed.running :]:
             passed.jobs.remove(waiting)
             if waiting.asked.ticket.workflow == job.asked.ticket.workflow:
-                del self._in_hand[waiting.asked.ticket.id]
+                del self._in_flight[waiting.asked.ticket.id]
             else:
                 queue.jobs.append(waiting)
         return queue
 
-    def _run_line(self, queue: _Line) -> None:
+    def _run_queue(self, queue: _ServerQueue) -> None:
         """Process a server's queue: on this thread if the driver is `quick`, else each job in its thread pool."""
         if not self._pools:
             while self._run_first(queue):
@@ -192,11 +192,11 @@ class Dispatch:
         kind = "urgent" if command.row.urgent else "build" if command.build else "upload" if command.upload else "other"
         self._pools[kind].submit(self._run_in_pool, queue)
 
-    def _run_in_pool(self, queue: _Line) -> None:
+    def _run_in_pool(self, queue: _ServerQueue) -> None:
         if self._run_first(queue) and not self._stopping:
-            self._run_line(queue)
+            self._run_queue(queue)
 
-    def _run_first(self, queue: _Line) -> bool:
+    def _run_first(self, queue: _ServerQueue) -> bool:
         """Run the first command of a queue, and return whether the next one should run."""
         with self._lock:
             if not queue.jobs:  # an urgent command has moved them to its queue
@@ -213,13 +213,13 @@ class Dispatch:
             if transient_error is None or queue.passed:
                 queue.jobs.popleft()
             if transient_error is not None and queue.passed:
-                self._in_hand.pop(job.asked.ticket.id, None)
-            if not queue.jobs and self._lines.get(job.asked.ticket.server) is queue:
-                del self._lines[job.asked.ticket.server]
+                self._in_flight.pop(job.asked.ticket.id, None)
+            if not queue.jobs and self._queues.get(job.asked.ticket.server) is queue:
+                del self._queues[job.asked.ticket.server]
         if queue.passed:
             self._remove_again(job)
         elif transient_error is not None:
-            self._wait(transient_error, partial(self._run_line, queue))
+            self._defer(transient_error, partial(self._run_queue, queue))
             return False
         return bool(queue.jobs)
 
@@ -233,33 +233,33 @@ class Dispatch:
                 removal.command.run(self._driver, self._claims, removal.asked)
             except Exception as error:
                 LOG.error("A guest of server %s may be left on %s: %s", ticket.server, ticket.host, error)
-            self._moved(ticket.host)
+            self._on_usage_changed(ticket.host)
 
-    def _wait(self, error: TryAgain, retry: Callable[[], None]) -> None:
-        if not isinstance(error, Unfinished):
+    def _defer(self, error: TryAgain, retry: Callable[[], None]) -> None:
+        if not isinstance(error, CommandUnfinished):
             LOG.warning("Command deferred after a transient error: %s", error.text)
-        self._waiting.append(retry)
-        self._put_off()
+        self._deferred.append(retry)
+        self._on_deferred()
 
     def _run(self, job: _Job) -> TryAgain | None:
         """Run a job and report its result. Return the transient error instead if the job must be retried."""
         with self._lock:
-            ticket = self._in_hand[job.asked.ticket.id]  # a resent command has the newer epoch
+            ticket = self._in_flight[job.asked.ticket.id]  # a resent command has the newer epoch
         report: CommandReport | None = None
         try:
-            if not self._stopping and not self._state.stale(ticket):
-                report = self._state.result(ticket.id) or self._do(job)
+            if not self._stopping and not self._state.is_stale(ticket):
+                report = self._state.get_result(ticket.id) or self._execute(job)
         except TryAgain as error:
             return error
         except Exception:
             LOG.exception("Command %s could not be recorded", ticket.id)  # not reported either: it will be sent again
         with self._lock:
-            newest = self._in_hand.pop(ticket.id)
+            newest = self._in_flight.pop(ticket.id)
         if report is not None:
             self._report(msgspec.structs.replace(report, ticket=newest), job.ctx)
         return None
 
-    def _do(self, job: _Job) -> CommandReport:
+    def _execute(self, job: _Job) -> CommandReport:
         ticket: Ticket = job.asked.ticket
         spent: phases.Phases = {}
         try:
@@ -277,9 +277,9 @@ class Dispatch:
             LOG.exception("Command %s for server %s failed", ticket.id, ticket.server)
             report = CommandReport(ticket, False, error_code="internal", error=f"{type(error).__name__}: {error}")
         report = msgspec.structs.replace(report, phases=spent)
-        self._state.keep_result(report)
+        self._state.store_result(report)
         if job.command.moves_usage:
-            self._moved(ticket.host)
+            self._on_usage_changed(ticket.host)
         return report
 
     def _report(self, report: CommandReport, ctx: Context) -> None:

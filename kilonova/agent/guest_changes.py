@@ -15,14 +15,14 @@ from kilonova.bus import calls
 from kilonova.bus.bus import Bus
 from kilonova.bus.calls import GuestChanged
 from kilonova.core.errors import KilonovaError
-from kilonova.virt.driver import Driver, GuestNotFound, GuestState, HypervisorSilent, Lifecycle, need
+from kilonova.virt.driver import Driver, GuestNotFound, GuestState, HypervisorUnreachable, Lifecycle, need
 
 LOG = logging.getLogger(__name__)
 
-_AGAIN_AFTER: Final = 1.0  # seconds
+_RETRY_INTERVAL: Final = 1.0  # seconds
 
 
-class GuestChanges:
+class PowerStateReporter:
     """A thread-safe queue of guest power state changes to report. wake: schedules a call of `send`."""
 
     def __init__(self, bus: Bus, driver: Driver, wake: Callable[[], object]) -> None:
@@ -30,7 +30,7 @@ class GuestChanges:
         self._lock = threading.Lock()
         self._reasons: dict[tuple[str, str], str] = {}  # by host and server
 
-    def changed(self, host: str, guest: GuestState, reason: str) -> None:
+    def on_change(self, host: str, guest: GuestState, reason: str) -> None:
         """Queue a guest's power state change. This is the callback for `Watch.watch`."""
         LOG.info("Guest %s on %s has changed by itself: %s", guest.server, host, reason)
         with self._lock:
@@ -46,16 +46,16 @@ class GuestChanges:
             waiting, self._reasons = self._reasons, {}
         try:
             for (host, server), reason in list(waiting.items()):
-                if self._settle(host, server, reason):
+                if self._report(host, server, reason):
                     del waiting[host, server]
         except KilonovaError as error:
             LOG.warning("Failed to report the changes of %s guests; will retry: %s", len(waiting), error.text)
         finally:
             with self._lock:
                 self._reasons = waiting | self._reasons
-        return _AGAIN_AFTER if waiting else None
+        return _RETRY_INTERVAL if waiting else None
 
-    def _settle(self, host: str, server: str, reason: str) -> bool:
+    def _report(self, host: str, server: str, reason: str) -> bool:
         def report(version: int | None) -> calls.Followed:
             now = need(self._driver, Lifecycle).guest(host, server).power_state
             return self._bus.call(calls.follow_guest, GuestChanged(server, host, now, reason, version))
@@ -65,5 +65,5 @@ class GuestChanges:
             return (response if response.version is None else report(response.version)).settled
         except GuestNotFound:
             return True
-        except HypervisorSilent:
+        except HypervisorUnreachable:
             return False

@@ -18,7 +18,7 @@ class CpuSetsInvalid(Invalid):
     code, message = "cpu_sets_invalid", "[compute]cpu_shared_set and cpu_dedicated_set cannot be used: {why}."
 
 
-def cpu_sets(state: HostState, settings: AgentSettings) -> tuple[int, int]:
+def get_cpu_sets(state: HostState, settings: AgentSettings) -> tuple[int, int]:
     """Return the bit masks of the host's shared and dedicated CPUs. Raises CpuSetsInvalid.
 
     On a host without NUMA cells, all CPUs are shared. If only the dedicated set is configured, none is shared.
@@ -39,22 +39,26 @@ def cpu_sets(state: HostState, settings: AgentSettings) -> tuple[int, int]:
     return shared, dedicated
 
 
-def topology(state: HostState, settings: AgentSettings) -> HostTopology | None:
+def build_topology(state: HostState, settings: AgentSettings) -> HostTopology | None:
     """Return the host's NUMA topology without any usage, or None if the driver reports no cells."""
     if not state.cells:
         return None
-    shared, dedicated = cpu_sets(state, settings)
-    return HostTopology(tuple(_cell(cell, shared, dedicated, settings.reserved_huge_pages) for cell in state.cells))
+    shared, dedicated = get_cpu_sets(state, settings)
+    return HostTopology(
+        tuple(_build_cell(cell, shared, dedicated, settings.reserved_huge_pages) for cell in state.cells)
+    )
 
 
-def devices(state: HostState, settings: AgentSettings) -> tuple[Offered, ...]:
+def list_assignable_devices(state: HostState, settings: AgentSettings) -> tuple[Offered, ...]:
     """Return the host's PCI devices that match `[pci]device_spec`, and so may be assigned to guests."""
     return offered(state.devices, settings.device_spec) if settings.device_spec else ()
 
 
-def _cell(cell: CellFacts, shared: int, dedicated: int, reserved: Sequence[Mapping[str, str]]) -> HostCell:
+def _build_cell(cell: CellFacts, shared: int, dedicated: int, reserved: Sequence[Mapping[str, str]]) -> HostCell:
     siblings = cell.cores if any(core.bit_count() > 1 for core in cell.cores) else ()
-    pages = tuple(Pages(size, total, 0, min(total, _kept(cell.id, size, reserved))) for size, total in cell.pages)
+    pages = tuple(
+        Pages(size, total, 0, min(total, _count_reserved_pages(cell.id, size, reserved))) for size, total in cell.pages
+    )
     return HostCell(
         cell.id,
         cell.cpus & shared,
@@ -68,7 +72,7 @@ def _cell(cell: CellFacts, shared: int, dedicated: int, reserved: Sequence[Mappi
     )
 
 
-def _kept(cell: int, size_kb: int, reserved: Sequence[Mapping[str, str]]) -> int:
+def _count_reserved_pages(cell: int, size_kb: int, reserved: Sequence[Mapping[str, str]]) -> int:
     """Return the number of pages that `[DEFAULT]reserved_huge_pages` reserves for a cell and page size."""
     return sum(
         int(row.get("count", 0))

@@ -18,7 +18,7 @@ LOG = logging.getLogger(__name__)
 _MAX_QUEUED = 10_000  # images, counted for each host
 
 
-class ImageCaching:
+class ImagePrecacher:
     """A thread-safe queue of images to pre-cache. Its worker thread starts with the first request."""
 
     def __init__(self, driver: Driver) -> None:

@@ -10,8 +10,8 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.agent import hardware
-from kilonova.agent.claims import NOTHING, Left
-from kilonova.agent.hardware import cpu_sets
+from kilonova.agent.claims import NO_FREE_RESOURCES, FreeResources
+from kilonova.agent.hardware import get_cpu_sets
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.calls import HostReport
 from kilonova.core import json
@@ -28,7 +28,7 @@ _ALWAYS: Final = frozenset({"COMPUTE_NODE", "OWNER_NOVA"})
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
-class CardDivided(Invalid):
+class CardSpecInvalid(Invalid):
     """A PCI card is offered both whole and as virtual functions, which Placement cannot represent."""
 
     code = "card_divided"
@@ -60,18 +60,18 @@ class Provider:
         return _digest(json.dumps(document))
 
 
-def provider(
+def build_provider(
     identity: HostIdentity, state: HostState, settings: AgentSettings, capabilities: frozenset[str], *, disabled: bool
 ) -> Provider:
     """Build a host's desired resource provider: its node's UUID and name, inventory and agent-managed traits."""
     disk_reserved = state.local_gb if state.full else -(-settings.reserved_host_disk_mb // 1024)
     memory_reserved = state.memory_mb if state.full else settings.reserved_host_memory_mb + state.overhead_mb
-    shared, dedicated = cpu_sets(state, settings)
+    shared, dedicated = get_cpu_sets(state, settings)
     inventory = {
-        "VCPU": _inventory(shared.bit_count(), settings.reserved_host_cpus, settings.cpu_allocation_ratio),
-        "PCPU": _inventory(dedicated.bit_count(), 0, 1.0),
-        "MEMORY_MB": _inventory(state.memory_mb, memory_reserved, settings.ram_allocation_ratio),
-        "DISK_GB": _inventory(state.local_gb, disk_reserved, settings.disk_allocation_ratio),
+        "VCPU": _build_inventory(shared.bit_count(), settings.reserved_host_cpus, settings.cpu_allocation_ratio),
+        "PCPU": _build_inventory(dedicated.bit_count(), 0, 1.0),
+        "MEMORY_MB": _build_inventory(state.memory_mb, memory_reserved, settings.ram_allocation_ratio),
+        "DISK_GB": _build_inventory(state.local_gb, disk_reserved, settings.disk_allocation_ratio),
     }
     initial = {
         "VCPU": settings.initial_cpu_allocation_ratio,
@@ -85,27 +85,27 @@ def provider(
     if any(core.bit_count() > 1 for cell in state.cells for core in cell.cores):
         traits |= {HYPERTHREADING}
     traits |= {name for name, present in state.traits.items() if present}
-    cards = card_providers(identity, state, settings) if settings.report_in_placement else ()
+    cards = build_card_providers(identity, state, settings) if settings.report_in_placement else ()
     absent = frozenset(name for name, present in state.traits.items() if not present)
     return Provider(identity.uuid, identity.node, offered, initial, traits, cards, absent)
 
 
-def card_providers(identity: HostIdentity, state: HostState, settings: AgentSettings) -> tuple[Provider, ...]:
+def build_card_providers(identity: HostIdentity, state: HostState, settings: AgentSettings) -> tuple[Provider, ...]:
     """Build a child provider for each PCI card with assignable devices, named after the card's address.
 
     Raises CardSpecInvalid if a card is offered both whole and as virtual functions.
     """
     cards: dict[str, list[Offered]] = {}
-    for item in hardware.devices(state, settings):
+    for item in hardware.list_assignable_devices(state, settings):
         cards.setdefault(item.device.parent or item.device.address, []).append(item)
-    return tuple(_card(identity, address, card_devices) for address, card_devices in cards.items())
+    return tuple(_build_card_provider(identity, address, card_devices) for address, card_devices in cards.items())
 
 
-def _card(identity: HostIdentity, address: str, card_devices: Sequence[Offered]) -> Provider:
+def _build_card_provider(identity: HostIdentity, address: str, card_devices: Sequence[Offered]) -> Provider:
     if len({item.device.dev_type for item in card_devices}) > 1:
-        raise CardDivided(host=identity.host, address=address)
+        raise CardSpecInvalid(host=identity.host, address=address)
     names = [resource_class(item.tags, item.device.vendor_id, item.device.product_id) for item in card_devices]
-    inventory = {name: _inventory(names.count(name), 0, 1.0) for name in names}
+    inventory = {name: _build_inventory(names.count(name), 0, 1.0) for name in names}
     traits = frozenset({"OWNER_NOVA", "COMPUTE_MANAGED_PCI_DEVICE"}).union(
         *(traits_of(item.tags) for item in card_devices)
     )
@@ -113,7 +113,7 @@ def _card(identity: HostIdentity, address: str, card_devices: Sequence[Offered])
     return Provider(uuid, name, inventory, dict.fromkeys(inventory, 1.0), traits)
 
 
-def _inventory(total: int, reserved: int, ratio: float | None) -> dict[str, Any]:
+def _build_inventory(total: int, reserved: int, ratio: float | None) -> dict[str, Any]:
     return {
         "total": total,
         "reserved": min(reserved, total),
@@ -124,7 +124,7 @@ def _inventory(total: int, reserved: int, ratio: float | None) -> dict[str, Any]
     }
 
 
-def with_ratios(desired: Provider, existing: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
+def merge_inventory(desired: Provider, existing: Mapping[str, Mapping[str, Any]]) -> dict[str, dict[str, Any]]:
     """Merge a provider's desired inventory with its existing inventory in Placement.
 
     Each allocation ratio is the configured one, else the existing one, else the initial one. Resource classes that the
@@ -139,17 +139,21 @@ def with_ratios(desired: Provider, existing: Mapping[str, Mapping[str, Any]]) ->
     return merged
 
 
-def with_traits(desired: Provider, existing: Iterable[str]) -> frozenset[str]:
+def merge_traits(desired: Provider, existing: Iterable[str]) -> frozenset[str]:
     """Merge a provider's desired traits with those existing traits that the agent does not manage."""
-    return desired.traits | {name for name in existing if not _owned(name) and name not in desired.absent}
+    return desired.traits | {name for name in existing if not _is_managed(name) and name not in desired.absent}
 
 
-def _owned(trait: str) -> bool:
+def _is_managed(trait: str) -> bool:
     return trait.startswith("COMPUTE_") or trait in _ALWAYS or trait == HYPERTHREADING
 
 
-def host_report(
-    identity: HostIdentity, state: HostState, usage: Usage, settings: AgentSettings, left: Left = NOTHING
+def build_host_report(
+    identity: HostIdentity,
+    state: HostState,
+    usage: Usage,
+    settings: AgentSettings,
+    left: FreeResources = NO_FREE_RESOURCES,
 ) -> HostReport:
     """Build a host's compute node record. Its usage includes the resources reserved for the host.
 
@@ -182,7 +186,7 @@ def host_report(
     )
 
 
-def report_print(report: HostReport) -> bytes:
+def fingerprint_report(report: HostReport) -> bytes:
     """Return a hash of a host report, which is stable across restarts."""
     return _digest(_encode(report))
 

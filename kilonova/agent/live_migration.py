@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from kilonova.agent.claims import Claims
-from kilonova.agent.commands import Command, Result, Unfinished
+from kilonova.agent.commands import Command, CommandUnfinished, Result
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus import live_migration as live
 from kilonova.bus.bus import Bus
@@ -27,14 +27,14 @@ from kilonova.core.errors import TryAgain, Unavailable
 from kilonova.virt.driver import Driver, need, offers
 from kilonova.virt.live_migration import Intervention, LiveMigration, MigrationAborted
 
-_REPORT_EACH_S: Final = 5.0
-_ABANDONED_S: Final = 120.0
+_REPORT_INTERVAL: Final = 5.0
+_ABANDON_TIMEOUT: Final = 120.0
 """Seconds without a poll after which a migration is dropped from its queue. Conductors resend commands sooner."""
 _GIB: Final = 2**30
 
 
 @dataclass(slots=True)
-class _Place:
+class _QueueEntry:
     """A migration's entry in its host's queue. Times are monotonic. phase: the last reported phase."""
 
     asked_at: float
@@ -52,9 +52,9 @@ class LiveMigrations:
     def __init__(self, bus: Bus, settings: AgentSettings, resume: Callable[[], object]) -> None:
         self._bus, self._settings, self._resume = bus, settings, resume
         self._lock = threading.Lock()
-        self._queues: dict[str, dict[str, _Place]] = {}  # by host and migration, in the order of arrival
+        self._queues: dict[str, dict[str, _QueueEntry]] = {}  # by host and migration, in the order of arrival
 
-    def commands(self) -> tuple[Command, ...]:
+    def list_commands(self) -> tuple[Command, ...]:
         """Return the handlers of the commands in `bus.live_migration`."""
         return (
             Command(live.guest_describe, _describe),
@@ -79,7 +79,7 @@ class LiveMigrations:
     def _migrate(self, driver: Driver, _claims: Claims, request: live.Migrate) -> Result:
         """Poll a live migration, and return its final `Progress` once the guest has left the source."""
         try:
-            progress = self._look(need(driver, LiveMigration), request)
+            progress = self._poll(need(driver, LiveMigration), request)
         except TryAgain:
             raise
         except Exception:
@@ -88,35 +88,35 @@ class LiveMigrations:
         self._leave_queue(request)
         return dict(msgspec.to_builtins(progress))
 
-    def _look(self, driver: LiveMigration, request: live.Migrate) -> Progress:
+    def _poll(self, driver: LiveMigration, request: live.Migrate) -> Progress:
         """Start or poll a migration, apply any abort or force-complete, and report its progress.
 
         Raises CommandUnfinished until the guest has left the source.
         """
         host, server, plan = request.ticket.host, request.ticket.server, request.plan
         begun = driver.outgoing(host)
-        entry, may_start = self._place(host, plan.migration, begun)
+        entry, may_start = self._enqueue(host, plan.migration, begun)
         entry.steering = entry.steering or request.steering
         if plan.migration not in begun and entry.steering == "abort":
             raise MigrationAborted
         if entry.steering is not None:
-            driver.steer(host, server, plan.migration, self._intervention(entry.steering))
+            driver.steer(host, server, plan.migration, self._choose_intervention(entry.steering))
         progress = driver.migrate(host, server, plan) if may_start or plan.migration in begun else Progress("queued")
         if progress.phase == "left":
             return progress
-        if entry.steering is None and 0 < self._time_limit(plan) < progress.seconds:
+        if entry.steering is None and 0 < self._compute_timeout(plan) < progress.seconds:
             entry.steering = self._settings.live_migration_timeout_action
         self._report(request, entry, progress)
-        raise Unfinished
+        raise CommandUnfinished
 
-    def _place(self, host: str, migration: str, begun: Mapping[str, Phase]) -> tuple[_Place, bool]:
+    def _enqueue(self, host: str, migration: str, begun: Mapping[str, Phase]) -> tuple[_QueueEntry, bool]:
         """Return a migration's queue entry, and whether it may start. Migrations from before a restart go first."""
         now, limit = clock.monotonic(), self._settings.max_concurrent_live_migrations
         with self._lock:
-            queue = self._queues.setdefault(host, {key: _Place(now) for key in begun if begun[key] != "left"})
-            entry = queue.setdefault(migration, _Place(now))
+            queue = self._queues.setdefault(host, {key: _QueueEntry(now) for key in begun if begun[key] != "left"})
+            entry = queue.setdefault(migration, _QueueEntry(now))
             entry.asked_at = now
-            for key in [key for key, other in queue.items() if now - other.asked_at > _ABANDONED_S]:
+            for key in [key for key, other in queue.items() if now - other.asked_at > _ABANDON_TIMEOUT]:
                 del queue[key]
             return entry, not limit or list(queue).index(migration) < limit
 
@@ -127,18 +127,18 @@ class LiveMigrations:
         if queue:
             self._resume()
 
-    def _intervention(self, steering: Steering) -> Intervention:
+    def _choose_intervention(self, steering: Steering) -> Intervention:
         if steering == "abort":
             return "abort"
         return "post-copy" if self._settings.live_migration_permit_post_copy else "pause"
 
-    def _time_limit(self, plan: Plan) -> float:
+    def _compute_timeout(self, plan: Plan) -> float:
         """Return the completion timeout in seconds, or 0 for none. Memory and each disk count as at least 2 GiB."""
         size = sum(max(2.0, size_bytes / _GIB) for size_bytes in (plan.memory, *plan.disks))
         return self._settings.live_migration_completion_timeout * size
 
-    def _report(self, request: live.Migrate, entry: _Place, progress: Progress) -> None:
-        if progress.phase == entry.phase and clock.monotonic() - entry.reported_at < _REPORT_EACH_S:
+    def _report(self, request: live.Migrate, entry: _QueueEntry, progress: Progress) -> None:
+        if progress.phase == entry.phase and clock.monotonic() - entry.reported_at < _REPORT_INTERVAL:
             return
         entry.phase, entry.reported_at = progress.phase, clock.monotonic()
         ticket, migration = request.ticket, request.plan.migration
@@ -156,7 +156,7 @@ def _describe(driver: Driver, _claims: Claims, request: live.Describe) -> Result
 
 def _offer(driver: Driver, claims: Claims, request: live.Offer) -> Result:
     """Claim resources and prepare the destination. Return its `offer`, `numa_topology` and `pci_devices`."""
-    with claims.made(request.ticket.host, request.guest, request.limits, request.devices_from) as guest:
+    with claims.claim(request.ticket.host, request.guest, request.limits, request.devices_from) as guest:
         offer = need(driver, LiveMigration).offer(request.ticket.host, request.migration, guest, request.description)
     return {"offer": offer, "numa_topology": guest.numa_topology, "pci_devices": list(guest.pci_devices)}
 

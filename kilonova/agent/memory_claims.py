@@ -22,10 +22,10 @@ class MemoryClaims:
     def __init__(self, driver: Driver, settings: AgentSettings) -> None:
         self._driver, self._inventory, self._settings = driver, need(driver, Inventory), settings
         self._lock = threading.Lock()
-        self._coming: dict[str, dict[str, int]] = {}  # MiB by host and server
+        self._pending: dict[str, dict[str, int]] = {}  # MiB by host and server
 
     @contextmanager
-    def made(self, host: str, guest: GuestSpec) -> Iterator[None]:
+    def claim(self, host: str, guest: GuestSpec) -> Iterator[None]:
         """Reserve a guest's memory while the block creates the guest.
 
         Raises GuestFailed if the host lacks the memory, so that another host is tried.
@@ -40,10 +40,10 @@ class MemoryClaims:
             yield
         finally:
             with self._lock:
-                self._coming[host].pop(guest.uuid, None)
+                self._pending[host].pop(guest.uuid, None)
 
     def _claim(self, host: str, state: HostState, server: str, needed: int) -> None:
-        settings, pending = self._settings, self._coming.setdefault(host, {})
+        settings, pending = self._settings, self._pending.setdefault(host, {})
         existing = {
             guest.server for guest in need(self._driver, Lifecycle).guests(host) if guest.power_state != states.NOSTATE
         }

@@ -27,7 +27,7 @@ class Task:
     at_start: bool = False
 
 
-class Timetable:
+class PeriodicTasks:
     """An agent's periodic tasks and the thread that runs them. A failed task is logged and stays scheduled."""
 
     def __init__(self, tasks: Sequence[Task]) -> None:
@@ -42,7 +42,7 @@ class Timetable:
         """Start the thread that runs the tasks."""
         self._thread = threads.start("agent-timetable", self._loop)
 
-    def hasten(self, name: str, seconds: float = 0.0) -> None:
+    def run_soon(self, name: str, seconds: float = 0.0) -> None:
         """Schedule the named task to run within `seconds`, unless it is due sooner."""
         for number, task in enumerate(self._tasks):
             if task.name == name:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from kilonova.agent import inventory
-from kilonova.agent.claims import NOTHING, Claims, Left
+from kilonova.agent.claims import NO_FREE_RESOURCES, Claims, FreeResources
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.bus import calls
@@ -24,12 +24,12 @@ from kilonova.core.liveness import SERVICE_VERSION
 from kilonova.virt.driver import Driver, Health, Inventory, need, offers, silent_hosts
 from kilonova.virt.host import HostState, Usage
 
-BATCH = 500
-_PROMPT = 1.0  # seconds: a slower response is too imprecise to measure clock skew
+BATCH_SIZE = 500
+_MAX_LATENCY = 1.0  # seconds: a slower response is too imprecise to measure clock skew
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class ReportResult:
     """The conductor's response to a batch of host reports: the accepted, disabled and refused hosts."""
 
     hosts: frozenset[str]
@@ -56,17 +56,17 @@ class Reporter:
         self._agent, self._epoch, self._bus, self._state, self._settings = agent, epoch, bus, state, settings
         self._inventory, self._claims = need(driver, Inventory), claims
         self._driver = driver
-        self._unanswering = frozenset[str]()  # hosts whose hypervisor was unreachable at the last heartbeat
+        self._unreachable = frozenset[str]()  # hosts whose hypervisor was unreachable at the last heartbeat
         self._sending = threading.Lock()
-        self._prints = state.prints("report")
-        self._computed: dict[str, tuple[HostState, Usage, Left, bytes]] = {}  # inputs and their fingerprint
+        self._fingerprints = state.get_fingerprints("report")
+        self._computed: dict[str, tuple[HostState, Usage, FreeResources, bytes]] = {}  # inputs and their fingerprint
         self._lock = threading.Lock()
         self._changed: set[str] = set()
         self._refused: set[str] = set()
-        self._silent = self._full = frozenset[str]()
+        self._muted = self._full = frozenset[str]()
         self._skew = ClockSkew("this host", "the control plane's")
 
-    def beat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> BeatReply:
+    def send_heartbeat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> BeatReply:
         """Send a heartbeat to the conductor, and return its reply.
 
         in_hand: the ids of unfinished commands. ask: request the list of disabled hosts. first: ask whether the
@@ -74,27 +74,27 @@ class Reporter:
         """
         serving = len(self._inventory.hosts()) - len(self._refused)
         unreachable = silent_hosts(self._driver)
-        ask = ask or bool(unreachable or self._unanswering)
+        ask = ask or bool(unreachable or self._unreachable)
         reported = tuple(sorted(unreachable)) if ask and offers(self._driver, Health) else None
         sent, before = clock.utcnow(), clock.monotonic()
         beat = AgentBeat(self._agent, self._epoch, serving, in_hand, ask, first, reported)
         reply = self._bus.call(calls.agent_beat, beat)
-        self._unanswering = unreachable
+        self._unreachable = unreachable
         elapsed = clock.monotonic() - before
-        if reply.time is not None and elapsed < _PROMPT:
+        if reply.time is not None and elapsed < _MAX_LATENCY:
             self._skew.seen(sent + timedelta(seconds=elapsed / 2) - reply.time)
         return reply
 
-    def forget(self) -> None:
+    def reset_fingerprints(self) -> None:
         """Discard all report fingerprints, so that every host is reported again to a conductor that lost them."""
-        self._state.forget_prints("report", list(self._prints))
-        self._prints.clear()
+        self._state.delete_fingerprints("report", list(self._fingerprints))
+        self._fingerprints.clear()
 
-    def set_silent(self, hosts: Collection[str]) -> frozenset[str]:
+    def set_muted(self, hosts: Collection[str]) -> frozenset[str]:
         """Set the hosts to omit from all further reports, and return the hosts that are no longer omitted."""
         with self._sending:
-            before, self._silent = self._silent, frozenset(hosts)
-            return before - self._silent
+            before, self._muted = self._muted, frozenset(hosts)
+            return before - self._muted
 
     def set_full(self, hosts: Collection[str]) -> frozenset[str]:
         """Set the hosts to report as full, and return the hosts for which that changed."""
@@ -102,57 +102,61 @@ class Reporter:
             before, self._full = self._full, frozenset(hosts)
             return before ^ self._full
 
-    def mark(self, host: str) -> None:
+    def mark_changed(self, host: str) -> None:
         """Mark a host's usage as changed, so that it is reported with the next heartbeat."""
         with self._lock:
             self._changed.add(host)
 
-    def tell_marked(self) -> Iterator[Told]:
+    def report_changed(self) -> Iterator[ReportResult]:
         """Report the hosts that were marked as changed, and yield the result of each batch."""
         with self._lock:
             marked, self._changed = self._changed, set()
         try:
-            yield from self.tell(sorted(marked))
+            yield from self.report(sorted(marked))
         except BaseException:
             with self._lock:
                 self._changed |= marked
             raise
 
-    def tell(self, hosts: Sequence[str], *, always: bool = False) -> Iterator[Told]:
+    def report(self, hosts: Sequence[str], *, always: bool = False) -> Iterator[ReportResult]:
         """Report the hosts whose record has changed, or all if `always`. Yield the result of each batch."""
-        for start in range(0, len(hosts), BATCH):
+        for start in range(0, len(hosts), BATCH_SIZE):
             with self._sending:  # a record must not overtake a newer one of the same host
-                batch = self._records(hosts[start : start + BATCH], always=always)
+                batch = self._build_batch(hosts[start : start + BATCH_SIZE], always=always)
                 result = self._send(batch) if batch else None
             if result is not None:
                 yield result
 
-    def _records(self, hosts: Sequence[str], *, always: bool) -> list[tuple[HostReport, bytes]]:
-        omitted = self._silent | {host for host in self._unanswering if host in self._prints}
+    def _build_batch(self, hosts: Sequence[str], *, always: bool) -> list[tuple[HostReport, bytes]]:
+        omitted = self._muted | {host for host in self._unreachable if host in self._fingerprints}
         hosts = [host for host in hosts if host not in omitted]
-        usage, free_by_host = self._inventory.usage(hosts), self._claims.left(hosts)
+        usage, free_by_host = self._inventory.usage(hosts), self._claims.get_free_resources(hosts)
         batch = []
         for host in hosts:
-            state, used, free = self._inventory.state(host), usage.get(host, _EMPTY), free_by_host.get(host, NOTHING)
+            state, used, free = (
+                self._inventory.state(host),
+                usage.get(host, _EMPTY),
+                free_by_host.get(host, NO_FREE_RESOURCES),
+            )
             state = replace(state, full=True) if host in self._full else state
-            if not always and self._computed.get(host) == (state, used, free, self._prints.get(host)):
+            if not always and self._computed.get(host) == (state, used, free, self._fingerprints.get(host)):
                 continue
-            record = inventory.host_report(self._inventory.identity(host), state, used, self._settings, free)
-            fingerprint = inventory.report_print(record)
+            record = inventory.build_host_report(self._inventory.identity(host), state, used, self._settings, free)
+            fingerprint = inventory.fingerprint_report(record)
             self._computed[host] = state, used, free, fingerprint
-            if always or self._prints.get(host) != fingerprint:
+            if always or self._fingerprints.get(host) != fingerprint:
                 batch.append((record, fingerprint))
         return batch
 
-    def _send(self, batch: Iterable[tuple[HostReport, bytes]]) -> Told:
+    def _send(self, batch: Iterable[tuple[HostReport, bytes]]) -> ReportResult:
         fingerprints = {record.host: fingerprint for record, fingerprint in batch}
         message = HostReports(self._agent, self._epoch, SERVICE_VERSION, tuple(record for record, _ in batch))
         response = self._bus.call(calls.host_reports, message)
         accepted = {host: fingerprint for host, fingerprint in fingerprints.items() if host not in response.refused}
         self._refused = (self._refused - fingerprints.keys()) | set(response.refused)
-        self._prints.update(accepted)
-        self._state.keep_prints("report", accepted)
-        return Told(frozenset(accepted), frozenset(response.disabled or ()), frozenset(response.refused))
+        self._fingerprints.update(accepted)
+        self._state.store_fingerprints("report", accepted)
+        return ReportResult(frozenset(accepted), frozenset(response.disabled or ()), frozenset(response.refused))
 
 
 _EMPTY = Usage()

@@ -16,17 +16,25 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova.agent.claims import Claims
-from kilonova.agent.commands import COMMANDS, Command, Result, Unfinished, check_complete, console_output, list_guests
+from kilonova.agent.commands import (
+    COMMANDS,
+    Command,
+    CommandUnfinished,
+    Result,
+    check_complete,
+    get_console_output,
+    list_guests,
+)
 from kilonova.agent.consoles import open_console
-from kilonova.agent.dispatch import Dispatch
-from kilonova.agent.guest_changes import GuestChanges
-from kilonova.agent.image_caching import ImageCaching
+from kilonova.agent.dispatch import Dispatcher
+from kilonova.agent.guest_changes import PowerStateReporter
+from kilonova.agent.image_caching import ImagePrecacher
 from kilonova.agent.live_migration import LiveMigrations
-from kilonova.agent.periodic import Task, Timetable
-from kilonova.agent.reports import Reporter, Told
+from kilonova.agent.periodic import PeriodicTasks, Task
+from kilonova.agent.reports import Reporter, ReportResult
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
-from kilonova.agent.tracker import FIRST, Providers, Tracker
+from kilonova.agent.tracker import FIRST_BATCH_SIZE, Providers, ResourceTracker
 from kilonova.bus import calls
 from kilonova.bus.bus import Bus, Handler
 from kilonova.bus.calls import (
@@ -52,9 +60,9 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, Unavailable
 from kilonova.virt.driver import (
     Driver,
+    GuestDiagnostics,
     GuestNotFound,
     GuestUnharmed,
-    Insight,
     Inventory,
     Lifecycle,
     Passwords,
@@ -66,11 +74,11 @@ from kilonova.virt.driver import (
 
 LOG = logging.getLogger(__name__)
 
-_RETRY: Final = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0)  # seconds between tries to reach a conductor at start
-_ASK_EACH: Final = 60.0  # seconds: how long a lost `refresh_hosts` may leave a disabled trait wrong
-_COMPARE_EACH: Final = 600.0  # seconds: how long until a manually deleted provider is recreated
-_RESOURCES_EACH: Final = 60.0  # seconds, when `update_resources_interval` is 0
-_PRUNE_EACH: Final = 300.0
+_RETRY_DELAYS: Final = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0)  # seconds between tries to reach a conductor at start
+_DISABLED_POLL_INTERVAL: Final = 60.0  # seconds: how long a lost `refresh_hosts` may leave a disabled trait wrong
+_COMPARE_INTERVAL: Final = 600.0  # seconds: how long until a manually deleted provider is recreated
+_RESOURCES_INTERVAL: Final = 60.0  # seconds, when `update_resources_interval` is 0
+_PRUNE_INTERVAL: Final = 300.0
 _RESUME_AFTER: Final = 1.0  # seconds until a command is retried after a transient error such as a full disk
 _FIRST_WAIT: Final = 5.0  # seconds that the other hosts wait for the first ones
 _FULL_WAIT: Final = 3.0  # seconds that `set_full` waits for placement
@@ -93,26 +101,26 @@ class Agent:
     ) -> None:
         self.id, self._bus, self._driver, self._settings = agent_id, bus, driver, settings
         self._state = AgentState(state_dir, settings.sqlite_synchronous)
-        self.epoch = self._state.begin()
+        self.epoch = self._state.start_epoch()
         self._hosts: Sequence[str] = need(driver, Inventory).hosts()
         self._claims = Claims(driver, settings)
         self._reporter = Reporter(agent_id, self.epoch, bus, driver, self._state, settings, self._claims)
-        self._tracker = Tracker(placement, driver, self._state, settings)
-        self._dispatch = Dispatch(
+        self._tracker = ResourceTracker(placement, driver, self._state, settings)
+        self._dispatcher = Dispatcher(
             bus,
             driver,
             self._claims,
             self._state,
-            self._moved,
+            self._on_usage_changed,
             settings.max_concurrent_builds,
-            put_off=lambda: self._timetable.hasten("resume", _RESUME_AFTER),
+            put_off=lambda: self._periodic.run_soon("resume", _RESUME_AFTER),
             max_concurrent_snapshots=settings.max_concurrent_snapshots,
         )
-        self._changes = GuestChanges(bus, driver, lambda: self._timetable.hasten("changes"))
-        self._image_caching = ImageCaching(driver)
-        self._migrations = LiveMigrations(bus, settings, lambda: self._timetable.hasten("resume"))
-        self._timetable = Timetable(self._tasks())
-        self._known = threading.Event()
+        self._changes = PowerStateReporter(bus, driver, lambda: self._periodic.run_soon("changes"))
+        self._image_caching = ImagePrecacher(driver)
+        self._migrations = LiveMigrations(bus, settings, lambda: self._periodic.run_soon("resume"))
+        self._periodic = PeriodicTasks(self._build_tasks())
+        self._registered = threading.Event()
         self._all_queued = False  # for the tracker
         self._failures = 0
         self._ask_at = clock.monotonic()
@@ -124,24 +132,26 @@ class Agent:
     def start(self) -> None:
         """Start accepting commands and sending reports, in the background."""
         self._stop_serving = self._bus.serve("agent", self.handlers(), address=self.id)
-        self._timetable.start()
+        self._periodic.start()
         if offers(self._driver, Watch):
-            need(self._driver, Watch).watch(self._changes.changed)
+            need(self._driver, Watch).watch(self._changes.on_change)
 
     def handlers(self) -> dict[str, Handler]:
         """Return the agent's RPC handlers by method name, for `Bus.serve`."""
-        commands = (*COMMANDS, *self._migrations.commands())
+        commands = (*COMMANDS, *self._migrations.list_commands())
         check_complete(calls.COMMANDS, commands)
         return {
-            **self._dispatch.handlers(replace(command, run=partial(self._run, command)) for command in commands),
+            **self._dispatcher.build_handlers(
+                replace(command, run=partial(self._run, command)) for command in commands
+            ),
             steer_migration.name: self._migrations.steer,
             calls.cache_images.name: self._cache_images,
-            calls.console_address.name: self._console_address,
-            calls.console_output.name: self._console_output,
-            calls.guest_diagnostics.name: self._diagnostics,
+            calls.console_address.name: self._get_console_address,
+            calls.console_output.name: self._get_console_output,
+            calls.guest_diagnostics.name: self._get_diagnostics,
             calls.guest_quiesce.name: self._quiesce,
             calls.guest_password.name: self._set_password,
-            calls.host_connector.name: self._host_connector,
+            calls.host_connector.name: self._get_connector,
             calls.list_guests.name: self._list_guests,
             calls.remove_guests.name: self._remove_guests,
             calls.remove_evacuated.name: self._remove_guests,
@@ -152,7 +162,7 @@ class Agent:
     def wait_ready(self, timeout: float) -> bool:
         """Wait until the conductor knows all hosts and Placement the first batch. Return False on a timeout."""
         begun = clock.monotonic()
-        return self._known.wait(timeout) and self._tracker.first_done.wait(timeout - (clock.monotonic() - begun))
+        return self._registered.wait(timeout) and self._tracker.first_done.wait(timeout - (clock.monotonic() - begun))
 
     @property
     def settled(self) -> bool:
@@ -161,16 +171,16 @@ class Agent:
 
     def stop(self) -> None:
         """Stop the agent after its running commands have finished. Guests are not affected."""
-        self._retire()
+        self._stop_accepting()
         self._image_caching.stop()
-        self._dispatch.stop()
+        self._dispatcher.stop()
         self._tracker.stop()
         self._state.close()
 
-    def _retire(self) -> None:
+    def _stop_accepting(self) -> None:
         if self._stop_serving is not None:
             self._stop_serving()
-        self._timetable.stop()
+        self._periodic.stop()
 
     # -- fault injection
 
@@ -189,37 +199,37 @@ class Agent:
 
     def resume(self) -> None:
         """Retry the deferred commands now."""
-        self._timetable.hasten("resume")
+        self._periodic.run_soon("resume")
 
     def set_full(self, hosts: Collection[str]) -> None:
         """Report exactly these hosts as full, regardless of their capacity, for fault injection."""
         self._tracker.set_full(hosts, _FULL_WAIT)
-        self._note(self._reporter.tell(sorted(self._reporter.set_full(hosts))))
+        self._apply_results(self._reporter.report(sorted(self._reporter.set_full(hosts))))
 
     def set_silent(self, hosts: Collection[str]) -> None:
         """Stop reporting exactly these hosts, for fault injection. Hosts that are unmuted are reported at once."""
-        returned = self._reporter.set_silent(hosts)
+        returned = self._reporter.set_muted(hosts)
         if returned:
-            self._note(self._reporter.tell(sorted(returned), always=True))
+            self._apply_results(self._reporter.report(sorted(returned), always=True))
             self._ask_at = clock.monotonic()  # for the servers that were evacuated meanwhile
-            self._timetable.hasten("beat")
+            self._periodic.run_soon("beat")
 
     # -- handlers
 
     def _run(self, command: Command, driver: Driver, claims: Claims, request: Any) -> Result:
         if seconds := self._before(command.row.name, request):
-            self._timetable.hasten("resume", seconds)
-            raise Unfinished
+            self._periodic.run_soon("resume", seconds)
+            raise CommandUnfinished
         return command.run(driver, claims, request)
 
-    def _console_output(self, _ctx: Context, request: ConsoleOutput) -> ConsoleText:
-        return console_output(self._driver, request)
+    def _get_console_output(self, _ctx: Context, request: ConsoleOutput) -> ConsoleText:
+        return get_console_output(self._driver, request)
 
-    def _console_address(self, _ctx: Context, request: ConsoleOf) -> ConsoleAccess:
+    def _get_console_address(self, _ctx: Context, request: ConsoleOf) -> ConsoleAccess:
         return open_console(self._driver, self._settings.console_proxies, request)
 
-    def _diagnostics(self, _ctx: Context, request: DiagnosticsOf) -> Diagnostics:
-        return need(self._driver, Insight).diagnostics(request.host, request.server)
+    def _get_diagnostics(self, _ctx: Context, request: DiagnosticsOf) -> Diagnostics:
+        return need(self._driver, GuestDiagnostics).diagnostics(request.host, request.server)
 
     def _quiesce(self, _ctx: Context, request: calls.Quiesce) -> None:
         need(self._driver, Quiescing).quiesce(request.host, request.server, request.on)
@@ -227,27 +237,27 @@ class Agent:
     def _set_password(self, _ctx: Context, request: NewPassword) -> None:
         need(self._driver, Passwords).set_password(request.host, request.server, request.password)
 
-    def _host_connector(self, _ctx: Context, request: ConnectorOf) -> Connector:
+    def _get_connector(self, _ctx: Context, request: ConnectorOf) -> Connector:
         connector = need(self._driver, Inventory).connector(request.host)
         return Connector(dict(connector), self._settings.my_shared_fs_storage_ip)
 
     def _list_guests(self, _ctx: Context, request: GuestList) -> Guests:
-        return list_guests(self._driver, request, self._state.handled)
+        return list_guests(self._driver, request, self._state.get_last_workflows)
 
     def _remove_guests(self, _ctx: Context, request: RemoveGuests) -> None:
-        for guest in self._unchanged(request.guests):
+        for guest in self._filter_unchanged(request.guests):
             LOG.warning("Guest %s on host %s is removed: its server is not on this host", guest.server, guest.host)
             need(self._driver, Lifecycle).remove(guest.host, guest.server, ())
-            self._moved(guest.host)
+            self._on_usage_changed(guest.host)
 
     def _stop_guests(self, _ctx: Context, request: StopGuests) -> None:
-        for guest in self._unchanged(request.guests):
+        for guest in self._filter_unchanged(request.guests):
             LOG.warning("Guest %s on host %s is switched off: its server is not running", guest.server, guest.host)
             need(self._driver, Lifecycle).power(guest.host, guest.server, "shutdown", 0)
 
-    def _unchanged(self, guests: Sequence[Guest]) -> list[Guest]:
+    def _filter_unchanged(self, guests: Sequence[Guest]) -> list[Guest]:
         """Return those guests for which no workflow has sent a command since they were listed."""
-        now = self._state.handled([guest.server for guest in guests])
+        now = self._state.get_last_workflows([guest.server for guest in guests])
         return [guest for guest in guests if guest.last_workflow in (None, now.get(guest.server, 0))]
 
     def _stop_evacuated(self, guests: Iterable[tuple[str, str]]) -> None:
@@ -266,83 +276,83 @@ class Agent:
     def _refresh_hosts(self, _ctx: Context, request: Refresh) -> None:
         with self._lock:
             self._refresh.update(request.hosts or self._hosts)
-        self._timetable.hasten("refresh")
+        self._periodic.run_soon("refresh")
 
-    def _moved(self, host: str) -> None:
+    def _on_usage_changed(self, host: str) -> None:
         """Schedule a report of a host's changed usage for the next heartbeat.
 
         It is sent at once if the host has dedicated CPUs or devices, which the scheduler knows only from reports. With
         a random seed it is always sent at once, so that heartbeat timing cannot affect scheduling.
         """
-        self._reporter.mark(host)
-        if self._known.is_set() and (self._claims.matters(host) or seeds.in_use()):
+        self._reporter.mark_changed(host)
+        if self._registered.is_set() and (self._claims.has_dedicated_hardware(host) or seeds.in_use()):
             try:
                 self._tracker.update([host])  # each guest adds to `HostState.overhead_mb`
-                self._note(self._reporter.tell_marked())
+                self._apply_results(self._reporter.report_changed())
             except KilonovaError as error:
                 LOG.debug("Failed to report the usage of %s; will retry at the next heartbeat: %s", host, error.text)
 
     # -- periodic tasks
 
-    def _tasks(self) -> tuple[Task, ...]:
+    def _build_tasks(self) -> tuple[Task, ...]:
         resources = self._settings.update_resources_interval
         tasks = [
-            Task("beat", self._settings.report_interval, self._beat, at_start=True),
+            Task("beat", self._settings.report_interval, self._heartbeat, at_start=True),
             Task("refresh", float("inf"), self._send_refresh),
-            Task("resume", float("inf"), self._dispatch.resume),
+            Task("resume", float("inf"), self._dispatcher.resume),
             Task("changes", float("inf"), self._changes.send),
-            Task("prune", _PRUNE_EACH, self._prune),
+            Task("prune", _PRUNE_INTERVAL, self._prune),
         ]
         if resources >= 0 and self._settings.periodic_enable:
-            tasks.append(Task("resources", resources or _RESOURCES_EACH, self._resources))
-            tasks.append(Task("compare", _COMPARE_EACH, self._compare))
+            tasks.append(Task("resources", resources or _RESOURCES_INTERVAL, self._update_resources))
+            tasks.append(Task("compare", _COMPARE_INTERVAL, self._compare))
         return tuple(tasks)
 
-    def _beat(self) -> float | None:
+    def _heartbeat(self) -> float | None:
         """Send a heartbeat and pending reports, and register all hosts after the first success.
 
         Returns a short retry delay while the conductor is unreachable at startup.
         """
-        first = not self._known.is_set()
+        first = not self._registered.is_set()
         ask = first or self._failures > 0 or clock.monotonic() >= self._ask_at
         try:
-            reply = self._reporter.beat(self._dispatch.in_hand(), ask=ask, first=first)
+            reply = self._reporter.send_heartbeat(self._dispatcher.list_in_flight(), ask=ask, first=first)
             self._stop_evacuated(reply.evacuated)
             if reply.disabled is not None:
-                self._ask_at = clock.monotonic() + _ASK_EACH
+                self._ask_at = clock.monotonic() + _DISABLED_POLL_INTERVAL
                 self._tracker.set_disabled(self._hosts, reply.disabled)
             if reply.unknown:
-                self._reporter.forget()
+                self._reporter.reset_fingerprints()
             if reply.unknown or first:
-                self._introduce()
+                self._register_hosts()
             else:
-                self._note(self._reporter.tell_marked())
+                self._apply_results(self._reporter.report_changed())
         except Unavailable as error:
             self._failures += 1
             if self._failures == 1:
                 LOG.warning("The agent %s cannot report: %s", self.id, error.text)
-            early = _RETRY[min(self._failures, len(_RETRY)) - 1]
-            return early if not self._known.is_set() else None
+            early = _RETRY_DELAYS[min(self._failures, len(_RETRY_DELAYS)) - 1]
+            return early if not self._registered.is_set() else None
         except GuestUnharmed as error:
             LOG.error("The driver cannot say what the hosts of agent %s are doing: %s", self.id, error.text)
             return None
         except Conflict as error:
             LOG.error("The agent %s takes no more commands: %s", self.id, error.text)
-            self._retire()
+            self._stop_accepting()
             return None
         self._failures = 0
         return None
 
-    def _introduce(self) -> None:
-        first, others = self._hosts[:FIRST], self._hosts[FIRST:]
-        self._note(self._reporter.tell(first))
+    def _register_hosts(self) -> None:
+        first, others = self._hosts[:FIRST_BATCH_SIZE], self._hosts[FIRST_BATCH_SIZE:]
+        self._apply_results(self._reporter.report(first))
         if not self._tracker.first_done.is_set():
             self._tracker.start(self._hosts)
             self._tracker.first_done.wait(_FIRST_WAIT)
-        self._note(self._reporter.tell(others))
-        if not self._known.is_set():
+        self._apply_results(self._reporter.report(others))
+        if not self._registered.is_set():
             LOG.info("The agent %s serves %s hosts (epoch %s)", self.id, len(self._hosts), self.epoch)
-        self._known.set()
+        self._registered.set()
         self._tracker.update(others)
         self._all_queued = True
 
@@ -353,28 +363,28 @@ class Agent:
             return None
         hosts = [host for host in self._hosts if host in requested]
         try:
-            self._note(self._reporter.tell(hosts, always=True))
+            self._apply_results(self._reporter.report(hosts, always=True))
         except Unavailable:
             with self._lock:
                 self._refresh |= requested
             return self._settings.report_interval
         return None
 
-    def _note(self, results: Iterable[Told]) -> None:
+    def _apply_results(self, results: Iterable[ReportResult]) -> None:
         for result in results:
             self._tracker.set_disabled(result.hosts, result.disabled)
             for host in sorted(result.refused):
                 LOG.error("Host %s was refused: it has another node uuid on record, or another agent serves it", host)
 
-    def _resources(self) -> float | None:
+    def _update_resources(self) -> float | None:
         """Send any changes in the hosts' resources to the conductor and to Placement."""
-        if self._known.is_set():
-            self._note(self._reporter.tell(self._hosts))
+        if self._registered.is_set():
+            self._apply_results(self._reporter.report(self._hosts))
             self._tracker.update(self._hosts)
         return None
 
     def _compare(self) -> float | None:
-        if self._known.is_set() and self._tracker.idle:
+        if self._registered.is_set() and self._tracker.idle:
             self._tracker.compare(self._hosts)
         return None
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from kilonova.agent.consoles import proxies_of
+from kilonova.agent.consoles import get_proxy_urls
 from kilonova.bus.live_migration import Steering
 from kilonova.conf.settings import option, read_settings
 from kilonova.core.pci.devices import DeviceSpec, parse_specs
@@ -59,5 +59,5 @@ class AgentSettings:
         An allocation ratio of 0 means unset, as in Nova.
         """
         ratios = {name: getattr(conf, name) or None for name in _RATIOS}
-        devices, proxies = parse_specs(conf.pci.device_spec), proxies_of(conf)
+        devices, proxies = parse_specs(conf.pci.device_spec), get_proxy_urls(conf)
         return read_settings(cls, conf, device_spec=devices, console_proxies=proxies, **ratios)

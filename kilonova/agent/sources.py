@@ -26,7 +26,7 @@ class AgentSources:
         """Start the download of an image. Its metadata is read first, so an unreadable image fails early."""
         record = self._images.show(image)
         with phases.timed(phases.IMAGE_DOWNLOAD):
-            pieces = _timed(self._images.download(image))
+            pieces = _time_download(self._images.download(image))
         return ImageData.of(record, pieces)
 
     def upload(self, image: str, data: ImageData) -> None:
@@ -46,6 +46,6 @@ class AgentSources:
         return self._bus.call(calls.config_drive, request).files
 
 
-def _timed(pieces: Iterator[bytes]) -> Iterator[bytes]:
+def _time_download(pieces: Iterator[bytes]) -> Iterator[bytes]:
     with phases.timed(phases.IMAGE_DOWNLOAD):
         yield from pieces

@@ -35,7 +35,7 @@ _FENCE = (
     "INSERT INTO fences (server, workflow, epoch) VALUES (?, ?, ?) "
     "ON CONFLICT (server, workflow) DO UPDATE SET epoch = excluded.epoch"
 )
-_OVER = 2**31 - 1
+_OVERRIDDEN_EPOCH = 2**31 - 1
 """The epoch that marks an overridden workflow. It is higher than any real epoch."""
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(CommandReport).decode
@@ -51,27 +51,27 @@ class AgentState:
         path.parent.mkdir(parents=True, exist_ok=True)
         self._file = LocalStore(path, _SCHEMA, synchronous, version=FORMAT)
 
-    def begin(self) -> int:
+    def start_epoch(self) -> int:
         """Store and return a new agent epoch, higher than all earlier ones even if the state file was lost."""
-        epoch = max(int(self.fact("epoch") or 0) + 1, int(clock.utcnow().replace(tzinfo=UTC).timestamp()))
-        self.keep_fact("epoch", str(epoch))
+        epoch = max(int(self.get_value("epoch") or 0) + 1, int(clock.utcnow().replace(tzinfo=UTC).timestamp()))
+        self.set_value("epoch", str(epoch))
         return epoch
 
-    def identity(self, prefix: str) -> str:
+    def get_agent_id(self, prefix: str) -> str:
         """Return the agent's id, generating it on first use from `prefix` and eight random hex digits."""
-        known = self.fact("agent_id")
+        known = self.get_value("agent_id")
         if known is None:
             known = f"{prefix}-{ids.new_hex()[:8]}"
-            self.keep_fact("agent_id", known)
+            self.set_value("agent_id", known)
         return known
 
-    def fact(self, name: str) -> str | None:
+    def get_value(self, name: str) -> str | None:
         """Return the value stored under a name in the key-value table, or None."""
         with self._file.connection() as db:
             row = db.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
         return None if row is None else str(row[0])
 
-    def keep_fact(self, name: str, value: str) -> None:
+    def set_value(self, name: str, value: str) -> None:
         """Store a value under a name in the key-value table."""
         with self._file.connection() as db:
             db.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
@@ -84,24 +84,24 @@ class AgentState:
         A newer epoch is stored, and the workflows that this workflow overrides are then fenced off.
         """
         with self._file.connection() as db:
-            newest = _newest(db, ticket)
+            newest = _get_newest_epoch(db, ticket)
         if ticket.epoch > newest:
-            over = [(ticket.server, workflow, _OVER) for workflow in ticket.overrides]
+            over = [(ticket.server, workflow, _OVERRIDDEN_EPOCH) for workflow in ticket.overrides]
             with self._file.transaction() as db:
                 db.executemany(_FENCE, [*over, (ticket.server, ticket.workflow, ticket.epoch)])
         return ticket.epoch >= newest
 
-    def stale(self, ticket: Ticket) -> bool:
+    def is_stale(self, ticket: Ticket) -> bool:
         """Return whether a newer epoch of the command's workflow has been seen since it was admitted."""
         with self._file.connection() as db:
-            return ticket.epoch < _newest(db, ticket)
+            return ticket.epoch < _get_newest_epoch(db, ticket)
 
-    def overridden(self, ticket: Ticket) -> bool:
+    def is_overridden(self, ticket: Ticket) -> bool:
         """Return whether a later workflow has overridden the command's workflow, which fences off all its epochs."""
         with self._file.connection() as db:
-            return _newest(db, ticket) == _OVER
+            return _get_newest_epoch(db, ticket) == _OVERRIDDEN_EPOCH
 
-    def handled(self, servers: Collection[str]) -> dict[str, int]:
+    def get_last_workflows(self, servers: Collection[str]) -> dict[str, int]:
         """Return the sequence number of each server's last workflow, for `Guest.last_workflow`.
 
         Omits servers that have had no command, or whose entries were pruned.
@@ -110,13 +110,13 @@ class AgentState:
             known = dict(db.execute("SELECT server, max(number) FROM fences GROUP BY server").fetchall())
         return {server: known[server] for server in servers if server in known}
 
-    def result(self, command_id: str) -> CommandReport | None:
+    def get_result(self, command_id: str) -> CommandReport | None:
         """Return the stored report of a finished command, or None if it is unknown or was pruned."""
         with self._file.connection() as db:
             row = db.execute("SELECT report FROM verbs WHERE id = ?", (command_id,)).fetchone()
         return None if row is None else _decode(row[0])
 
-    def keep_result(self, report: CommandReport) -> None:
+    def store_result(self, report: CommandReport) -> None:
         """Store the report of a finished command, so that a duplicate is not run again."""
         with self._file.connection() as db:
             sql = "INSERT OR REPLACE INTO verbs (id, report) VALUES (?, ?)"
@@ -130,18 +130,18 @@ class AgentState:
 
     # -- fingerprints of host reports and resource providers
 
-    def prints(self, kind: Kind) -> dict[str, bytes]:
+    def get_fingerprints(self, kind: Kind) -> dict[str, bytes]:
         """Return the fingerprint of each host's last accepted report or resource provider."""
         with self._file.connection() as db:
             return dict(db.execute("SELECT host, print FROM prints WHERE kind = ?", (kind,)).fetchall())
 
-    def keep_prints(self, kind: Kind, prints: Mapping[str, bytes]) -> None:
+    def store_fingerprints(self, kind: Kind, prints: Mapping[str, bytes]) -> None:
         """Store the fingerprints of accepted host reports or resource providers, by host."""
         with self._file.transaction() as db:
             rows = [(kind, host, value) for host, value in prints.items()]
             db.executemany("INSERT OR REPLACE INTO prints VALUES (?, ?, ?)", rows)
 
-    def forget_prints(self, kind: Kind, hosts: Iterable[str]) -> None:
+    def delete_fingerprints(self, kind: Kind, hosts: Iterable[str]) -> None:
         """Delete the fingerprints of these hosts, so that their reports or providers are sent again."""
         with self._file.transaction() as db:
             db.executemany("DELETE FROM prints WHERE kind = ? AND host = ?", [(kind, host) for host in hosts])
@@ -151,17 +151,17 @@ class AgentState:
         self._file.close()
 
 
-def _newest(db: sqlite3.Connection, ticket: Ticket) -> int:
+def _get_newest_epoch(db: sqlite3.Connection, ticket: Ticket) -> int:
     # epochs belong to workflows: a server's next workflow begins low again, so both are the key
     sql = "SELECT epoch FROM fences WHERE server = ? AND workflow = ?"
     row = db.execute(sql, (ticket.server, ticket.workflow)).fetchone()
     return -1 if row is None else int(row[0])
 
 
-def agent_identity(directory: str | Path, prefix: str, synchronous: str = "normal") -> str:
+def load_agent_id(directory: str | Path, prefix: str, synchronous: str = "normal") -> str:
     """Return the persistent agent id of a state directory, generating it on first use."""
     state = AgentState(directory, synchronous)
     try:
-        return state.identity(prefix)
+        return state.get_agent_id(prefix)
     finally:
         state.close()

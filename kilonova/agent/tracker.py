@@ -27,7 +27,7 @@ from kilonova.virt.host import HostState
 
 LOG = logging.getLogger(__name__)
 
-FIRST: Final = 40  # hosts whose providers make the agent ready; the others follow in the background
+FIRST_BATCH_SIZE: Final = 40  # hosts whose providers make the agent ready; the others follow in the background
 _WORKERS: Final = 2
 _TRIES: Final = 4  # generation conflicts per host
 _LIST_ALL: Final = 20  # from this many hosts, listing all providers is cheaper than a request for each
@@ -56,14 +56,14 @@ class Providers(Protocol):
     def set_traits(self, uuid: str, traits: Iterable[str], generation: int) -> int: ...
 
 
-class Tracker:
+class ResourceTracker:
     """A queue of hosts to sync to Placement, with worker threads that run only while it is not empty."""
 
     def __init__(self, placement: Providers, driver: Driver, state: AgentState, settings: AgentSettings) -> None:
         """Create the tracker, and validate the first host's provider. Raises CardSpecInvalid or CpuSetsInvalid."""
         self._placement, self._state, self._settings = placement, state, settings
         self._inventory, self._capabilities = need(driver, Inventory), driver.capabilities()
-        self._prints = state.prints("provider")
+        self._fingerprints = state.get_fingerprints("provider")
         self._computed: dict[str, tuple[tuple[HostState, bool], bytes]] = {}  # inputs and their fingerprint
         self._disabled: set[str] = set()
         self._full = frozenset[str]()
@@ -75,15 +75,15 @@ class Tracker:
         self._stopping = threading.Event()
         self.first_done = threading.Event()
         for host in self._inventory.hosts()[:1]:
-            self._wanted(host)  # fail at startup if the configuration is invalid
+            self._build_desired(host)  # fail at startup if the configuration is invalid
 
     def start(self, hosts: Sequence[str]) -> None:
         """Check the stored fingerprints against Placement, and queue the first batch of hosts.
 
         `first_done` is set when that batch is synced. Safe to retry.
         """
-        first = hosts[:FIRST]
-        self._check(hosts if self._prints else ())
+        first = hosts[:FIRST_BATCH_SIZE]
+        self._check(hosts if self._fingerprints else ())
         with self._lock:
             self._waiting = frozenset(host for host in first if self._differs(host))
         if not self._waiting:
@@ -140,29 +140,29 @@ class Tracker:
         for thread in threads:
             thread.join(timeout=10)
 
-    def _state_of(self, host: str) -> HostState:
+    def _get_host_state(self, host: str) -> HostState:
         state = self._inventory.state(host)
         return replace(state, full=True) if host in self._full else state
 
-    def _wanted(self, host: str) -> Provider:
-        return self._provider(host, self._state_of(host), host in self._disabled)
+    def _build_desired(self, host: str) -> Provider:
+        return self._build_provider(host, self._get_host_state(host), host in self._disabled)
 
-    def _provider(self, host: str, state: HostState, disabled: bool) -> Provider:
+    def _build_provider(self, host: str, state: HostState, disabled: bool) -> Provider:
         identity = self._inventory.identity(host)
-        return inventory.provider(identity, state, self._settings, self._capabilities, disabled=disabled)
+        return inventory.build_provider(identity, state, self._settings, self._capabilities, disabled=disabled)
 
     def _differs(self, host: str) -> bool:
-        if host not in self._prints:
+        if host not in self._fingerprints:
             return True
-        facts = self._state_of(host), host in self._disabled
+        facts = self._get_host_state(host), host in self._disabled
         known = self._computed.get(host)
         if known is None or known[0] != facts:
-            known = self._computed[host] = facts, self._provider(host, *facts).fingerprint
-        return self._prints.get(host) != known[1]
+            known = self._computed[host] = facts, self._build_provider(host, *facts).fingerprint
+        return self._fingerprints.get(host) != known[1]
 
     def _check(self, hosts: Sequence[str]) -> None:
         """Forget the fingerprint of every host whose provider is not in placement under its name."""
-        known = [(host, self._inventory.identity(host)) for host in hosts if host in self._prints]
+        known = [(host, self._inventory.identity(host)) for host in hosts if host in self._fingerprints]
         if not known:
             return
         if len(known) >= _LIST_ALL:
@@ -174,8 +174,8 @@ class Tracker:
         if gone:
             LOG.warning("%s of %s providers are not in placement and will be recreated", len(gone), len(known))
         for host in gone:
-            del self._prints[host]
-        self._state.forget_prints("provider", gone)
+            del self._fingerprints[host]
+        self._state.delete_fingerprints("provider", gone)
 
     # -- the background
 
@@ -188,7 +188,7 @@ class Tracker:
                 return
             try:
                 with run_token.turn():
-                    self._bring(host)
+                    self._sync(host)
                 failures = 0
             except (Conflict, Invalid) as error:  # affects only this host
                 LOG.error("The provider of %s could not be brought up to date: %s", host, error.text)
@@ -220,8 +220,8 @@ class Tracker:
             if not self._waiting:
                 self.first_done.set()
 
-    def _bring(self, host: str) -> None:
-        desired = self._wanted(host)
+    def _sync(self, host: str) -> None:
+        desired = self._build_desired(host)
         for attempt in range(_TRIES):
             try:
                 self._send(desired)
@@ -230,10 +230,10 @@ class Tracker:
             except Conflict:
                 if attempt == _TRIES - 1:
                     raise
-        self._prints[host] = desired.fingerprint
-        self._state.keep_prints("provider", {host: self._prints[host]})
+        self._fingerprints[host] = desired.fingerprint
+        self._state.store_fingerprints("provider", {host: self._fingerprints[host]})
         if self._differs(host):  # disabled or enabled while it was being sent
-            self._bring(host)
+            self._sync(host)
 
     def _send_cards(self, desired: Provider) -> None:
         """Sync a host's PCI child providers, and delete those of cards that are no longer offered."""
@@ -266,10 +266,10 @@ class Tracker:
         if generation:  # a provider that was never changed has nothing to keep
             existing, _ = self._placement.get_inventory(desired.uuid)
             traits, generation = self._placement.get_traits(desired.uuid)
-        sent = inventory.with_ratios(desired, existing)
-        if not _same(sent, existing):
+        sent = inventory.merge_inventory(desired, existing)
+        if not _is_same_inventory(sent, existing):
             generation = self._placement.set_inventory(desired.uuid, sent, generation)
-        names = inventory.with_traits(desired, traits)
+        names = inventory.merge_traits(desired, traits)
         if names != frozenset(traits):
             self._placement.set_traits(desired.uuid, names, generation)
 
@@ -278,7 +278,7 @@ def _is_custom(name: str) -> bool:
     return name.startswith("CUSTOM_")
 
 
-def _same(sent: dict[str, dict[str, Any]], existing: dict[str, Any]) -> bool:
+def _is_same_inventory(sent: dict[str, dict[str, Any]], existing: dict[str, Any]) -> bool:
     """Return whether Placement already has this inventory, ignoring extra fields in its response."""
     if sent.keys() != existing.keys():
         return False

@@ -26,7 +26,7 @@ VM_STATES: Final[Mapping[int, str]] = {
 """The server's vm_state for each power state of its guest."""
 
 
-def follow(cell: Database, change: GuestChanged, *, resume: bool = False) -> Followed:
+def sync_power_state(cell: Database, change: GuestChanged, *, resume: bool = False) -> Followed:
     """Store a guest's reported power state in its server, unless the server has changed since the guest was read.
 
     resume: the option `resume_guests_state_on_host_boot`. If set, guests that were found powered off are left to the

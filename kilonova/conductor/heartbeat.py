@@ -29,7 +29,7 @@ class Heartbeat:
     def __init__(self, cell: Database, host: str, binaries: Mapping[str, str], report_interval: float = 10) -> None:
         self._cell, self._host, self._binaries, self._interval = cell, host, dict(binaries), report_interval
         self._rows: tuple[int, ...] = ()
-        self._stored = clock.utcnow()
+        self._last_success = clock.utcnow()
         self._stopping = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -53,9 +53,9 @@ class Heartbeat:
         try:
             services.record_heartbeat(self._cell, self._rows)
         except Exception:
-            clock.set_outage((self._stored, clock.utcnow()))
+            clock.set_outage((self._last_success, clock.utcnow()))
             raise
-        self._stored = clock.utcnow()
+        self._last_success = clock.utcnow()
 
     def _loop(self) -> None:
         while not self._stopping.wait(self._interval):

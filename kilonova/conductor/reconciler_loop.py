@@ -41,8 +41,8 @@ from kilonova.conductor.reconcilers import (
     timeouts,
     volumes,
 )
-from kilonova.conductor.reconcilers.findings import Finding, exceeds_limit, held_back
-from kilonova.conductor.reconcilers.memory import MAX_DELAY_S, Memory, due, seconds_left
+from kilonova.conductor.reconcilers.findings import Finding, exceeds_limit, get_hold_reasons
+from kilonova.conductor.reconcilers.memory import MAX_DELAY_S, ReconcilerState, get_remaining_grace, select_due
 from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import threads
 from kilonova.core.context import Context
@@ -52,23 +52,23 @@ from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
-_REST_FACTOR = 4  # the delay is at least this many times the last run's duration
+_DELAY_FACTOR = 4  # the delay is at least this many times the last run's duration
 _CORE_SHARE = 0.0025  # of one CPU core, for each reconciler in _FULL_SCANS
-_SWEEPS: Final = (mappings.find, quota_usage.find, ports.find, volumes.find, group_hosts.find, allocations.find)
+_FULL_SCANS: Final = (mappings.find, quota_usage.find, ports.find, volumes.find, group_hosts.find, allocations.find)
 """Reconcilers that read the whole cloud in each run, and find nothing in a healthy one."""
 _RECOVERY_S = 300.0  # after a start, which may follow a restore or a power failure
-_MOST_SHOWN = 1000  # findings in a response
-FIRST_AFTER_S = 20.0
+_MAX_FINDINGS_SHOWN = 1000  # findings in a response
+INITIAL_DELAY_S = 20.0
 """By then agents have sent heartbeats, and conductors have resumed the workflows of the last run."""
 
 
-class NoSuchReconciler(NotFound):
+class ReconcilerNotFound(NotFound):
     """An operator has asked for a reconciler that does not exist."""
 
     code, message = "no_such_reconciler", "There is no reconciler {name}. There are: {known}."
 
 
-class NoSuchFinding(NotFound):
+class FindingNotFound(NotFound):
     """An operator has selected a finding that no longer exists, or that belongs to another reconciler."""
 
     code, message = "no_such_finding", "Reconciler {name} does not find {ids} now. Nothing was changed."
@@ -105,7 +105,7 @@ class Reconciler:
 
     name: str
     interval: float
-    find: Callable[[ApiContext, Memory], Iterable[Finding]]
+    find: Callable[[ApiContext, ReconcilerState], Iterable[Finding]]
     purpose: str
 
 
@@ -129,13 +129,13 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
 )
 
 
-def reconcile(row: Reconciler, api: ApiContext, state: Memory, meters: Meters = OFF) -> int:
+def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: Meters = OFF) -> int:
     """Run a reconciler, and repair or report the findings whose grace period is over. Returns the number of repairs."""
     current = list(row.find(api, state))
-    overdue = due(state, current)
+    overdue = select_due(state, current)
     if state.pause(0):  # the process is stopping, and not everything was compared
         return 0
-    held = held_back(current, api.settings)
+    held = get_hold_reasons(current, api.settings)
     for finding in overdue:  # findings with a grace period are due with back-off, all others in each run
         if finding.key in held and (finding.grace or finding.key not in state.reported):
             text = "Reconciler %s leaves finding %s to an operator (%s): %s"
@@ -158,14 +158,14 @@ def reconcile(row: Reconciler, api: ApiContext, state: Memory, meters: Meters = 
     return repaired
 
 
-def rest(row: Reconciler, state: Memory, *, took: float, cpu: float, uptime: float) -> float:
+def get_delay(row: Reconciler, state: ReconcilerState, *, took: float, cpu: float, uptime: float) -> float:
     """Return the seconds until a reconciler's next run, given its last run's wall time (`took`) and CPU time.
 
     After the recovery period that follows a start, a full scan is limited to its share of a CPU core, unless one of its
     findings is due earlier.
     """
-    usual = max(row.interval * ids.uniform(0.8, 1.2), _REST_FACTOR * took)
-    if row.find not in _SWEEPS or uptime < _RECOVERY_S:
+    usual = max(row.interval * ids.uniform(0.8, 1.2), _DELAY_FACTOR * took)
+    if row.find not in _FULL_SCANS or uptime < _RECOVERY_S:
         return usual
     now = clock.monotonic()
     return max(usual, min(cpu / _CORE_SHARE, MAX_DELAY_S, *(finding.due - now for finding in state.suspects.values())))
@@ -181,11 +181,11 @@ def _repair(findings: Iterable[Finding]) -> list[Finding]:
     return done
 
 
-def _chosen(row: Reconciler, current: Iterable[Finding], chosen_ids: Sequence[str]) -> list[Finding]:
+def _select_findings(row: Reconciler, current: Iterable[Finding], chosen_ids: Sequence[str]) -> list[Finding]:
     """Return the findings with the given ids. Raises FindingNotFound or FindingNotRepairable for an unusable id."""
     chosen = {finding.id: finding for finding in current if finding.id in chosen_ids}
     if unknown := sorted(set(chosen_ids) - chosen.keys()):
-        raise NoSuchFinding(name=row.name, ids=", ".join(unknown))
+        raise FindingNotFound(name=row.name, ids=", ".join(unknown))
     for finding in chosen.values():
         if finding.repair is None:
             raise FindingNotRepairable(id=finding.id, finding=finding.text)
@@ -200,7 +200,7 @@ class ReconcilerLoop:
     ) -> None:
         self._api, self._rows, self._meters = api, tuple(reconcilers), meters
         self._stop = threading.Event()
-        self._memories: dict[str, Memory] = {row.name: Memory(self._stop.wait) for row in self._rows}
+        self._states: dict[str, ReconcilerState] = {row.name: ReconcilerState(self._stop.wait) for row in self._rows}
         self._thread: threading.Thread | None = None
         self.leaks: Counter[str] = Counter()
 
@@ -216,39 +216,39 @@ class ReconcilerLoop:
 
     def handlers(self) -> dict[str, Handler]:
         """Return the conductor's RPC handlers with which operators list and run reconcilers."""
-        return {calls.list_reconcilers.name: self._list, calls.reconcile.name: self._by_hand}
+        return {calls.list_reconcilers.name: self._list, calls.reconcile.name: self._run_on_request}
 
     def run(self, name: str) -> int:
         """Run one reconciler now. Returns the number of repairs."""
         with context.preserved():
             context.service_context()
-            repaired = reconcile(self._row(name), self._api, self._memories[name], self._meters)
+            repaired = reconcile(self._get_reconciler(name), self._api, self._states[name], self._meters)
         if repaired:
             self.leaks[name] += repaired
             LOG.warning("Reconciler %s repaired %s leftovers, %s since the start", name, repaired, self.leaks[name])
         return repaired
 
-    def _row(self, name: str) -> Reconciler:
+    def _get_reconciler(self, name: str) -> Reconciler:
         for row in self._rows:
             if row.name == name:
                 return row
-        raise NoSuchReconciler(name=name, known=", ".join(row.name for row in self._rows))
+        raise ReconcilerNotFound(name=name, known=", ".join(row.name for row in self._rows))
 
     def _list(self, _ctx: Context, _request: ListReconcilers) -> ReconcilerRows:
         return ReconcilerRows(tuple(ReconcilerRow(row.name, row.interval, row.purpose) for row in self._rows))
 
-    def _by_hand(self, ctx: Context, request: Reconcile) -> Reconciled:
+    def _run_on_request(self, ctx: Context, request: Reconcile) -> Reconciled:
         """Run a reconciler for an operator. Repair the selected findings, or else those past their grace period."""
         if (request.apply and request.apply_all) or (request.no_limit and not request.apply_all):
             raise RepairChoiceInvalid
-        row = self._row(request.name)
-        state = replace(self._memories[request.name], facts={})
+        row = self._get_reconciler(request.name)
+        state = replace(self._states[request.name], facts={})
         current = list(row.find(self._api, state))
-        held = held_back(current, self._api.settings)
-        waiting = {finding.key: seconds_left(state, finding) for finding in current}
+        held = get_hold_reasons(current, self._api.settings)
+        waiting = {finding.key: get_remaining_grace(state, finding) for finding in current}
         overdue = [finding for finding in current if not waiting[finding.key]]
         if request.apply:
-            current = chosen = _chosen(row, current, request.apply)
+            current = chosen = _select_findings(row, current, request.apply)
         elif request.apply_all:
             chosen = [finding for finding in overdue if finding.key in held and finding.repair]
             if not request.no_limit and exceeds_limit(chosen, self._api.settings):
@@ -267,11 +267,11 @@ class ReconcilerLoop:
             for finding in current
             if finding.key not in done
         ]
-        return Reconciled(tuple(done.values())[:_MOST_SHOWN], tuple(unrepaired[:_MOST_SHOWN]))
+        return Reconciled(tuple(done.values())[:_MAX_FINDINGS_SHOWN], tuple(unrepaired[:_MAX_FINDINGS_SHOWN]))
 
     def _loop(self) -> None:
         started = clock.monotonic()
-        due_at = {row.name: started + FIRST_AFTER_S + number for number, row in enumerate(self._rows)}
+        due_at = {row.name: started + INITIAL_DELAY_S + number for number, row in enumerate(self._rows)}
         while not self._stop.wait(max(0.0, min(due_at.values()) - clock.monotonic())):
             for row in self._rows:
                 run_started, cpu = clock.monotonic(), time.thread_time()
@@ -283,7 +283,7 @@ class ReconcilerLoop:
                     except Exception as error:
                         log_failure(LOG, error, "Reconciler %s failed", row.name)
                     ended, cpu = clock.monotonic(), time.thread_time() - cpu
-                    wait = rest(
-                        row, self._memories[row.name], took=ended - run_started, cpu=cpu, uptime=ended - started
+                    wait = get_delay(
+                        row, self._states[row.name], took=ended - run_started, cpu=cpu, uptime=ended - started
                     )
                     due_at[row.name] = ended + wait

@@ -29,11 +29,11 @@ LOG = logging.getLogger(__name__)
 _STATUSES: Final = {"queued": "queued", "pre-copy": "running", "post-copy": "running (post-copy)"}
 """The status of a live migration in each phase, in the order of the phases."""
 
-AgentSeen = Callable[[str, int, tuple[str, ...]], object]
+HeartbeatCallback = Callable[[str, int, tuple[str, ...]], object]
 
 
 @dataclass(frozen=True, slots=True)
-class NewHosts:
+class NewHostPolicy:
     """The policy for registering a host that reports for the first time.
 
     discover: map it to the cell immediately, without `manage discover_hosts`. enable: its service starts enabled.
@@ -45,7 +45,7 @@ class NewHosts:
     down_time: float = 60.0
 
     @classmethod
-    def from_conf(cls, conf: Any, *, all_in_one: bool) -> NewHosts:
+    def from_conf(cls, conf: Any, *, all_in_one: bool) -> NewHostPolicy:
         """Build the policy from the configuration.
 
         Discovery is automatic in the all-in-one, and if `[scheduler]discover_hosts_in_cells_interval` is above 0.
@@ -67,27 +67,27 @@ class AgentReports:
         api: Database,
         cell_uuid: str,
         bus: Bus,
-        new_hosts: NewHosts = NewHosts(),
-        agent_seen: AgentSeen | None = None,
+        new_hosts: NewHostPolicy = NewHostPolicy(),
+        agent_seen: HeartbeatCallback | None = None,
         directory: hosts.AgentDirectory | None = None,
         *,
         resume_guests: bool = False,
     ) -> None:
         self._cell, self._api, self._cell_uuid, self._bus, self._new_hosts = cell, api, cell_uuid, bus, new_hosts
-        self._agent_seen, self._directory, self._resume_guests = agent_seen, directory, resume_guests
+        self._on_heartbeat, self._directory, self._resume_guests = agent_seen, directory, resume_guests
         self._mapped: set[str] = set()  # hosts that are known to be mapped
 
     def handlers(self) -> dict[str, Handler]:
         """Return the RPC handlers by method name, for `Bus.serve`."""
         return {
-            calls.agent_beat.name: self._beat,
-            calls.host_reports.name: self._reports,
-            calls.guest_changed.name: self._guest_changed,
-            calls.follow_guest.name: self._follow_guest,
-            migration_progress.name: self._migration_progress,
+            calls.agent_beat.name: self._handle_heartbeat,
+            calls.host_reports.name: self._handle_host_reports,
+            calls.guest_changed.name: self._handle_guest_changed,
+            calls.follow_guest.name: self._handle_follow_guest,
+            migration_progress.name: self._handle_migration_progress,
         }
 
-    def _beat(self, _ctx: Context, message: AgentBeat) -> BeatReply:
+    def _handle_heartbeat(self, _ctx: Context, message: AgentBeat) -> BeatReply:
         beat = hosts.record_heartbeat(self._cell, message.agent, message.epoch)
         if not beat.known:
             return BeatReply(unknown=True, time=clock.utcnow())
@@ -95,10 +95,10 @@ class AgentReports:
             LOG.info("Agent %s has restarted with epoch %s and %s hosts", message.agent, message.epoch, message.hosts)
             if self._directory is not None:
                 self._directory.clear_cache()
-        if self._agent_seen is not None:
-            self._agent_seen(message.agent, message.epoch, message.in_hand)
+        if self._on_heartbeat is not None:
+            self._on_heartbeat(message.agent, message.epoch, message.in_hand)
         if message.silent is not None:
-            self._tell_scheduler(hosts.disable_unreachable(self._cell, message.agent, message.silent))
+            self._notify_scheduler(hosts.disable_unreachable(self._cell, message.agent, message.silent))
         unknown = message.first and not hosts.check_host_count(self._cell, message.agent, message.hosts)
         if not message.ask:
             return BeatReply(unknown=unknown, time=clock.utcnow())
@@ -107,15 +107,15 @@ class AgentReports:
             evacuated = tuple(migrations.list_evacuated_guests(connection, message.agent))
         return BeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
 
-    def _guest_changed(self, _ctx: Context, message: GuestChanged) -> None:
+    def _handle_guest_changed(self, _ctx: Context, message: GuestChanged) -> None:
         """Handle a guest state change from an agent of the previous release, which reports it only once."""
-        version = guest_states.follow(self._cell, message).version
-        guest_states.follow(self._cell, msgspec.structs.replace(message, version=version))
+        version = guest_states.sync_power_state(self._cell, message).version
+        guest_states.sync_power_state(self._cell, msgspec.structs.replace(message, version=version))
 
-    def _follow_guest(self, _ctx: Context, message: GuestChanged) -> calls.Followed:
-        return guest_states.follow(self._cell, message, resume=self._resume_guests)
+    def _handle_follow_guest(self, _ctx: Context, message: GuestChanged) -> calls.Followed:
+        return guest_states.sync_power_state(self._cell, message, resume=self._resume_guests)
 
-    def _migration_progress(self, _ctx: Context, message: ProgressReport) -> None:
+    def _handle_migration_progress(self, _ctx: Context, message: ProgressReport) -> None:
         """Store a live migration's transfer counters and the server's progress.
 
         A late report does not revert the status.
@@ -128,8 +128,8 @@ class AgentReports:
                 servers.update(connection, migration.instance_uuid, {"progress": amounts.percent}, tasks=("migrating",))
             migrations.update(connection, message.migration, values, statuses=order[: order.index(status) + 1])
 
-    def _reports(self, _ctx: Context, message: HostReports) -> BeatReply:
-        nodes = [node_row(report) for report in message.reports]
+    def _handle_host_reports(self, _ctx: Context, message: HostReports) -> BeatReply:
+        nodes = [to_node_row(report) for report in message.reports]
         result = hosts.register(
             self._cell,
             message.agent,
@@ -147,11 +147,11 @@ class AgentReports:
         if result.new and self._directory is not None:
             self._directory.clear_cache()
         if self._new_hosts.discover:
-            self._map(names, set(result.new))
-        self._tell_scheduler(names)
+            self._map_hosts(names, set(result.new))
+        self._notify_scheduler(names)
         return BeatReply(disabled=result.disabled, refused=result.refused)
 
-    def _map(self, names: list[str], new: set[str]) -> None:
+    def _map_hosts(self, names: list[str], new: set[str]) -> None:
         # a host may be registered but unmapped if this process died in between; the agent then resends its report
         unmapped = [host for host in names if host in new or host not in self._mapped]
         if unmapped:
@@ -160,7 +160,7 @@ class AgentReports:
                 LOG.info("Mapped %s new hosts to cell %s", len(mapped), self._cell_uuid)
             self._mapped.update(unmapped)
 
-    def _tell_scheduler(self, names: list[str]) -> None:
+    def _notify_scheduler(self, names: list[str]) -> None:
         if names:
             try:
                 self._bus.cast(calls.hosts_changed, HostsChanged(tuple(names)))
@@ -168,7 +168,7 @@ class AgentReports:
                 LOG.debug("No scheduler to notify of %s changed hosts: %s", len(names), error.text)
 
 
-def node_row(report: HostReport) -> dict[str, Any]:
+def to_node_row(report: HostReport) -> dict[str, Any]:
     """Convert a host report to a row of the table compute_nodes."""
     row = msgspec.structs.asdict(report)
     row["hypervisor_hostname"] = row.pop("node")

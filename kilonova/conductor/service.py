@@ -45,16 +45,16 @@ class Conductor:
         self._stop_serving: Callable[[], None] | None = None
 
     @property
-    def agent_seen(self) -> Callable[..., None]:
+    def on_heartbeat(self) -> Callable[..., None]:
         """The callback for agent heartbeats, called with `(agent, epoch, in_hand)`."""
-        return self.engine.agent_seen
+        return self.engine.on_heartbeat
 
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers of the workflow RPC calls in the topic `conductor`."""
         return {
             "wake_workflow": self._wake_workflow,
             "deliver_events": self._deliver_events,
-            command_report.name: self._command_report,
+            command_report.name: self._deliver_report,
         }
 
     def start(self, bus: Bus, more: Mapping[str, Handler] | None = None) -> None:
@@ -76,6 +76,6 @@ class Conductor:
         if self._on_events is not None:
             self._on_events(request.events)
 
-    def _command_report(self, _ctx: Context, request: Any) -> None:
+    def _deliver_report(self, _ctx: Context, request: Any) -> None:
         report: CommandReport = request
         self.engine.deliver_report(report)

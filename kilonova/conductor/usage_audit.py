@@ -28,8 +28,8 @@ from kilonova.sql.transient_errors import log_failure
 LOG = logging.getLogger(__name__)
 
 _INTERVAL: Final = 60.0  # seconds
-_ABANDONED: Final = timedelta(minutes=10)
-_KEPT: Final = timedelta(days=400)
+_ABANDONED_AFTER: Final = timedelta(minutes=10)
+_RETENTION: Final = timedelta(days=400)
 _BATCH: Final = 100  # servers
 
 
@@ -69,7 +69,7 @@ class UsageAuditor:
         finally:
             sender.close()
         with self._cell.write() as connection:
-            usage_audits.delete_before(connection, end - _KEPT)
+            usage_audits.delete_before(connection, end - _RETENTION)
 
     def _loop(self) -> None:
         while not self._stop.wait(_INTERVAL * ids.uniform(0.8, 1.2)):
@@ -81,7 +81,7 @@ class UsageAuditor:
 
     @staticmethod
     def _is_abandoned(record: UsageAudit) -> bool:
-        return record.state == RUNNING and clock.utcnow() - record.touched_at > _ABANDONED
+        return record.state == RUNNING and clock.utcnow() - record.touched_at > _ABANDONED_AFTER
 
     def _audit_host(self, sender: Sender, start: datetime, end: datetime, first: UsageAudit) -> None:
         record: UsageAudit | None = first._replace(instances=0, errors=0)

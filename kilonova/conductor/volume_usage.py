@@ -28,10 +28,10 @@ from kilonova.sql.transient_errors import log_failure
 
 LOG = logging.getLogger(__name__)
 
-_KEPT: Final = timedelta(days=30)  # the totals of a server that is off for longer restart at zero
+_RETENTION: Final = timedelta(days=30)  # the totals of a server that is off for longer restart at zero
 
 
-class VolumeUsage:
+class VolumeUsagePoller:
     """A conductor's thread that polls the hosts of its cell for volume usage.
 
     interval: seconds between polls.
@@ -56,11 +56,11 @@ class VolumeUsage:
         """Poll the usage of all volumes and send the notifications. Returns the number of volumes reported."""
         sender = self._notifications.open()
         try:
-            count = sum(self._of_server(sender, server) for server in self._servers())
+            count = sum(self._report_server(sender, server) for server in self._list_servers())
         finally:
             sender.close()
         with self._cell.write() as connection:
-            volume_usages.delete_before(connection, clock.utcnow() - _KEPT)
+            volume_usages.delete_before(connection, clock.utcnow() - _RETENTION)
         return count
 
     def _loop(self) -> None:
@@ -71,7 +71,7 @@ class VolumeUsage:
             except Exception as error:
                 log_failure(LOG, error, "The usage of volumes could not be sent and will be next time")
 
-    def _servers(self) -> Iterator[ServerWithVolumes]:
+    def _list_servers(self) -> Iterator[ServerWithVolumes]:
         after = 0
         while True:
             with self._cell.read() as connection:
@@ -84,7 +84,7 @@ class VolumeUsage:
                 return
             after = batch[-1].id
 
-    def _of_server(self, sender: Sender, server: ServerWithVolumes) -> int:
+    def _report_server(self, sender: Sender, server: ServerWithVolumes) -> int:
         agent = self._api.agent_of(server.host)
         if agent is None or not agent.up:
             return 0
@@ -93,9 +93,9 @@ class VolumeUsage:
         except KilonovaError as error:
             LOG.info("Host %s did not report the volume usage of server %s: %s", server.host, server.uuid, error)
             return 0
-        return sum(self._of_volume(sender, server, disk) for disk in diagnostics.disks if disk.volume_id)
+        return sum(self._report_volume(sender, server, disk) for disk in diagnostics.disks if disk.volume_id)
 
-    def _of_volume(self, sender: Sender, server: ServerWithVolumes, disk: DiskUse) -> bool:
+    def _report_volume(self, sender: Sender, server: ServerWithVolumes, disk: DiskUse) -> bool:
         counters = {
             "reads": disk.read_requests or 0,
             "read_bytes": disk.read_bytes or 0,

@@ -49,7 +49,7 @@ class ImageRefused(Invalid):
 
 def detect_format(path: Path) -> str:
     """Detect a file's disk format from its content, and return the image service's name for it."""
-    return _format_of(_inspect(path))
+    return _describe_format(_inspect(path))
 
 
 def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
@@ -57,18 +57,18 @@ def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
 
     limit: the maximum virtual size. Raises ImageRefused.
     """
-    format, inspectors = qemu_format(disk_format), _inspect(path)
-    if _is_descriptor(_header(path)):
+    format, inspectors = get_qemu_format(disk_format), _inspect(path)
+    if _is_descriptor(_read_header(path)):
         raise ImageRefused(why=_UNSAFE["descriptor"])
     if inspectors.keys() - _RAW_CONTENTS != (set() if format == "raw" else {disk_format}):
-        raise ImageRefused(why=f"its disk format is {disk_format}, but its content is {_format_of(inspectors)}")
+        raise ImageRefused(why=f"its disk format is {disk_format}, but its content is {_describe_format(inspectors)}")
     if format == "raw":
         size = path.stat().st_size
         check_fits(size, limit)
-        if size < _least_raw_size(path, inspectors):
+        if size < _get_min_raw_size(path, inspectors):
             raise ImageRefused(why=_DAMAGED)
         return size
-    _check_names_no_file(path, inspectors[disk_format])
+    _check_no_external_files(path, inspectors[disk_format])
     try:
         return _check_tables(path, format, limit)
     except qemu_img.ProgramFailed as error:
@@ -76,7 +76,7 @@ def check(path: Path, disk_format: str, *, limit: int | None = None) -> int:
         raise ImageRefused(why=_DAMAGED) from error
 
 
-def qemu_format(disk_format: str) -> str:
+def get_qemu_format(disk_format: str) -> str:
     """Return QEMU's name for a disk format. Raises ImageRefused if the format is not supported."""
     if disk_format not in QEMU_FORMATS:
         raise ImageRefused(why=f"its disk format {disk_format} is none of {', '.join(sorted(QEMU_FORMATS))}")
@@ -99,18 +99,18 @@ def _inspect(path: Path) -> dict[str, FileInspector]:
     return {inspector.NAME: inspector for inspector in stream.formats or ()}
 
 
-def _format_of(inspectors: dict[str, FileInspector]) -> str:
+def _describe_format(inspectors: dict[str, FileInspector]) -> str:
     return " and ".join(sorted(inspectors.keys() - _RAW_CONTENTS)) or ("iso" if "iso" in inspectors else "raw")
 
 
-def _check_names_no_file(path: Path, inspector: FileInspector) -> None:
+def _check_no_external_files(path: Path, inspector: FileInspector) -> None:
     try:
         inspector.safety_check()
     except format_inspector.SafetyCheckFailed as error:
         raise ImageRefused(why=_UNSAFE.get(min(error.failures), _DAMAGED)) from error
     except format_inspector.ImageFormatError as error:
         raise ImageRefused(why=_DAMAGED) from error
-    header = _header(path)  # the inspectors do not look for parents
+    header = _read_header(path)  # the inspectors do not look for parents
     if inspector.NAME == "vmdk" and not header.startswith(b"KDMV"):
         raise ImageRefused(why=_UNSAFE["descriptor"])
     has_parent = {"vmdk": b"parentfilenamehint" in header.lower(), "vhd": header[_VHD_TYPE] == _VHD_DIFFERENCING}
@@ -130,17 +130,19 @@ def _check_tables(path: Path, format: str, limit: int | None) -> int:
     check_fits(info.virtual_size, limit)
     qemu_img.check(path, format)
     stored = (
-        extent.offset + extent.length for extent in qemu_img.extents(path, format) if extent.offset and not extent.zero
+        extent.offset + extent.length
+        for extent in qemu_img.list_extents(path, format)
+        if extent.offset and not extent.zero
     )
-    end = max(max(stored, default=0), _last_compressed_sector(path) if format == "qcow2" else 0)
+    end = max(max(stored, default=0), _find_last_compressed_sector(path) if format == "qcow2" else 0)
     if end > path.stat().st_size:  # QEMU would read zeros there, and report nothing
         raise ImageRefused(why=_DAMAGED)
     return info.virtual_size
 
 
-def _last_compressed_sector(path: Path) -> int:
+def _find_last_compressed_sector(path: Path) -> int:
     """Return the offset of the last sector of compressed data in a qcow2 file, which qemu-img does not report."""
-    cluster_bits, tables, tables_at, features = struct.unpack_from(">20xI12xIQ24xQ", header := _header(path))
+    cluster_bits, tables, tables_at, features = struct.unpack_from(">20xI12xIQ24xQ", header := _read_header(path))
     entry = ">Q8x" if header[7] >= 3 and features & _QCOW2_EXTENDED_L2 else ">Q"
     offset_bits, last = 70 - cluster_bits, 0
     with path.open("rb") as file:
@@ -158,7 +160,7 @@ def _last_compressed_sector(path: Path) -> int:
     return last
 
 
-def _least_raw_size(path: Path, inspectors: dict[str, FileInspector]) -> int:
+def _get_min_raw_size(path: Path, inspectors: dict[str, FileInspector]) -> int:
     """Return the size that a raw disk must have by its own partition table or ISO header."""
     if "iso" in inspectors:
         return inspectors["iso"].virtual_size
@@ -166,7 +168,7 @@ def _least_raw_size(path: Path, inspectors: dict[str, FileInspector]) -> int:
         inspectors["gpt"].safety_check()
     except (KeyError, format_inspector.SafetyCheckFailed):  # it has no partition table
         return 1
-    header = _header(path).ljust(2 * _SECTOR, b"\0")
+    header = _read_header(path).ljust(2 * _SECTOR, b"\0")
     signature, last_sector = struct.unpack_from("<8s24xQ", header, _SECTOR)
     if signature == b"EFI PART":
         return int(last_sector + 1) * _SECTOR
@@ -174,6 +176,6 @@ def _least_raw_size(path: Path, inspectors: dict[str, FileInspector]) -> int:
     return int(max(start + length for kind, start, length in partitions if kind)) * _SECTOR
 
 
-def _header(path: Path) -> bytes:
+def _read_header(path: Path) -> bytes:
     with path.open("rb") as file:
         return file.read(_HEADER)

@@ -21,11 +21,11 @@ def to_raw(image: ImageData, target: Path, *, limit: int | None = None) -> None:
 
     limit: the maximum virtual size in bytes. Raises ImageRefused, OSError, and the errors of the download.
     """
-    format = checks.qemu_format(image.disk_format)
+    format = checks.get_qemu_format(image.disk_format)
     if image.container_format in _ARCHIVES:
         raise ImageRefused(why=f"its container format is {image.container_format}, not bare")
-    with files.temporary(target, ".download") as received:
-        files.write(received, _verified(image))
+    with files.temporary_path(target, ".download") as received:
+        files.write(received, _verify_stream(image))
         checks.check(received, image.disk_format, limit=limit)
         if format == "raw":
             received.replace(target)
@@ -33,7 +33,7 @@ def to_raw(image: ImageData, target: Path, *, limit: int | None = None) -> None:
             _convert(received, format, target)
 
 
-def _verified(image: ImageData) -> Iterator[bytes]:
+def _verify_stream(image: ImageData) -> Iterator[bytes]:
     algorithm, expected = image.checksum or ("sha1", None)
     digest, size = hashlib.new(algorithm, usedforsecurity=False), 0
     for piece in image.pieces:
@@ -48,7 +48,9 @@ def _verified(image: ImageData) -> Iterator[bytes]:
 
 def _convert(source: Path, format: str, target: Path) -> None:
     # A small file can expand to terabytes.
-    files.require_space(target, sum(extent.length for extent in qemu_img.extents(source, format) if not extent.zero))
+    files.require_space(
+        target, sum(extent.length for extent in qemu_img.list_extents(source, format) if not extent.zero)
+    )
     try:
         qemu_img.convert(source, format, target, "raw")
     except qemu_img.ProgramFailed as error:

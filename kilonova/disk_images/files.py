@@ -21,7 +21,7 @@ _RESERVE: Final = 16 * MIB  # stays free, for databases and logs on the same fil
 
 
 @contextmanager
-def temporary(beside: Path, purpose: str = "") -> Iterator[Path]:
+def temporary_path(beside: Path, purpose: str = "") -> Iterator[Path]:
     """Yield an unused temporary path next to `beside`, and delete any file at that path afterwards.
 
     The name is not random, so the caller must have exclusive use of `beside`.
@@ -35,9 +35,9 @@ def temporary(beside: Path, purpose: str = "") -> Iterator[Path]:
 
 
 @contextmanager
-def created(path: Path) -> Iterator[Path]:
+def create_atomically(path: Path) -> Iterator[Path]:
     """Yield a temporary path to write to, which atomically replaces `path` if the block succeeds."""
-    with temporary(path) as partial:
+    with temporary_path(path) as partial:
         yield partial
         sync(partial)
         partial.replace(path)
@@ -75,7 +75,7 @@ def _is_still_named(descriptor: int, path: Path) -> bool:
     return False
 
 
-def pieces(path: Path) -> Iterator[bytes]:
+def read_chunks(path: Path) -> Iterator[bytes]:
     """Yield the content of a file in chunks of 1 MiB."""
     with path.open("rb") as file:
         while piece := file.read(MIB):
@@ -105,7 +105,7 @@ def copy(source: Path, target: Path) -> None:
     programs.run("cp", "--reflink=auto", "--", source, target)
 
 
-def share_blocks(source: Path, target: Path) -> bool:
+def reflink(source: Path, target: Path) -> bool:
     """Copy a file as a reflink, which is atomic and takes no space.
 
     Returns False if the file system does not support reflinks; Btrfs and XFS do.

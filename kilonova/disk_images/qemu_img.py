@@ -36,7 +36,7 @@ class Extent(msgspec.Struct, frozen=True, gc=False):
 
 def run(*arguments: str | Path) -> None:
     """Run a qemu-img command that writes images. There is no timeout, since the duration depends on their size."""
-    programs.run("qemu-img", *map(_argument, arguments), limits=(_MEMORY_LIMIT,))
+    programs.run("qemu-img", *map(_format_argument, arguments), limits=(_MEMORY_LIMIT,))
 
 
 def info(path: Path, format: str) -> Info:
@@ -44,7 +44,7 @@ def info(path: Path, format: str) -> Info:
     return msgspec.json.decode(_inspect("info", path, format), type=Info)
 
 
-def extents(path: Path, format: str) -> list[Extent]:
+def list_extents(path: Path, format: str) -> list[Extent]:
     """List all extents of an image's disk, in order."""
     return msgspec.json.decode(_inspect("map", path, format), type=list[Extent])
 
@@ -73,10 +73,10 @@ def resize(path: Path, format: str, size: int) -> None:
 
 
 def _inspect(command: str, path: Path, format: str, *accepted: int) -> bytes:
-    arguments = (command, "--force-share", "--output=json", "-f", format, _argument(path))
+    arguments = (command, "--force-share", "--output=json", "-f", format, _format_argument(path))
     return programs.run("qemu-img", *arguments, limits=_INSPECTION_LIMITS, accepted=(0, *accepted))
 
 
-def _argument(value: str | Path) -> str:
+def _format_argument(value: str | Path) -> str:
     """Format an argument. Paths become absolute, so qemu-img cannot read one as an option or as `nbd:`."""
     return str(value.absolute()) if isinstance(value, Path) else value

@@ -105,7 +105,7 @@ def _readers(state: CloudState, key: str) -> list[tuple[str, bool]]:
         found.append((by_filter[key], by_filter[key] in active))
     if _image_property(settings, key):
         found.append(("AggregateImagePropertiesIsolation", "AggregateImagePropertiesIsolation" in active))
-    enabled = registry.enabled_weighers(settings)
+    enabled = registry.load_enabled_weighers(settings)
     found += [(row.name, row in enabled) for row in registry.WEIGHERS.values() if row.metadata_key == key]
     if _flavors_requesting(state, key):
         found.append(("AggregateInstanceExtraSpecsFilter", "AggregateInstanceExtraSpecsFilter" in active))

@@ -21,7 +21,7 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries.host_states import HostRow
 from kilonova.operate.replay_placement import ReplayPlacement
 from kilonova.scheduler import parts, pipeline
-from kilonova.scheduler.host_state import Aggregates, HostActivity, Snapshot, UnreportedClaims
+from kilonova.scheduler.host_state import Aggregates, HostActivity, HostSnapshot, UnreportedClaims
 from kilonova.scheduler.placing import Selections
 from kilonova.scheduler.request import Request, group_of
 from kilonova.scheduler.settings import SchedulerSettings
@@ -101,7 +101,7 @@ class _Replay:
         trace = Trace(None, servers, asked.spec)
         result.servers += len(servers)
         group = group_of(asked.spec, self._groups.get(asked.spec.group.uuid, ()) if asked.spec.group else ())
-        snapshot = Snapshot(self._rows, self._seen, self._aggregates)
+        snapshot = HostSnapshot(self._rows, self._seen, self._aggregates)
         request = Request(asked.spec, self._terms.settings, snapshot, group=group)
         try:
             found = pipeline.select_destinations(

@@ -10,16 +10,16 @@ from kilonova.http.policy import Policy
 from kilonova.http.registration import operations_in
 from kilonova.placement import api
 from kilonova.placement.api.requests import PlacementOp
-from kilonova.placement.api.responses import with_standard_headers
-from kilonova.placement.description import description
+from kilonova.placement.api.responses import add_standard_headers
+from kilonova.placement.description import build_openapi_op
 from kilonova.placement.error_format import PlacementErrorFormat
 from kilonova.placement.placement_context import PlacementSettings, make_context
 from kilonova.placement.policy import make_policy
 from kilonova.placement.versions import VERSIONS
 from kilonova.sql.engine import Database
 
-OPS: tuple[PlacementOp, ...] = tuple(with_standard_headers(op) for op in operations_in(api))
-_SERVED = (*OPS, description(OPS))
+OPS: tuple[PlacementOp, ...] = tuple(add_standard_headers(op) for op in operations_in(api))
+_SERVED = (*OPS, build_openapi_op(OPS))
 
 
 def make_app(

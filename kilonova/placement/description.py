@@ -20,7 +20,7 @@ _IN_PATH = {"uuid": _UUID, "consumer": _UUID, "resource_class": _CLASS, "name": 
 """The schemas of path variables. Other values get a 404 response."""
 
 
-def description(ops: Iterable[PlacementOp]) -> PlacementOp:
+def build_openapi_op(ops: Iterable[PlacementOp]) -> PlacementOp:
     """Build the unauthenticated operation that serves the OpenAPI document for `ops`."""
     rows = tuple(ops)
 

@@ -57,11 +57,11 @@ class PlacementErrorFormat:
 
     def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
         """Format an error in the media type that the Accept header prefers."""
-        kind = preferred(str(environ.get("HTTP_ACCEPT", "")))
-        text = _LINE_END.sub(" ", _placement_text(text, environ, error))  # some clients show only the last line
+        kind = choose_media_type(str(environ.get("HTTP_ACCEPT", "")))
+        text = _LINE_END.sub(" ", _translate_message(text, environ, error))  # some clients show only the last line
         title = REASONS.get(status, "Error")
         if kind == "application/json":
-            document = {"errors": [_entry(status, title, text, environ, error)]}
+            document = {"errors": [_build_entry(status, title, text, environ, error)]}
             return status, (("Content-Type", "application/json"),), json.dumps(document)
         if kind == "text/html":
             page = f"<html>\n <head>\n  <title>{status} {title}</title>\n </head>\n <body>\n"
@@ -88,7 +88,7 @@ class PlacementErrorFormat:
         return status, (*headers, *allow_header, *negotiated.headers), body
 
 
-def _entry(
+def _build_entry(
     status: int, title: str, text: str, environ: Mapping[str, Any], error: KilonovaError | None
 ) -> dict[str, Any]:
     entry: dict[str, Any] = {"status": status, "title": title, "detail": text}
@@ -111,7 +111,7 @@ _PREFIXES: tuple[tuple[type[KilonovaError], str], ...] = (
 )
 
 
-def _placement_text(text: str, environ: Mapping[str, Any], error: KilonovaError | None) -> str:
+def _translate_message(text: str, environ: Mapping[str, Any], error: KilonovaError | None) -> str:
     """Translate an error raised by `kilonova.http` into the message that OpenStack's Placement sends for it."""
     if isinstance(error, BodyInvalid) and environ.get("CONTENT_LENGTH") in (None, "", "0"):
         return "Malformed JSON: there is no body"
@@ -131,7 +131,7 @@ def _has_codes(environ: Mapping[str, Any]) -> bool:
     return _HAS_CODES.at(_NEGOTIATOR.negotiate(environ).version)
 
 
-def preferred(accept: str) -> str:
+def choose_media_type(accept: str) -> str:
     """Return the media type that an Accept header prefers among JSON, HTML and plain text.
 
     An empty header means JSON.
@@ -140,7 +140,7 @@ def preferred(accept: str) -> str:
         return "application/json"
     best, best_quality = "text/plain", 0.0
     for kind in ("application/json", "text/html"):
-        quality = _quality(accept, kind)
+        quality = _get_quality(accept, kind)
         if quality > best_quality:
             best, best_quality = kind, quality
     return best
@@ -148,21 +148,21 @@ def preferred(accept: str) -> str:
 
 def accepts_json(accept: str) -> bool:
     """Return whether an Accept header allows JSON."""
-    return not accept.strip() or _quality(accept, "application/json") > 0
+    return not accept.strip() or _get_quality(accept, "application/json") > 0
 
 
-def _quality(accept: str, kind: str) -> float:
+def _get_quality(accept: str, kind: str) -> float:
     """Return the quality of a media type in an Accept header; its most specific entry counts."""
     best: tuple[int, float] = (-1, 0.0)
     for part in accept.split(","):
         name, *parameters = (piece.strip() for piece in part.split(";"))
         rank = {kind: 2, kind.partition("/")[0] + "/*": 1, "*/*": 0}.get(name.lower(), -1)
         if rank > best[0]:
-            best = rank, _q_value(parameters)
+            best = rank, _parse_q_value(parameters)
     return best[1] if best[0] >= 0 else 0.0
 
 
-def _q_value(parameters: list[str]) -> float:
+def _parse_q_value(parameters: list[str]) -> float:
     for parameter in parameters:
         name, _, value = parameter.partition("=")
         if name.strip().lower() == "q":

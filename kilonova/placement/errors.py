@@ -37,7 +37,7 @@ class DuplicateQueryKey(errors.Invalid):
     code = "placement.query.duplicate_key"
 
 
-class NoSuch(errors.NotFound):
+class ObjectNotFound(errors.NotFound):
     """The requested object does not exist. The caller supplies the complete message."""
 
     code = UNDEFINED
@@ -47,17 +47,17 @@ class ProviderNotFound(errors.NotFound):
     code, message = UNDEFINED, "No resource provider with uuid {uuid} found."
 
 
-class Refused(errors.Conflict):
+class StateConflict(errors.Conflict):
     """A conflict (409): the current state does not allow the change, and a retry will not help."""
 
     code = UNDEFINED
 
 
-class NoRoom(Refused):
+class CapacityExceeded(StateConflict):
     """An inventory does not have enough capacity left."""
 
 
-class UnknownReshaped(errors.Invalid):
+class ReshapeProviderNotFound(errors.Invalid):
     """A reshaper request names a resource provider that does not exist."""
 
     code = "placement.resource_provider.not_found"

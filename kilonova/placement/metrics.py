@@ -6,7 +6,7 @@ from typing import Final
 
 from kilonova.core.errors import Conflict
 from kilonova.core.metrics import Metric
-from kilonova.placement.errors import ConcurrentUpdate, ConsumerGenerationConflict, GenerationConflict, NoRoom
+from kilonova.placement.errors import CapacityExceeded, ConcurrentUpdate, ConsumerGenerationConflict, GenerationConflict
 
 SEARCH: Final = Metric(
     "kilonova_placement_candidate_search_seconds",
@@ -14,7 +14,7 @@ SEARCH: Final = Metric(
     "Duration of allocation candidate searches in seconds, excluding request parsing and response encoding.",
     buckets=(0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5),
 )
-FOUND: Final = Metric(
+CANDIDATES_FOUND: Final = Metric(
     "kilonova_placement_candidates",
     "histogram",
     "Candidates that a search found.",
@@ -75,17 +75,17 @@ SYNCED: Final = Metric(
 )
 
 METRICS: Final = (
-    SEARCH, FOUND, TRUNCATED, CLAIMS, CONFLICTS, REFRESH, DRIFTS, FAILURES, PROVIDERS, ROWS, BYTES, BEHIND, SYNCED,
+    SEARCH, CANDIDATES_FOUND, TRUNCATED, CLAIMS, CONFLICTS, REFRESH, DRIFTS, FAILURES, PROVIDERS, ROWS, BYTES, BEHIND, SYNCED,
 )  # fmt: skip
 
 _KINDS: tuple[tuple[type[Conflict], str], ...] = (
     (ConsumerGenerationConflict, "consumer"),
     (GenerationConflict, "provider"),
     (ConcurrentUpdate, "provider"),
-    (NoRoom, "no_room"),
+    (CapacityExceeded, "no_room"),
 )
 
 
-def conflict_kind(error: Conflict) -> str:
+def classify_conflict(error: Conflict) -> str:
     """Return the value of the `kind` label of the CONFLICTS metric for an error."""
     return next((kind for known, kind in _KINDS if isinstance(error, known)), "other")

@@ -33,7 +33,7 @@ class PlacementSettings:
     breadth: bool = _get_default("allocation_candidates_generation_strategy") == "breadth-first"
 
 
-def settings(group: Any) -> PlacementSettings:
+def load_settings(group: Any) -> PlacementSettings:
     """Read the settings from the group `[placement]` of the Placement service's configuration."""
     return PlacementSettings(
         IncompleteConsumer(group.incomplete_consumer_project_id, group.incomplete_consumer_user_id),

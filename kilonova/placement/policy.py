@@ -33,7 +33,7 @@ _COMMON_RULES = (
 )  # fmt: skip
 
 
-def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
+def build_rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
     """Return the rules of the operations, and the common rules to which they refer."""
     named: dict[str, list[str]] = {}
     for op in ops:
@@ -47,4 +47,4 @@ def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
 
 def make_policy(ops: Iterable[AnyOp], conf: Any) -> Policy:
     """Create the policy for the operations. conf: the configuration of the application `placement`."""
-    return Policy(rules(ops), conf, administrators=ADMINISTRATORS)
+    return Policy(build_rules(ops), conf, administrators=ADMINISTRATORS)

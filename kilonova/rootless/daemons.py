@@ -15,16 +15,16 @@ _RECORDS = PRIVATE / "daemons"
 _RESTART_INTERVAL = 1.0  # seconds from one start of a daemon to the next, at least
 
 
-def namespace_file(netns: str | None) -> Path:
+def get_namespace_file(netns: str | None) -> Path:
     """Return the file of a named network namespace, or of the outer network namespace for None."""
     return Path("/run/netns", netns) if netns else OUTER_NETWORK
 
 
-def _wanted(name: str) -> Path:
+def _get_spec_path(name: str) -> Path:
     return _RECORDS / f"{name}.json"
 
 
-def _record(name: str) -> Path:
+def _get_record_path(name: str) -> Path:
     return _RECORDS / f"{name}.process"
 
 
@@ -37,27 +37,29 @@ class Daemons:
         _RECORDS.mkdir(exist_ok=True)
 
     def ensure(self, name: str, argv: list[str], netns: str | None, env: dict[str, str]) -> None:
-        spec = {"argv": argv, "env": env, "netns": netns, "inode": namespace_file(netns).stat().st_ino}
+        spec = {"argv": argv, "env": env, "netns": netns, "inode": get_namespace_file(netns).stat().st_ino}
         with self._lock:
-            if not _wanted(name).exists() or json.loads(_wanted(name).read_text()) != spec:
-                self.end(name)
-                processes.write(_wanted(name), spec)
-            if not processes.running(_record(name)):
+            if not _get_spec_path(name).exists() or json.loads(_get_spec_path(name).read_text()) != spec:
+                self.stop(name)
+                processes.write_json(_get_spec_path(name), spec)
+            if not processes.find_running(_get_record_path(name)):
                 self._start(name)
 
-    def end(self, name: str) -> None:
+    def stop(self, name: str) -> None:
         with self._lock:
-            processes.end([processes.running(_record(name))])
-            for file in (_wanted(name), _record(name), self._layout.log(name)):
+            processes.terminate([processes.find_running(_get_record_path(name))])
+            for file in (_get_spec_path(name), _get_record_path(name), self._layout.get_log_path(name)):
                 file.unlink(missing_ok=True)
 
     def signal(self, name: str, number: int) -> None:
-        if process := processes.running(_record(name)):
+        if process := processes.find_running(_get_record_path(name)):
             process.signal(number)
 
-    def pids(self) -> dict[str, int]:
+    def get_pids(self) -> dict[str, int]:
         with self._lock:
-            by_name = {file.stem: processes.recorded(_record(file.stem)) for file in _RECORDS.glob("*.json")}
+            by_name = {
+                file.stem: processes.read_record(_get_record_path(file.stem)) for file in _RECORDS.glob("*.json")
+            }
         return {name: process.pid for name, process in by_name.items() if process}
 
     def supervise(self) -> None:
@@ -66,12 +68,12 @@ class Daemons:
         with self._lock:
             for name in [file.stem for file in _RECORDS.glob("*.json")]:
                 with suppress(OSError):
-                    last = processes.recorded(_record(name))
-                    if last is None or (not last.runs() and last.age() > _RESTART_INTERVAL):
+                    last = processes.read_record(_get_record_path(name))
+                    if last is None or (not last.is_running() and last.age() > _RESTART_INTERVAL):
                         self._start(name)
-                    processes.limit_log(self._layout.log(name))
+                    processes.limit_log(self._layout.get_log_path(name))
 
     def _start(self, name: str) -> None:
-        spec = json.loads(_wanted(name).read_text())
-        argv = ["nsenter", f"--net={namespace_file(spec['netns'])}", "--", *spec["argv"]]
-        processes.start(argv, _record(name), self._layout.log(name), os.environ | spec["env"])
+        spec = json.loads(_get_spec_path(name).read_text())
+        argv = ["nsenter", f"--net={get_namespace_file(spec['netns'])}", "--", *spec["argv"]]
+        processes.start(argv, _get_record_path(name), self._layout.get_log_path(name), os.environ | spec["env"])

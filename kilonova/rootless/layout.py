@@ -21,12 +21,12 @@ MOUNTS = PRIVATE / "mounts"
 """Holds the name of the original mount namespace. Programs such as `ip netns exec` run in a copy of it."""
 
 
-def search_path() -> str:
+def get_search_path() -> str:
     """Return PATH plus the sbin directories, which ordinary users often lack."""
     return os.environ.get("PATH", os.defpath) + ":/usr/local/sbin:/usr/sbin:/sbin"
 
 
-def seen_by(process: Process, path: Path) -> Path:
+def get_path_in_process(process: Process, path: Path) -> Path:
     """Return the /proc path through which outside code reads a file as `process` sees it."""
     return Path(f"/proc/{process.pid}/root{path}")
 
@@ -48,27 +48,27 @@ class Layout(NamedTuple):
         """A file that is visible only to the processes in this rootless namespace."""
         return PRIVATE / self.runtime_dir.name
 
-    def log(self, name: str) -> Path:
+    def get_log_path(self, name: str) -> Path:
         return self.directory / "logs" / f"{name}.log"
 
-    def record(self, name: str) -> Path:
+    def get_record_path(self, name: str) -> Path:
         return self.runtime_dir / f"{name}.process"
 
-    def members(self) -> list[Process]:
+    def list_members(self) -> list[Process]:
         """List all processes in the rootless namespace except the caller, whoever started them."""
         inside = []
         for pid in {int(name) for name in os.listdir("/proc") if name.isdigit()} - {os.getpid()}:
             with suppress(OSError):
                 process = processes.find(pid) if os.stat(f"/proc/{pid}").st_uid == os.getuid() else None
-                if process and seen_by(process, self.marker).exists():
+                if process and get_path_in_process(process, self.marker).exists():
                     inside.append(process)
         return inside
 
     def clear(self) -> None:
         """Terminate the uplink and all processes in the namespace, which destroys it, and remove the sockets."""
-        processes.end([processes.running(self.record("uplink"))])
+        processes.terminate([processes.find_running(self.get_record_path("uplink"))])
         for _ in range(5):  # a member may start another while it ends
-            if not (members := self.members()):
+            if not (members := self.list_members()):
                 break
-            processes.end(members)
+            processes.terminate(members)
         shutil.rmtree(self.runtime_dir, ignore_errors=True)

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.rootless import processes, uplink
-from kilonova.rootless.client import Yard
-from kilonova.rootless.layout import PRIVATE, search_path
+from kilonova.rootless.client import RootlessNamespace
+from kilonova.rootless.layout import PRIVATE, get_search_path
 
 EMULATOR: Final = "qemu-system-x86_64"
 MIGRATION_ADDRESS: Final = "127.0.0.1"
@@ -55,18 +55,18 @@ class Libvirtd:
         """The daemon's URI, for outside clients and for other daemons in a peer-to-peer migration."""
         return f"qemu+unix:///session?socket={self.socket}"
 
-    def answers(self) -> bool:
+    def is_listening(self) -> bool:
         with socket.socket(socket.AF_UNIX) as probe:
             return probe.connect_ex(str(self.socket)) == 0
 
 
-def start(namespace: Yard, name: str, number: int, home: Path, *, kvm: bool = False) -> Libvirtd:
+def start(namespace: RootlessNamespace, name: str, number: int, home: Path, *, kvm: bool = False) -> Libvirtd:
     """Start the daemon of the host with this name and number (from 1), unless it runs, and wait for its socket.
 
     `home` gets the folders `libvirt`, with the definitions and saved states of guests, and `cache`, with QEMU's logs.
     """
-    config, runtime, sockets = _folders(namespace, number)
-    if not runtime.exists() and not guests(
+    config, runtime, sockets = _get_folders(namespace, number)
+    if not runtime.exists() and not count_guests(
         namespace
     ):  # after a reboot, libvirt forgets the folders of the guests that ran
         for stale in list(home.glob("libvirt/qemu/**/domain-*/")):
@@ -76,61 +76,63 @@ def start(namespace: Yard, name: str, number: int, home: Path, *, kvm: bool = Fa
     _link(config, home.resolve())  # libvirt puts sockets below its configuration too
     _configure(home / "libvirt", name, number)
     _share_capabilities(home / "cache/libvirt/qemu/cache/capabilities", kvm)
-    namespace.run(["sh", "-ec", _HIDE, str(PRIVATE / "hidden"), *_not_to_probe(kvm)])
+    namespace.run(["sh", "-ec", _HIDE, str(PRIVATE / "hidden"), *_list_files_to_hide(kvm)])
     namespace.run(["nft", "-f", "-"], input=_MIGRATION_FIREWALL)
     folders = {
         "HOME": config,
         "XDG_CONFIG_HOME": config,
         "XDG_CACHE_HOME": config / "cache",
         "XDG_RUNTIME_DIR": runtime,
-        **_only_needed_drivers(namespace.runtime_dir / "drivers"),
+        **_restrict_drivers(namespace.runtime_dir / "drivers"),
     }
-    namespace.ensure(f"libvirtd-{name}", [*AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()})
-    daemon = of(namespace, number)
-    if not processes.wait_until(daemon.answers, _START_TIMEOUT):
-        raise namespace.start_failure(f"libvirtd-{name}")
+    namespace.ensure_daemon(
+        f"libvirtd-{name}", [*AS_USER, "libvirtd"], env={key: str(path) for key, path in folders.items()}
+    )
+    daemon = get_daemon(namespace, number)
+    if not processes.wait_until(daemon.is_listening, _START_TIMEOUT):
+        raise namespace.build_start_error(f"libvirtd-{name}")
     return daemon
 
 
-def of(namespace: Yard, number: int) -> Libvirtd:
+def get_daemon(namespace: RootlessNamespace, number: int) -> Libvirtd:
     """Return the socket paths of a host's libvirt daemon, whether or not it is running."""
-    _, runtime, sockets = _folders(namespace, number)
+    _, runtime, sockets = _get_folders(namespace, number)
     return Libvirtd(runtime / "libvirt/libvirt-sock", sockets)
 
 
-def keep_only(namespace: Yard, names: Collection[str]) -> None:
+def stop_others(namespace: RootlessNamespace, names: Collection[str]) -> None:
     """Stop the libvirt daemons of all hosts that are not in `names`."""
-    for daemon in namespace.daemons():
+    for daemon in namespace.list_daemons():
         if daemon.startswith("libvirtd-") and daemon.removeprefix("libvirtd-") not in names:
-            namespace.end(daemon)
+            namespace.stop_daemon(daemon)
 
 
-def end_all(namespace: Yard) -> None:
+def stop_all(namespace: RootlessNamespace) -> None:
     """Stop all libvirt daemons and their guests, and remove the guests' taps and sockets."""
-    keep_only(namespace, ())
+    stop_others(namespace, ())
     own, started = namespace.run(["readlink", "/proc/self/ns/user"]).strip(), []
-    for member in namespace.layout.members():
+    for member in namespace.layout.list_members():
         with suppress(OSError):  # it has just ended
             if os.readlink(f"/proc/{member.pid}/ns/user") != own:
                 started.append(member)
-    processes.end(started)
+    processes.terminate(started)
     taps = {link.get("ifname") for link in json.loads(namespace.run(["ip", "-json", "link", "show", "type", "tun"]))}
     namespace.run(["ip", "-batch", "-"], input="".join(f"link delete {tap}\n" for tap in taps - {None, uplink.DEVICE}))
     for folder in namespace.runtime_dir.glob("[rs][0-9]*"):
         shutil.rmtree(folder)
 
 
-def guests(namespace: Yard) -> int:
+def count_guests(namespace: RootlessNamespace) -> int:
     """Count the running and paused guests in the rootless namespace, without the supervisor or libvirt."""
     uuids = set()
-    for member in namespace.layout.members():
+    for member in namespace.layout.list_members():
         with suppress(OSError, ValueError):
             argv = Path(f"/proc/{member.pid}/cmdline").read_bytes().split(b"\0")
             uuids.add(argv[argv.index(b"-uuid") + 1])  # a guest that migrates has two processes
     return len(uuids)
 
 
-def _folders(namespace: Yard, number: int) -> list[Path]:
+def _get_folders(namespace: RootlessNamespace, number: int) -> list[Path]:
     """Return the short directory paths for a host's configuration, runtime state and guest sockets."""
     return [namespace.runtime_dir / f"{kind}{number}" for kind in "crs"]
 
@@ -157,7 +159,7 @@ def _configure(folder: Path, name: str, number: int) -> None:
             path.write_text(text)
 
 
-def _only_needed_drivers(folder: Path) -> dict[str, Path]:
+def _restrict_drivers(folder: Path) -> dict[str, Path]:
     """Return the environment that stops libvirtd from loading its device, network and container drivers."""
     installed = [
         directory for prefix in _DRIVER_FOLDERS if (directory := Path(prefix, "libvirt/connection-driver")).is_dir()
@@ -170,12 +172,14 @@ def _only_needed_drivers(folder: Path) -> dict[str, Path]:
     return {"LIBVIRT_DRIVER_DIR": folder}
 
 
-def _not_to_probe(kvm: bool) -> list[str]:
+def _list_files_to_hide(kvm: bool) -> list[str]:
     """List the unused emulators and devices to hide from libvirt, which takes seconds to probe each emulator.
 
     With a /dev/kvm that opens but does not work, it would even discard the result at every use.
     """
-    emulators = {file.resolve() for folder in search_path().split(":") for file in Path(folder).glob("qemu-system-*")}
+    emulators = {
+        file.resolve() for folder in get_search_path().split(":") for file in Path(folder).glob("qemu-system-*")
+    }
     others = [str(file) for file in emulators if file.is_file() and not file.name.startswith(EMULATOR)]
     return others + (["/dev/kvm"] if not kvm and os.path.exists("/dev/kvm") else [])
 

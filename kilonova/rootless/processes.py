@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 _POLL = 0.02  # seconds
-_LARGEST_LOG = 1 << 20  # bytes
+_MAX_LOG_BYTES = 1 << 20  # bytes
 _children: list[subprocess.Popen[bytes]] = []
 
 
@@ -26,7 +26,7 @@ class Process(NamedTuple):
     """Clock ticks since the machine booted."""
     boot: str
 
-    def runs(self) -> bool:
+    def is_running(self) -> bool:
         return find(self.pid) == self
 
     def age(self) -> float:
@@ -34,7 +34,7 @@ class Process(NamedTuple):
         return time.clock_gettime(time.CLOCK_BOOTTIME) - self.started / os.sysconf("SC_CLK_TCK")
 
     def signal(self, number: int) -> None:
-        if self.runs():
+        if self.is_running():
             with suppress(ProcessLookupError):
                 os.kill(self.pid, number)
 
@@ -51,7 +51,7 @@ def find(pid: int) -> Process | None:
     return Process(pid, started, Path("/proc/sys/kernel/random/boot_id").read_text().strip())
 
 
-def recorded(record: Path) -> Process | None:
+def read_record(record: Path) -> Process | None:
     """Return the process in a record file that `start` wrote, whether or not it is still running."""
     try:
         return Process(*json.loads(record.read_text()))
@@ -59,10 +59,10 @@ def recorded(record: Path) -> Process | None:
         return None
 
 
-def running(record: Path) -> Process | None:
+def find_running(record: Path) -> Process | None:
     """Return the process in a record file that `start` wrote, or None if it is no longer running."""
-    process = recorded(record)
-    return process if process and process.runs() else None
+    process = read_record(record)
+    return process if process and process.is_running() else None
 
 
 def start(argv: Sequence[str], record: Path, log: Path, env: Mapping[str, str], fds: Sequence[int] = ()) -> None:
@@ -84,11 +84,11 @@ def start(argv: Sequence[str], record: Path, log: Path, env: Mapping[str, str], 
     _children.append(child)
     assert child.stdin is not None
     with child.stdin as release:
-        write(record, find(child.pid))
+        write_json(record, find(child.pid))
         release.write(b"\n")
 
 
-def write(file: Path, value: object) -> None:
+def write_json(file: Path, value: object) -> None:
     """Atomically replace a file with a value encoded as JSON."""
     draft = file.with_name(file.name + ".new")
     draft.write_text(json.dumps(value))
@@ -103,13 +103,13 @@ def reap() -> None:
                 _children.remove(child)
 
 
-def end(processes: Iterable[Process | None], patience: float = 5) -> None:
+def terminate(processes: Iterable[Process | None], patience: float = 5) -> None:
     """Terminate processes and wait for them. Those that ignore SIGTERM for `patience` seconds are killed."""
     ending = [process for process in processes if process]
     for number in (signal.SIGTERM, signal.SIGKILL):
         for process in ending:
             process.signal(number)
-        wait_until(lambda: not any(process.runs() for process in ending), patience)
+        wait_until(lambda: not any(process.is_running() for process in ending), patience)
     reap()
 
 
@@ -124,11 +124,11 @@ def wait_until(done: Callable[[], object], seconds: float) -> bool:
 
 def limit_log(log: Path) -> None:
     """Truncate a log that exceeds 1 MiB, because a guest can flood its DHCP server's log."""
-    if log.stat().st_size > _LARGEST_LOG:
+    if log.stat().st_size > _MAX_LOG_BYTES:
         os.truncate(log, 0)
 
 
-def last_lines(log: Path) -> str:
+def read_last_lines(log: Path) -> str:
     """Return the end of a log, for an error message."""
     with suppress(OSError):
         return " ".join(log.read_text(errors="replace").splitlines()[-3:]) + f" (see {log})"

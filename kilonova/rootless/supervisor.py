@@ -24,7 +24,7 @@ from pathlib import Path
 
 from kilonova.core import stack_dump
 from kilonova.rootless import processes, uplink
-from kilonova.rootless.daemons import Daemons, namespace_file
+from kilonova.rootless.daemons import Daemons, get_namespace_file
 from kilonova.rootless.layout import MOUNTS, OUTER_NETWORK, PRIVATE, READY, Layout
 
 _CLONE_NEWNET = 0x40000000
@@ -40,7 +40,7 @@ _IPV4_SWITCHES = ("ip_forward", "conf/all/route_localnet", "conf/default/route_l
 def _enter(netns: str | None) -> None:
     """Move the calling thread, which ends with its request, to a named network namespace."""
     if netns:
-        with namespace_file(netns).open("rb") as namespace:
+        with get_namespace_file(netns).open("rb") as namespace:
             if _LIBC.setns(namespace.fileno(), _CLONE_NEWNET):
                 raise OSError(ctypes.get_errno(), f"cannot enter the network namespace {netns}")
 
@@ -66,7 +66,7 @@ def _connect(host: str, port: int, netns: str | None, timeout: float) -> socket.
     return connection
 
 
-def _link_events() -> socket.socket:
+def _open_link_events() -> socket.socket:
     events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
     events.bind((0, _RTMGRP_LINK))
     return events
@@ -88,16 +88,16 @@ def _prepare(layout: Layout) -> None:
     READY.write_text(str(processes.find(os.getpid())))
 
 
-class _Request(socketserver.StreamRequestHandler):
-    server: _Keeper
+class _RequestHandler(socketserver.StreamRequestHandler):
+    server: _Supervisor
 
     def handle(self) -> None:
         with suppress(ConnectionError):  # the client has gone
             self.wfile.write(b"\n")
             if line := self.rfile.readline():
-                self.wfile.write(json.dumps(self._answer(line)).encode())
+                self.wfile.write(json.dumps(self._build_response(line)).encode())
 
-    def _answer(self, line: bytes) -> dict[str, object]:
+    def _build_response(self, line: bytes) -> dict[str, object]:
         try:
             operation, arguments = json.loads(line)
             result = self.server.operations[operation](**arguments)
@@ -110,11 +110,11 @@ class _Request(socketserver.StreamRequestHandler):
         return {"result": result}
 
 
-class _Keeper(socketserver.ThreadingUnixStreamServer):
+class _Supervisor(socketserver.ThreadingUnixStreamServer):
     daemon_threads = True
 
     def __init__(self, layout: Layout, listener: socket.socket) -> None:
-        super().__init__("", _Request, bind_and_activate=False)
+        super().__init__("", _RequestHandler, bind_and_activate=False)
         self.socket.close()
         self.socket, self._layout, self._daemons = listener, layout, Daemons(layout)
         self._supervised = 0.0
@@ -122,11 +122,11 @@ class _Keeper(socketserver.ThreadingUnixStreamServer):
             "run": _run,
             "connect": _connect,
             "listen": _listen,
-            "link_events": _link_events,
+            "link_events": _open_link_events,
             "ensure": self._daemons.ensure,
-            "end": self._daemons.end,
+            "end": self._daemons.stop,
             "signal": self._daemons.signal,
-            "daemons": self._daemons.pids,
+            "daemons": self._daemons.get_pids,
             "identity": READY.read_text,
         }
         self._daemons.ensure("anchor", ["sleep", "infinity"], None, {})  # keeps the namespace alive
@@ -150,7 +150,7 @@ def main(directory: str, runtime_dir: str, listener: str) -> None:
     fcntl.flock(os.open(runtime_dir, os.O_RDONLY), fcntl.LOCK_SH)
     if not layout.marker.exists():
         _prepare(layout)
-    _Keeper(layout, socket.socket(fileno=int(listener))).serve_forever(_SUPERVISION_INTERVAL)
+    _Supervisor(layout, socket.socket(fileno=int(listener))).serve_forever(_SUPERVISION_INTERVAL)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import os
 import select
 
 from kilonova.rootless import processes
-from kilonova.rootless.layout import Layout, search_path
+from kilonova.rootless.layout import Layout, get_search_path
 
 DEVICE = "uplink0"
 NETWORK = "198.19.255.0/24"
@@ -18,13 +18,13 @@ NETWORK = "198.19.255.0/24"
 GATEWAY, NAME_SERVER, ADDRESS = "198.19.255.2", "198.19.255.3", "198.19.255.100"
 
 # slirp4netns would connect to these for a guest: the machine's loopback, and the metadata service of its own cloud.
-_NEVER = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16")
+_BLOCKED_NETWORKS = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16")
 IP_COMMANDS = f"""\
 tuntap add {DEVICE} mode tap
 address add {ADDRESS}/24 dev {DEVICE}
 link set {DEVICE} up
 route add default via {GATEWAY}
-""" + "".join(f"route add unreachable {network} metric 9999\n" for network in _NEVER)
+""" + "".join(f"route add unreachable {network} metric 9999\n" for network in _BLOCKED_NETWORKS)
 
 _START_TIMEOUT = 30  # seconds
 
@@ -42,10 +42,16 @@ def _start(layout: Layout, supervisor_pid: int, *options: str) -> bool:
     argv += [f"--ready-fd={writing}", str(supervisor_pid), DEVICE]
     with open(reading, "rb", buffering=0) as ready:
         with open(writing, "wb"):
-            processes.start(argv, layout.record("uplink"), layout.log("uplink"), {"PATH": search_path()}, [writing])
+            processes.start(
+                argv,
+                layout.get_record_path("uplink"),
+                layout.get_log_path("uplink"),
+                {"PATH": get_search_path()},
+                [writing],
+            )
         poll = select.poll()
         poll.register(ready, select.POLLIN)
         if poll.poll(_START_TIMEOUT * 1000) and ready.read(1):
             return True
-    processes.end([processes.running(layout.record("uplink"))])
+    processes.terminate([processes.find_running(layout.get_record_path("uplink"))])
     return False

@@ -13,42 +13,48 @@ from kilonova.core import clock
 from kilonova.scheduler import group_policies, host_list
 from kilonova.scheduler.candidate_query import query_candidates
 from kilonova.scheduler.candidates import VERSION, Candidates
-from kilonova.scheduler.explain.no_candidates import shortage
+from kilonova.scheduler.explain.no_candidates import explain_shortage
 from kilonova.scheduler.host_list import HostList
-from kilonova.scheduler.host_lists import HostLists
+from kilonova.scheduler.host_lists import HostListCache
 from kilonova.scheduler.host_state import HostActivity, HostState, build_states
-from kilonova.scheduler.parts import Pipeline, plugin_names
+from kilonova.scheduler.parts import Pipeline, get_plugin_names
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.resource_request import UNLIMITED_HINTS, to_query
-from kilonova.scheduler.stages import destination_cell, no_valid_host, pin_destination, requested_host, target_nodes
+from kilonova.scheduler.stages import (
+    build_no_valid_host,
+    find_target_nodes,
+    get_destination_cell,
+    get_requested_host,
+    pin_destination,
+)
 from kilonova.scheduler.topology import with_devices, with_offers
 from kilonova.scheduler.trace import Trace
 
 LOG = logging.getLogger(__name__)
 
 
-def candidate_hosts(
+def find_candidate_hosts(
     pipeline: Pipeline, request: Request, activity: HostActivity, trace: Trace
 ) -> tuple[Request, Candidates, list[HostState]]:
     """Run the request filters, query Placement and build the state of each candidate host.
 
     Returns the request with an up-to-date snapshot, the allocation candidates and the host states.
     """
-    if _queries_devices(request):
+    if _uses_pci_in_placement(request):
         request = replace(request, spec=with_devices(request.spec))
-    group_policies.check(request.group, plugin_names(pipeline))
+    group_policies.check(request.group, get_plugin_names(pipeline))
     with trace.timed("request filters"):
-        additions = _request_filters(pipeline, request, trace)
+        additions = _run_request_filters(pipeline, request, trace)
     with trace.timed("candidates"):
-        request, candidates = _candidates(pipeline, request, additions, trace)
+        request, candidates = _fetch_candidates(pipeline, request, additions, trace)
     with trace.timed("host states"):
-        states = _host_states(request, candidates, activity, trace)
+        states = _build_host_states(request, candidates, activity, trace)
     return request, candidates, states
 
 
-def _request_filters(pipeline: Pipeline, request: Request, trace: Trace) -> Additions:
+def _run_request_filters(pipeline: Pipeline, request: Request, trace: Trace) -> Additions:
     total = Additions()
     for row in pipeline.request_filters:
         if not row.enabled(request.settings):
@@ -63,17 +69,19 @@ def _request_filters(pipeline: Pipeline, request: Request, trace: Trace) -> Addi
     return total
 
 
-def _candidates(pipeline: Pipeline, request: Request, additions: Additions, trace: Trace) -> tuple[Request, Candidates]:
+def _fetch_candidates(
+    pipeline: Pipeline, request: Request, additions: Additions, trace: Trace
+) -> tuple[Request, Candidates]:
     """Query Placement and return the candidates, with a request whose snapshot includes their hosts.
 
     Raises NoValidHost if there are no candidates.
     """
     spec, snapshot = request.spec, request.snapshot
-    host, node, cell = requested_host(spec)
+    host, node, cell = get_requested_host(spec)
     if (host or node) and not snapshot.nodes(host, node, cell):
         snapshot = pipeline.find_hosts(snapshot, ())
         request = replace(request, snapshot=snapshot)
-    targets = target_nodes(spec, snapshot)
+    targets = find_target_nodes(spec, snapshot)
     if len(targets) == 1:
         request = replace(request, spec=pin_destination(spec, targets[0]))
     destination = spec.requested_destination
@@ -90,37 +98,39 @@ def _candidates(pipeline: Pipeline, request: Request, additions: Additions, trac
         in_tree=targets[0].uuid if len(targets) == 1 else None,
         limit=None if unlimited else request.settings.max_placement_results,
     )
-    return _read(pipeline, request, response, trace)
+    return _read_response(pipeline, request, response, trace)
 
 
-def _read(pipeline: Pipeline, request: Request, response: Answer | None, trace: Trace) -> tuple[Request, Candidates]:
+def _read_response(
+    pipeline: Pipeline, request: Request, response: Answer | None, trace: Trace
+) -> tuple[Request, Candidates]:
     """Parse Placement's full response and load any missing hosts.
 
     Raises NoValidHost if there are no candidates.
     """
     if response is None:
-        raise no_valid_host(trace, 1, 0)
+        raise build_no_valid_host(trace, 1, 0)
     if not response.allocation_requests:
         LOG.info(
             "Got no allocation candidates from the Placement API. This could be due to insufficient resources or a "
             "temporary occurrence as compute nodes start up."
         )
-        trace.shortage = shortage(trace.query, request.snapshot)
-        raise no_valid_host(trace, 1, 0)
-    candidates = _parsed(request, response, trace)
+        trace.shortage = explain_shortage(trace.query, request.snapshot)
+        raise build_no_valid_host(trace, 1, 0)
+    candidates = _parse_candidates(request, response, trace)
     trace.candidates = len(response.allocation_requests)
-    return _with_hosts(pipeline, request, candidates.usages), candidates
+    return _load_missing_hosts(pipeline, request, candidates.usages), candidates
 
 
-def _parsed(request: Request, response: Answer, trace: Trace) -> Candidates:
+def _parse_candidates(request: Request, response: Answer, trace: Trace) -> Candidates:
     try:
-        return Candidates(response, keep_all=_queries_devices(request))
+        return Candidates(response, keep_all=_uses_pci_in_placement(request))
     except msgspec.MsgspecError as error:
         LOG.error("Failed to parse Placement's response to the query %s: %s", trace.query, error)
-        raise no_valid_host(trace, 1, 0) from error
+        raise build_no_valid_host(trace, 1, 0) from error
 
 
-def _with_hosts(pipeline: Pipeline, request: Request, usages: Mapping[str, object]) -> Request:
+def _load_missing_hosts(pipeline: Pipeline, request: Request, usages: Mapping[str, object]) -> Request:
     """Return the request with a snapshot that includes every compute node among the given providers."""
     if usages.keys() <= request.snapshot.hosts.keys():
         return request
@@ -128,24 +138,26 @@ def _with_hosts(pipeline: Pipeline, request: Request, usages: Mapping[str, objec
     return replace(request, snapshot=pipeline.find_hosts(request.snapshot, unknown))
 
 
-def _queries_devices(request: Request) -> bool:
+def _uses_pci_in_placement(request: Request) -> bool:
     """Return whether the allocation candidates query includes the request's PCI devices."""
     return request.settings.pci_in_placement and bool(request.spec.pci_requests)
 
 
-def _host_states(request: Request, candidates: Candidates, activity: HostActivity, trace: Trace) -> list[HostState]:
+def _build_host_states(
+    request: Request, candidates: Candidates, activity: HostActivity, trace: Trace
+) -> list[HostState]:
     states = build_states(request.snapshot, candidates.usages, activity)
-    if cell := destination_cell(request.spec):
+    if cell := get_destination_cell(request.spec):
         states = [state for state in states if state.cell_uuid == cell]
-    if _queries_devices(request):
+    if _uses_pci_in_placement(request):
         states = with_offers(states, request.spec, candidates)
     trace.hosts = tuple([state.row.host for state in states])
     trace.dropped_by = bytearray(len(states))
     return states
 
 
-def listed_hosts(
-    pipeline: Pipeline, lists: HostLists, request: Request, activity: HostActivity, trace: Trace, *, renew: bool
+def get_host_list(
+    pipeline: Pipeline, lists: HostListCache, request: Request, activity: HostActivity, trace: Trace, *, renew: bool
 ) -> tuple[Request, HostList]:
     """Return the filtered and weighed hosts for a request, reusing the cached list of identical requests.
 
@@ -153,35 +165,35 @@ def listed_hosts(
     cached. Raises NoValidHost if there are no candidates.
     """
     with trace.timed("request filters"):
-        additions = _request_filters(pipeline, request, trace)
+        additions = _run_request_filters(pipeline, request, trace)
     trace.query = to_query(request.spec, additions, limit=request.settings.max_placement_results)
-    key = lists.kind(trace.query, request)
+    key = lists.build_key(trace.query, request)
     cached = None if renew else lists.get(key)
-    response = _changes(lists, None if cached is None else cached.position, trace)
+    response = _fetch_changes(lists, None if cached is None else cached.position, trace)
     hosts = None
     if cached is not None and response is not None and response.changed is not None:
-        request, hosts = _updated(pipeline, cached, request, activity, response, trace)
+        request, hosts = _update_host_list(pipeline, cached, request, activity, response, trace)
         if hosts is None:
-            response = _changes(lists, None, trace)
+            response = _fetch_changes(lists, None, trace)
     if hosts is None:
-        request, hosts = _made(pipeline, request, activity, response, trace)
-    lists.keep(key, hosts)
+        request, hosts = _build_host_list(pipeline, request, activity, response, trace)
+    lists.put(key, hosts)
     return request, hosts
 
 
-def _changes(lists: HostLists, since: int | None, trace: Trace) -> Answer | None:
+def _fetch_changes(lists: HostListCache, since: int | None, trace: Trace) -> Answer | None:
     with trace.timed("candidates"):
         return lists.client.get_candidate_changes(trace.query, since, VERSION)
 
 
-def _updated(
+def _update_host_list(
     pipeline: Pipeline, cached: HostList, request: Request, activity: HostActivity, response: Answer, trace: Trace
 ) -> tuple[Request, HostList | None]:
     """Apply Placement's changes to a cached host list; the returned list is None if it must be rebuilt."""
     with trace.timed("host states"):
-        candidates = _parsed(request, response, trace)
-        request = _with_hosts(pipeline, request, candidates.usages)
-        hosts = cached.updated(pipeline.filters, pipeline.weighers, request, activity, response, candidates)
+        candidates = _parse_candidates(request, response, trace)
+        request = _load_missing_hosts(pipeline, request, candidates.usages)
+        hosts = cached.refresh(pipeline.filters, pipeline.weighers, request, activity, response, candidates)
     if hosts is None:
         return request, None
     trace.candidates, trace.listed_at, trace.looked_at = len(hosts.states), hosts.made_at, hosts.looked_at
@@ -196,17 +208,17 @@ def _updated(
     return request, hosts
 
 
-def _made(
+def _build_host_list(
     pipeline: Pipeline, request: Request, activity: HostActivity, response: Answer | None, trace: Trace
 ) -> tuple[Request, HostList]:
     """Build a new host list from Placement's full response. Raises NoValidHost if there are no candidates."""
     with trace.timed("candidates"):
-        request, candidates = _read(pipeline, request, response, trace)
+        request, candidates = _read_response(pipeline, request, response, trace)
     with trace.timed("host states"):
         states = build_states(request.snapshot, candidates.usages, activity)
     position = None if response is None else response.position
     with trace.timed("filters"):
-        hosts = host_list.make(
+        hosts = host_list.build(
             pipeline.filters, pipeline.weighers, request, activity, candidates, states, position, trace
         )
     return request, hosts

@@ -37,10 +37,10 @@ def query_candidates(
         return query, response
     LOG.debug("Also querying for VCPU, because hosts of an older release report pinned CPUs as VCPU")
     fallback = to_query(spec, additions, in_tree=in_tree, limit=limit, pinned=False)
-    return query, _merged(response, client.get_allocation_candidates(fallback, VERSION))
+    return query, _merge_responses(response, client.get_allocation_candidates(fallback, VERSION))
 
 
-def _merged(first: Answer | None, second: Answer | None) -> Answer | None:
+def _merge_responses(first: Answer | None, second: Answer | None) -> Answer | None:
     if first is None or second is None:
         return first or second
     return Answer(

@@ -29,8 +29,8 @@ class _Mappings(msgspec.Struct, gc=False):
     mappings: dict[str, list[str]] = {}
 
 
-_providers = msgspec.json.Decoder(_Providers).decode
-_mappings = msgspec.json.Decoder(_Mappings).decode
+_decode_providers = msgspec.json.Decoder(_Providers).decode
+_decode_mappings = msgspec.json.Decoder(_Mappings).decode
 
 
 class Candidates:
@@ -45,12 +45,12 @@ class Candidates:
         self._first: dict[str, msgspec.Raw] = {
             uuid: request
             for request in reversed(response.allocation_requests)  # later entries overwrite, so the first one stays
-            for uuid in _providers(request).allocations
+            for uuid in _decode_providers(request).allocations
         }
         self._all: dict[str, list[msgspec.Raw]] = {}
         if keep_all:
             for request in response.allocation_requests:
-                for uuid in _providers(request).allocations:
+                for uuid in _decode_providers(request).allocations:
                     self._all.setdefault(uuid, []).append(request)
         self._summaries = response.provider_summaries
         self.usages: Mapping[str, Mapping[str, ProviderUsage]] = {
@@ -59,7 +59,7 @@ class Candidates:
             if summary.root_provider_uuid in (uuid, None)
         }
 
-    def updated(self, changed: Iterable[str], newer: Candidates) -> Candidates:
+    def with_changes(self, changed: Iterable[str], newer: Candidates) -> Candidates:
         """Return a copy in which the provider trees with the `changed` roots are replaced by the data in `newer`."""
         merged = copy(self)
         requests, usages = dict(self._first), dict(self.usages)
@@ -71,7 +71,7 @@ class Candidates:
         merged.usages = {**usages, **newer.usages}
         return merged
 
-    def usage(self, provider: str) -> Mapping[str, ProviderUsage]:
+    def get_usage(self, provider: str) -> Mapping[str, ProviderUsage]:
         """Return a root or nested provider's usage by resource class; empty if the response does not list it."""
         summary = self._summaries.get(provider)
         return {} if summary is None else summary.resources
@@ -80,13 +80,13 @@ class Candidates:
         """Return whether some allocation request allocates from this provider."""
         return provider in self._first
 
-    def request(self, provider: str, number: int = 0) -> str:
+    def get_allocation_request(self, provider: str, number: int = 0) -> str:
         """Return the provider's allocation request at index `number` as JSON. Raises KeyError for unknown providers."""
         return bytes(self._all[provider][number] if number else self._first[provider]).decode()
 
-    def mappings(self, provider: str) -> list[Mapping[str, list[str]]]:
+    def list_mappings(self, provider: str) -> list[Mapping[str, list[str]]]:
         """Return the mapping from request group to providers for each allocation request of the provider.
 
         Empty unless `keep_all` was set.
         """
-        return [_mappings(request).mappings for request in self._all.get(provider, ())]
+        return [_decode_mappings(request).mappings for request in self._all.get(provider, ())]

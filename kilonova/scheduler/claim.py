@@ -55,7 +55,7 @@ class PlacementClient(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class ClaimAttempt:
     """One attempt to claim a host for a server.
 
     index: the host's position in the list of host states. taken: whether the claim succeeded.

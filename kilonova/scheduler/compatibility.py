@@ -10,7 +10,7 @@ from datetime import datetime
 from kilonova.clients.placement import ProviderUsage
 from kilonova.scheduler.aggregate_values import aggregate_override
 from kilonova.scheduler.group_members import PlacedMembers
-from kilonova.scheduler.host_state import HostActivity, HostState, Snapshot, UnreportedClaims, build_states
+from kilonova.scheduler.host_state import HostActivity, HostSnapshot, HostState, UnreportedClaims, build_states
 from kilonova.scheduler.request import GroupState
 
 
@@ -37,7 +37,7 @@ Group.register(GroupState)
 
 
 def states_of(
-    snapshot: Snapshot,
+    snapshot: HostSnapshot,
     usages: Mapping[str, Mapping[str, ProviderUsage]],
     activity: HostActivity | Mapping[str, UnreportedClaims] | None = None,
     is_fresh: Callable[[datetime | None], bool] | None = None,

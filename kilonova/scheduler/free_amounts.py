@@ -9,15 +9,15 @@ import msgspec
 from kilonova.clients.placement import ProviderUsage
 
 
-class _Part(msgspec.Struct, gc=False):
+class _ProviderAllocation(msgspec.Struct, gc=False):
     resources: dict[str, int]
 
 
-class _Request(msgspec.Struct, gc=False):
-    allocations: dict[str, _Part]
+class _AllocationRequest(msgspec.Struct, gc=False):
+    allocations: dict[str, _ProviderAllocation]
 
 
-_request = msgspec.json.Decoder(_Request).decode
+_decode_request = msgspec.json.Decoder(_AllocationRequest).decode
 
 
 class FreeAmounts:
@@ -38,7 +38,7 @@ class FreeAmounts:
         if amounts is None:
             amounts = self._parsed[request] = [
                 ((uuid, name), amount)
-                for uuid, part in _request(request).allocations.items()
+                for uuid, part in _decode_request(request).allocations.items()
                 for name, amount in part.resources.items()
             ]
         if not all(self._fits(key, amount) for key, amount in amounts):

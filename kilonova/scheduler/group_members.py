@@ -32,11 +32,11 @@ class PlacedMembers(frozenset[tuple[str, str]]):
     __hash__ = frozenset.__hash__
 
     @cached_property
-    def _host_of(self) -> dict[str, str]:
+    def _host_by_member(self) -> dict[str, str]:
         return dict(sorted(super().__iter__(), reverse=True))
 
     def __eq__(self, other: object) -> bool:
-        return self._host_of == other if isinstance(other, Mapping) else super().__eq__(other)
+        return self._host_by_member == other if isinstance(other, Mapping) else super().__eq__(other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
@@ -45,23 +45,23 @@ class PlacedMembers(frozenset[tuple[str, str]]):
         return map(PlacedMember, super().__iter__())
 
     def __contains__(self, item: object) -> bool:
-        return item in self._host_of if isinstance(item, str) else super().__contains__(item)
+        return item in self._host_by_member if isinstance(item, str) else super().__contains__(item)
 
     def __getitem__(self, member: str | PlacedMember) -> str:
-        return member[1] if isinstance(member, PlacedMember) else self._host_of[member]
+        return member[1] if isinstance(member, PlacedMember) else self._host_by_member[member]
 
     def get(self, member: str | PlacedMember, default: str | None = None) -> str | None:
         """Return the host of a member, or `default` if it has none."""
-        return member[1] if isinstance(member, PlacedMember) else self._host_of.get(member, default)
+        return member[1] if isinstance(member, PlacedMember) else self._host_by_member.get(member, default)
 
     def keys(self) -> KeysView[str]:
         """Return the members that have a host."""
-        return self._host_of.keys()
+        return self._host_by_member.keys()
 
     def values(self) -> ValuesView[str]:
         """Return one host for each member."""
-        return self._host_of.values()
+        return self._host_by_member.values()
 
     def items(self) -> ItemsView[str, str]:
         """Return (member, host) pairs with one host for each member."""
-        return self._host_of.items()
+        return self._host_by_member.items()

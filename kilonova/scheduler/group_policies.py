@@ -24,7 +24,7 @@ POLICY_PLUGINS: Final = {
 """Policy to (option that enables its plug-in, name of the plug-in)."""
 
 
-def enforcing_filters(group: GroupState | None, filters: Sequence[Filter]) -> Sequence[Filter]:
+def get_enforcing_filters(group: GroupState | None, filters: Sequence[Filter]) -> Sequence[Filter]:
     """Return the filter that enforces the group's policy, if there is one: it runs even for a forced host."""
     plugin = POLICY_PLUGINS[group.policy][1] if group is not None and group.policy in POLICY_PLUGINS else None
     return [row for row in filters if row.name == plugin]

@@ -66,7 +66,7 @@ def pins_all_cpus(spec: RequestSpec) -> bool:
     return setting(spec, "hw:cpu_policy") == "dedicated"
 
 
-def _pinned_cpus(spec: RequestSpec) -> Need:
+def _get_pinned_cpu_need(spec: RequestSpec) -> Need:
     if setting(spec, "hw:cpu_policy") not in ("dedicated", "mixed"):
         return NOTHING
     flavor = spec.flavor
@@ -77,7 +77,7 @@ def _pinned_cpus(spec: RequestSpec) -> Need:
     return Need({"PCPU": topology.dedicated_cpus} | ({"VCPU": floating} if floating else {}))
 
 
-def _threads(spec: RequestSpec) -> Need:
+def _get_thread_policy_need(spec: RequestSpec) -> Need:
     policy = setting(spec, "hw:cpu_thread_policy")
     trait = frozenset({"HW_CPU_HYPERTHREADING"})
     if policy == "isolate":
@@ -93,14 +93,14 @@ _ENCRYPTION = {
 }
 
 
-def _encrypted_memory(spec: RequestSpec) -> Need:
+def _get_memory_encryption_need(spec: RequestSpec) -> Need:
     if not is_enabled(spec, "hw:mem_encryption"):
         return NOTHING
     model = setting(spec, "hw:mem_encryption_model") or "amd-sev"
     return Need({"MEM_ENCRYPTION_CONTEXT": 1}, frozenset({_ENCRYPTION.get(model, _ENCRYPTION["amd-sev"])}))
 
 
-def _persistent_memory(spec: RequestSpec) -> Need:
+def _get_pmem_need(spec: RequestSpec) -> Need:
     labels = spec.flavor.extra_specs.get("hw:pmem")
     if not labels:
         return NOTHING
@@ -108,7 +108,7 @@ def _persistent_memory(spec: RequestSpec) -> Need:
     return Need({f"CUSTOM_PMEM_NAMESPACE_{label}": amount for label, amount in counted.items()})
 
 
-def _tpm(spec: RequestSpec) -> Need:
+def _get_tpm_need(spec: RequestSpec) -> Need:
     version = setting(spec, "hw:tpm_version")
     if version is None:
         return NOTHING
@@ -116,39 +116,39 @@ def _tpm(spec: RequestSpec) -> Need:
     return requires(f"COMPUTE_SECURITY_TPM_{version.replace('.', '_')}", f"COMPUTE_SECURITY_TPM_{model}")
 
 
-def _pci_affinity(spec: RequestSpec) -> Need:
+def _get_pci_affinity_need(spec: RequestSpec) -> Need:
     socket = setting(spec, "hw:pci_numa_affinity_policy") == "socket"
     return requires("COMPUTE_SOCKET_PCI_NUMA_AFFINITY") if socket else NOTHING
 
 
-def _secure_boot(spec: RequestSpec) -> Need:
+def _get_secure_boot_need(spec: RequestSpec) -> Need:
     return requires("COMPUTE_SECURITY_UEFI_SECURE_BOOT") if setting(spec, "os:secure_boot") == "required" else NOTHING
 
 
 _ADDRESS_SPACES = {"passthrough": "COMPUTE_ADDRESS_SPACE_PASSTHROUGH", "emulate": "COMPUTE_ADDRESS_SPACE_EMULATED"}
 
 
-def _address_space(spec: RequestSpec) -> Need:
+def _get_address_space_need(spec: RequestSpec) -> Need:
     trait = _ADDRESS_SPACES.get(setting(spec, "hw:maxphysaddr_mode") or "")
     return requires(trait) if trait else NOTHING
 
 
-def _stateless_firmware(spec: RequestSpec) -> Need:
+def _get_stateless_firmware_need(spec: RequestSpec) -> Need:
     properties = spec.image.properties
     stateless = str(properties.get("hw_firmware_stateless", "")).lower() in _TRUE
     uefi = properties.get("hw_firmware_type") == "uefi"
     return requires("COMPUTE_SECURITY_STATELESS_FIRMWARE") if stateless and uefi else NOTHING
 
 
-_PINNING: tuple[Callable[[RequestSpec], Need], ...] = (_pinned_cpus, _threads)
+_PINNING: tuple[Callable[[RequestSpec], Need], ...] = (_get_pinned_cpu_need, _get_thread_policy_need)
 _FEATURES: tuple[Callable[[RequestSpec], Need], ...] = (
-    _encrypted_memory,
-    _persistent_memory,
-    _tpm,
-    _pci_affinity,
-    _secure_boot,
-    _address_space,
-    _stateless_firmware,
+    _get_memory_encryption_need,
+    _get_pmem_need,
+    _get_tpm_need,
+    _get_pci_affinity_need,
+    _get_secure_boot_need,
+    _get_address_space_need,
+    _get_stateless_firmware_need,
 )
 
 

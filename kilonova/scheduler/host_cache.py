@@ -24,7 +24,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.queries import host_states as queries
 from kilonova.db.queries import servers as server_rows
 from kilonova.db.queries.host_states import HostRow
-from kilonova.scheduler.host_state import Aggregates, Snapshot, UnreportedClaims
+from kilonova.scheduler.host_state import Aggregates, HostSnapshot, UnreportedClaims
 from kilonova.sql.transient_errors import is_local, log_failure
 
 LOG = logging.getLogger(__name__)
@@ -35,11 +35,11 @@ OVERLAP = timedelta(seconds=10)
 """Rows changed up to this long before the last check are read again: the clocks of writers differ, and a row gets its
 time stamp before it is committed.
 """
-UNREPORTED_FOR = timedelta(seconds=120)
+UNREPORTED_CLAIM_TTL = timedelta(seconds=120)
 """An unreported claim expires after this time: the build may have failed before it reached the host."""
 
 
-class _Cell:
+class _CellCache:
     """The cached rows of one cell."""
 
     def __init__(self) -> None:
@@ -81,7 +81,7 @@ class HostCache:
     def __init__(self, databases: Databases) -> None:
         self._databases = databases
         self._lock = threading.Lock()
-        self._cells: dict[str, _Cell] = {}
+        self._cells: dict[str, _CellCache] = {}
         self._aggregates = Aggregates()
         self._aggregate_mark: queries.ChangeMarker = ()
         self._checked = float("-inf")
@@ -89,7 +89,7 @@ class HostCache:
         self._stale: set[str] = set()  # names of hosts to be read before the next request
         self._unknown: frozenset[str] = frozenset()  # providers that only Placement has
         self._serviceless: dict[str, set[tuple[str, str]]] = {}  # cell to (host, node) without a compute service
-        self._snapshot = Snapshot({}, {}, Aggregates())
+        self._snapshot = HostSnapshot({}, {}, Aggregates())
         self._unreported: dict[str, UnreportedClaims] = {}
 
     def invalidate(self, hosts: Sequence[str]) -> None:
@@ -101,7 +101,7 @@ class HostCache:
                 for cell in self._cells.values():
                     cell.loaded = float("-inf")
 
-    def snapshot(self) -> Snapshot:
+    def get_snapshot(self) -> HostSnapshot:
         """Return the current snapshot of all hosts, refreshing the cache first if a refresh is due."""
         with self._lock:
             changed, self._interrupted = self._interrupted, True
@@ -118,7 +118,7 @@ class HostCache:
             self._interrupted = False
             return self._snapshot
 
-    def find_hosts(self, snapshot: Snapshot, providers: Iterable[str]) -> Snapshot:
+    def find_hosts(self, snapshot: HostSnapshot, providers: Iterable[str]) -> HostSnapshot:
         """Refresh the cache to find providers that are missing from `snapshot`, and return the new snapshot.
 
         With no providers it always refreshes. Providers that no compute service reports are remembered and do not cause
@@ -143,7 +143,7 @@ class HostCache:
             self._unknown = missing
             return self._snapshot
 
-    def unreported(self) -> Mapping[str, UnreportedClaims]:
+    def get_unreported_claims(self) -> Mapping[str, UnreportedClaims]:
         """Return the claims that the compute node rows do not reflect yet, by provider uuid."""
         with self._lock:
             return dict(self._unreported)
@@ -162,16 +162,16 @@ class HostCache:
                     claims = UnreportedClaims(now)
                 self._unreported[uuid] = claims.plus(flavor, now, guest)
 
-    def hosts_of(self, servers: Iterable[str]) -> dict[str, str]:
+    def get_server_hosts(self, servers: Iterable[str]) -> dict[str, str]:
         """Return the host of each given server; servers without a host are omitted."""
         uuids, host_by_server = sorted(set(servers)), dict[str, str]()
-        for uuid in self._cell_uuids() if uuids else ():
+        for uuid in self._list_cell_uuids() if uuids else ():
             with skip_unreadable_cell(uuid):
                 hosts = server_rows.get_hosts(self._databases.database(uuid), uuids)
                 host_by_server |= {server: host for server, host in hosts.items() if host is not None}
         return host_by_server
 
-    def _cell_uuids(self) -> list[str]:
+    def _list_cell_uuids(self) -> list[str]:
         with self._lock:
             return list(self._cells)
 
@@ -191,15 +191,15 @@ class HostCache:
             del self._cells[uuid]
             changed = True
         for uuid in uuids:
-            cell = self._cells.get(uuid) or _Cell()
-            self._cells[uuid] = _Cell()  # stays empty if the cell cannot be read
+            cell = self._cells.get(uuid) or _CellCache()
+            self._cells[uuid] = _CellCache()  # stays empty if the cell cannot be read
             with skip_unreadable_cell(uuid):
                 changed = self._refresh_cell(uuid, cell, now) or changed
                 self._cells[uuid] = cell
             changed = changed or self._cells[uuid] is not cell
         return changed
 
-    def _refresh_cell(self, uuid: str, cell: _Cell, now: float) -> bool:
+    def _refresh_cell(self, uuid: str, cell: _CellCache, now: float) -> bool:
         database = self._databases.database(uuid)
         seen = queries.get_agent_heartbeats(database)
         changed = seen != cell.seen
@@ -210,7 +210,7 @@ class HostCache:
             now - cell.loaded >= RELOAD_EVERY
             or cell.newest is None
             or before is None
-            or _counts(mark) != _counts(cell.mark)
+            or _get_row_counts(mark) != _get_row_counts(cell.mark)
         ):
             updated = cell.update(queries.list_hosts(database, uuid), tuple(cell.uuid_of))
             cell.loaded = now
@@ -244,20 +244,20 @@ class HostCache:
 
     def _expire_unreported(self) -> None:
         """Drop claims that have expired or that the compute node row now reflects."""
-        oldest, hosts = clock.utcnow() - UNREPORTED_FOR, self._snapshot.hosts
+        oldest, hosts = clock.utcnow() - UNREPORTED_CLAIM_TTL, self._snapshot.hosts
         self._unreported = {
             uuid: claims
             for uuid, claims in self._unreported.items()
             if claims.at >= oldest and not ((row := hosts.get(uuid)) is not None and row.changed_at > claims.at)
         }
 
-    def _build_snapshot(self) -> Snapshot:
+    def _build_snapshot(self) -> HostSnapshot:
         hosts: dict[str, HostRow] = {}
         seen: dict[str, datetime] = {}
         for cell in self._cells.values():
             hosts.update(cell.hosts)
             seen.update(cell.seen)
-        return Snapshot(hosts, seen, self._aggregates)
+        return HostSnapshot(hosts, seen, self._aggregates)
 
 
 def _warn_about_disk(row: HostRow) -> None:
@@ -283,6 +283,6 @@ def skip_unreadable_cell(cell: str) -> Iterator[None]:
         log_failure(LOG, error, "Failed to get the computes of cell %s", cell)
 
 
-def _counts(mark: queries.ChangeMarker) -> tuple[object, ...]:
+def _get_row_counts(mark: queries.ChangeMarker) -> tuple[object, ...]:
     """Return the row counts in a change marker from `queries.host_mark`, which are every third value."""
     return tuple(mark[::3])

@@ -19,7 +19,7 @@ from msgspec.structs import replace as change
 from kilonova.clients import placement
 from kilonova.core import clock
 from kilonova.scheduler.candidates import Candidates
-from kilonova.scheduler.host_state import HostActivity, HostState, Snapshot, build_states, liveness
+from kilonova.scheduler.host_state import HostActivity, HostSnapshot, HostState, build_states, liveness
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Check, Filter, Weigher
 from kilonova.scheduler.request import Request, SchedulingContext
@@ -28,23 +28,23 @@ from kilonova.scheduler.trace import FilterResult, Trace
 from kilonova.scheduler.verdict import Verdict, fail
 from kilonova.scheduler.weighing import Ranking
 
-LASTS = 60.0
+MAX_AGE = 60.0
 """Maximum age of a list in seconds; an older list is rebuilt instead of updated."""
 COMPARE_EVERY = 1.0
 """Seconds after which all hosts are compared with their rows again, because a service can go down without a change."""
-_FEW = 20
+_MIN_UPDATE_LIMIT = 20
 """A list is updated incrementally if at most this many hosts have changed, or at most a quarter of the list."""
 
 WITHDRAWN = "allocation candidates"
 """The filter name under which a decision reports hosts that have stopped being candidates since the list was built."""
 _NOT_OFFERED = fail("it is no candidate any more: its resources, traits, aggregates or service have changed")
 
-Refusal = tuple[int, Verdict]
+FilterRejection = tuple[int, Verdict]
 """The index of the filter that rejected a host, and its verdict."""
 
 
 @dataclass(frozen=True, slots=True)
-class Filtered:
+class FilterResults:
     """The results of all filters, in the form that a `Trace` records them.
 
     passing: indices of the hosts that passed. The other fields mean the same as in `Trace`.
@@ -70,24 +70,24 @@ class HostList:
     looked_at: int
     position: int | None
     limit: int
-    snapshot: Snapshot
+    snapshot: HostSnapshot
     activity: HostActivity
     compared: float
     around: SchedulingContext
     candidates: Candidates
     states: list[HostState]
     index_of: Mapping[str, int]
-    refusals: Mapping[int, Refusal]
-    filtered: Filtered
+    refusals: Mapping[int, FilterRejection]
+    filtered: FilterResults
     ranking: Ranking
 
-    def note(self, trace: Trace) -> None:
+    def record_in(self, trace: Trace) -> None:
         """Copy the list's filter results into the trace of a decision that uses the list."""
         filtered = self.filtered
         trace.hosts, trace.filters = filtered.hosts, list(filtered.filters)
         trace.dropped_by = bytearray(filtered.dropped_by)
 
-    def updated(
+    def refresh(
         self,
         filters: Sequence[Filter],
         weighers: Sequence[Weigher],
@@ -105,12 +105,12 @@ class HostList:
             return None
         now = clock.monotonic()
         compare = snapshot is not self.snapshot or now - self.compared >= COMPARE_EVERY
-        changed = {*(response.changed or ()), *_with_other_claims(self.activity, activity)}
+        changed = {*(response.changed or ()), *_find_changed_claims(self.activity, activity)}
         if compare:
-            changed.update(_with_other_rows(self.states, snapshot, activity))
+            changed.update(_find_changed_rows(self.states, snapshot, activity))
             if len(self.states) < self.limit:  # candidates whose compute service was not known yet
                 changed.update((self.candidates.usages.keys() - self.index_of.keys()) & snapshot.hosts.keys())
-        if len(changed) > max(_FEW, len(self.states) // 4):
+        if len(changed) > max(_MIN_UPDATE_LIMIT, len(self.states) // 4):
             return None
         refreshed = replace(
             self,
@@ -119,18 +119,20 @@ class HostList:
             snapshot=snapshot,
             activity=activity,
             compared=now if compare else self.compared,
-            candidates=self.candidates.updated(response.changed, candidates) if response.changed else self.candidates,
+            candidates=self.candidates.with_changes(response.changed, candidates)
+            if response.changed
+            else self.candidates,
         )
-        return refreshed._renewed(filters, weighers, request, sorted(changed)) if changed else refreshed
+        return refreshed._reevaluate(filters, weighers, request, sorted(changed)) if changed else refreshed
 
-    def _renewed(
+    def _reevaluate(
         self, filters: Sequence[Filter], weighers: Sequence[Weigher], request: Request, changed: Iterable[str]
     ) -> HostList | None:
         """Filter and weigh the changed providers again; return the new list, or None if it must be rebuilt."""
         usages = {uuid: usage for uuid in changed if (usage := self.candidates.usages.get(uuid)) is not None}
         new_states = {state.uuid: state for state in build_states(self.snapshot, usages, self.activity)}
         states, refusals, ranking = list(self.states), dict(self.refusals), self.ranking.copy()
-        checks = prepare(filters, request)
+        checks = prepare_checks(filters, request)
         for uuid in changed:
             if (index := self.index_of.get(uuid)) is None:
                 continue
@@ -143,17 +145,17 @@ class HostList:
             if state.host != before.host or state.aggregates is not before.aggregates:
                 return None  # the node belongs to another host now, whose aggregates can have other multipliers
             ranking.update(request, index, state)
-            if refusal := first_refusal(checks, state):
+            if refusal := find_first_rejection(checks, state):
                 refusals[index] = refusal
         withdrawn = sum(number == len(filters) for number, _ in refusals.values())
         if withdrawn > len(states) // 10:  # other hosts may take their places
             return None
         updated = replace(self, states=states, refusals=refusals, ranking=ranking)
         new_hosts = list(new_states.values())[: max(0, self.limit - len(states))]
-        extended = updated._with_more(weighers, request, checks, new_hosts) if new_hosts else updated
-        return None if extended is None else extended._summarised(filters, self)
+        extended = updated._append_hosts(weighers, request, checks, new_hosts) if new_hosts else updated
+        return None if extended is None else extended._update_filter_results(filters, self)
 
-    def _with_more(
+    def _append_hosts(
         self, weighers: Sequence[Weigher], request: Request, checks: Checks, new_hosts: Sequence[HostState]
     ) -> HostList | None:
         """Return the list with more hosts appended; None if a different set of weighers applies to them."""
@@ -161,26 +163,28 @@ class HostList:
         if ranking.weighers != self.ranking.weighers:
             return None
         refusals = {
-            index: refusal for index, state in enumerate(new_hosts, first) if (refusal := first_refusal(checks, state))
+            index: refusal
+            for index, state in enumerate(new_hosts, first)
+            if (refusal := find_first_rejection(checks, state))
         }
         return replace(
             self,
             states=[*self.states, *new_hosts],
             index_of={**self.index_of, **{state.uuid: index for index, state in enumerate(new_hosts, first)}},
             refusals={**self.refusals, **refusals},
-            ranking=self.ranking.followed_by(ranking),
+            ranking=self.ranking.concatenate(ranking),
         )
 
-    def _summarised(self, filters: Sequence[Filter], before: HostList) -> HostList:
+    def _update_filter_results(self, filters: Sequence[Filter], before: HostList) -> HostList:
         if self.refusals == before.refusals and len(self.states) == len(before.states):
             return self
-        return replace(self, filtered=_filtered([row.name for row in filters], self.states, self.refusals))
+        return replace(self, filtered=_build_filter_results([row.name for row in filters], self.states, self.refusals))
 
 
 Checks = list[tuple[str, Check | None]]
 
 
-def prepare(filters: Iterable[Filter], request: Request) -> Checks:
+def prepare_checks(filters: Iterable[Filter], request: Request) -> Checks:
     """Return the name of each filter and its check for this request; None for a filter that every host passes."""
     checks: Checks = []
     for row in filters:
@@ -189,7 +193,7 @@ def prepare(filters: Iterable[Filter], request: Request) -> Checks:
     return checks
 
 
-def first_refusal(checks: Checks, state: HostState) -> Refusal | None:
+def find_first_rejection(checks: Checks, state: HostState) -> FilterRejection | None:
     """Return the index and verdict of the first filter that rejects the host; None if all filters pass it."""
     for number, (name, check) in enumerate(checks):
         if check is not None:
@@ -200,11 +204,11 @@ def first_refusal(checks: Checks, state: HostState) -> Refusal | None:
     return None
 
 
-class PresentState:
+class HostRechecker:
     """A final check of hosts from a cached list before they are claimed: all filters, with current liveness."""
 
     def __init__(self, filters: Iterable[Filter], request: Request, activity: HostActivity, trace: Trace) -> None:
-        self._checks, self._trace = prepare(filters, request), trace
+        self._checks, self._trace = prepare_checks(filters, request), trace
         self._is_alive = liveness(request.snapshot, activity)
         self._results: dict[int, bool] = {}
 
@@ -212,7 +216,7 @@ class PresentState:
         """Return whether the host still passes all filters. A rejection is recorded in the trace."""
         passed = self._results.get(index)
         if passed is None:
-            rejection = first_refusal(self._checks, change(state, alive=self._is_alive(state.row)))
+            rejection = find_first_rejection(self._checks, change(state, alive=self._is_alive(state.row)))
             passed = self._results[index] = rejection is None
             if rejection is not None:
                 number, verdict = rejection
@@ -223,7 +227,7 @@ class PresentState:
         return passed
 
 
-def make(
+def build(
     filters: Sequence[Filter],
     weighers: Sequence[Weigher],
     request: Request,
@@ -242,7 +246,7 @@ def make(
     refusals = {
         index: (number, verdict)
         for number, result in enumerate(trace.filters)
-        for index, (_, verdict) in zip(_dropped(trace.dropped_by, number), result.verdicts, strict=True)
+        for index, (_, verdict) in zip(_list_rejected_by(trace.dropped_by, number), result.verdicts, strict=True)
     }
     return HostList(
         made_at=clock.utcnow(),
@@ -257,12 +261,14 @@ def make(
         states=states,
         index_of={state.uuid: index for index, state in enumerate(states)},
         refusals=refusals,
-        filtered=Filtered(trace.hosts, passing, tuple(trace.filters), bytes(trace.dropped_by)),
+        filtered=FilterResults(trace.hosts, passing, tuple(trace.filters), bytes(trace.dropped_by)),
         ranking=Ranking(weighers if passing else (), request, states),
     )
 
 
-def _filtered(names: Sequence[str], states: Sequence[HostState], refusals: Mapping[int, Refusal]) -> Filtered:
+def _build_filter_results(
+    names: Sequence[str], states: Sequence[HostState], refusals: Mapping[int, FilterRejection]
+) -> FilterResults:
     verdicts: list[list[tuple[str, Verdict]]] = [[] for _ in range(len(names) + 1)]
     dropped_by = bytearray(len(states))
     for index, (number, verdict) in sorted(refusals.items()):
@@ -274,20 +280,20 @@ def _filtered(names: Sequence[str], states: Sequence[HostState], refusals: Mappi
             results.append(FilterResult(name, remaining, remaining - len(dropped), dropped))
             remaining -= len(dropped)
     passing = [index for index, number in enumerate(dropped_by) if not number]
-    return Filtered(tuple([state.row.host for state in states]), passing, tuple(results), bytes(dropped_by))
+    return FilterResults(tuple([state.row.host for state in states]), passing, tuple(results), bytes(dropped_by))
 
 
-def _dropped(dropped_by: bytearray, number: int) -> Iterable[int]:
+def _list_rejected_by(dropped_by: bytearray, number: int) -> Iterable[int]:
     return (index for index, by in enumerate(dropped_by) if by == number + 1)
 
 
-def _with_other_claims(before: HostActivity, now: HostActivity) -> Iterable[str]:
+def _find_changed_claims(before: HostActivity, now: HostActivity) -> Iterable[str]:
     """Return the providers whose unreported claims have changed."""
     old, new = before.unreported, now.unreported
     return [uuid for uuid in {**old, **new} if old.get(uuid) is not new.get(uuid)]
 
 
-def _with_other_rows(states: Iterable[HostState], snapshot: Snapshot, activity: HostActivity) -> Iterable[str]:
+def _find_changed_rows(states: Iterable[HostState], snapshot: HostSnapshot, activity: HostActivity) -> Iterable[str]:
     """Return the hosts whose row was replaced or deleted, or whose compute service went up or down."""
     rows, is_alive = snapshot.hosts, liveness(snapshot, activity)
     return [

@@ -22,54 +22,54 @@ from kilonova.core.scheduling.request_spec import ImageSpec, RequestSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.guest_features import pins_all_cpus
-from kilonova.scheduler.host_list import LASTS, HostList
+from kilonova.scheduler.host_list import MAX_AGE, HostList
 from kilonova.scheduler.plugins import Filter, Weigher
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.resource_request import UNLIMITED_HINTS
 from kilonova.scheduler.topology import requested_hardware
 
-MOST_LISTS = 64
-MOST_HOSTS = 50_000
+MAX_LISTS = 64
+MAX_HOSTS = 50_000
 """Maximum number of hosts in all lists together, which take about 1.5 kB each. A single list may have more."""
 
-Kind = tuple[str, bytes, frozenset[str], frozenset[str]]
+CacheKey = tuple[str, bytes, frozenset[str], frozenset[str]]
 """The query to Placement, the encoded parts of the request spec that filters and weighers read, and the project's tags
 and zones.
 """
 
-UNREAD = {"user_id": "", "num_instances": 1, "security_groups": (), "requested_networks": ()}
+IGNORED_FIELDS = {"user_id": "", "num_instances": 1, "security_groups": (), "requested_networks": ()}
 """Fields of a request spec that no built-in filter or weigher reads, with the values that replace them. Of the image
 they read only the properties.
 """
-BY_PROJECT = frozenset({"AggregateMultiTenancyIsolation", "NectarAggregateMultiTenancyIsolation"})
-BY_IMAGE = frozenset({"IsolatedHostsFilter"})
+PROJECT_FILTERS = frozenset({"AggregateMultiTenancyIsolation", "NectarAggregateMultiTenancyIsolation"})
+IMAGE_ID_FILTERS = frozenset({"IsolatedHostsFilter"})
 """The exceptions: built-in filters that read the request's project, or the image's id."""
 
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
-class UpdatingPlacement(PlacementClient, Protocol):
+class IncrementalPlacementClient(PlacementClient, Protocol):
     """A Placement client that can fetch the changes since an earlier response; see `clients.placement`."""
 
     def get_candidate_changes(self, query: str, since: int | None, version: str = ...) -> Candidates | None: ...
 
 
-class HostLists:
+class HostListCache:
     """A thread-safe LRU cache of host lists.
 
     plugins: the enabled filters and weighers.
     """
 
-    def __init__(self, client: UpdatingPlacement, plugins: Collection[Filter | Weigher]) -> None:
+    def __init__(self, client: IncrementalPlacementClient, plugins: Collection[Filter | Weigher]) -> None:
         names = {row.name for row in plugins}
         self.client = client
         built_in = (*registry.FILTERS.values(), *registry.WEIGHERS.values())
         self._built_in = all(row in built_in for row in plugins)  # a changed copy may have kept the name
-        self._by_project, self._by_image = bool(names & BY_PROJECT), bool(names & BY_IMAGE)
+        self._by_project, self._by_image = bool(names & PROJECT_FILTERS), bool(names & IMAGE_ID_FILTERS)
         self._lock = threading.Lock()
-        self._lists: OrderedDict[Kind, HostList] = OrderedDict()
+        self._lists: OrderedDict[CacheKey, HostList] = OrderedDict()
 
-    def kind(self, query: str, request: Request) -> Kind:
+    def build_key(self, query: str, request: Request) -> CacheKey:
         """Return the cache key of a request.
 
         query: the request's allocation candidates query.
@@ -78,32 +78,32 @@ class HostLists:
         if self._built_in:
             image = ImageSpec(id=spec.image.id if self._by_image else None, properties=spec.image.properties)
             project = spec.project_id if self._by_project else ""
-            spec = replace(spec, **UNREAD, project_id=project, image=image)
+            spec = replace(spec, **IGNORED_FIELDS, project_id=project, image=image)
         return query, _encode(spec), context.project_tags, context.compute_zones
 
-    def get(self, key: Kind) -> HostList | None:
+    def get(self, key: CacheKey) -> HostList | None:
         """Return the cached host list for a key; None if there is none or it has expired."""
         with self._lock:
             cached = self._lists.get(key)
-            if cached is None or clock.age(cached.made_at) >= LASTS:
+            if cached is None or clock.age(cached.made_at) >= MAX_AGE:
                 return None
             self._lists.move_to_end(key)
             return cached
 
-    def keep(self, key: Kind, hosts: HostList) -> None:
+    def put(self, key: CacheKey, hosts: HostList) -> None:
         """Cache a host list, provided that it can be updated later and has hosts that pass the filters."""
         with self._lock:
             self._lists.pop(key, None)
             if hosts.position is not None and hosts.filtered.passing:
                 self._lists[key] = hosts
-                while len(self._lists) > 1 and (len(self._lists) > MOST_LISTS or self._hosts() > MOST_HOSTS):
+                while len(self._lists) > 1 and (len(self._lists) > MAX_LISTS or self._count_hosts() > MAX_HOSTS):
                     self._lists.popitem(last=False)
 
-    def _hosts(self) -> int:
+    def _count_hosts(self) -> int:
         return sum(len(cached.states) for cached in self._lists.values())
 
 
-def has_list(request: Request) -> bool:
+def is_cacheable(request: Request) -> bool:
     """Return whether a request may use a cached host list: the cache key must cover all of its constraints."""
     spec, hints = request.spec, request.spec.scheduler_hints
     return not (

@@ -88,13 +88,13 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
         return {part.strip() for value in self.metadata(key) for part in value.split(",")}
 
 
-_NO_ROOM = Room()
+_NO_FREE_HARDWARE = Room()
 
 
 def read_room(topology: str | None, pools: str | None) -> Room:
     """Parse a compute node's `numa_topology` and `pci_stats` columns into its free NUMA cells and PCI devices."""
     if topology is None and pools is None:
-        return _NO_ROOM
+        return _NO_FREE_HARDWARE
     return Room(None if topology is None else read_host(topology), () if pools is None else read_pools(pools))
 
 
@@ -117,7 +117,7 @@ class UnreportedClaims(msgspec.Struct, frozen=True):
             at,
             self.servers + 1,
             self.memory_mb + flavor.memory_mb,
-            self.disk_mb + _disk_mb(flavor),
+            self.disk_mb + _compute_disk_mb(flavor),
             self.vcpus + flavor.vcpus,
             (*self.guests, guest) if guest else self.guests,
         )
@@ -155,7 +155,7 @@ class Aggregates:
         self.keys = frozenset(key for row in self.rows for key in row.metadata)
 
 
-class Snapshot:
+class HostSnapshot:
     """All hosts and aggregates at one moment; immutable.
 
     hosts: by provider uuid. seen: time of the last heartbeat, by agent.
@@ -194,7 +194,7 @@ class Snapshot:
 
 
 def build_states(
-    snapshot: Snapshot, usages: Mapping[str, Mapping[str, ProviderUsage]], activity: HostActivity
+    snapshot: HostSnapshot, usages: Mapping[str, Mapping[str, ProviderUsage]], activity: HostActivity
 ) -> list[HostState]:
     """Build a host state for each provider in `usages` that is a known compute node, in the same order.
 
@@ -207,14 +207,14 @@ def build_states(
         row = rows.get(uuid)
         if row is None:
             continue
-        state = _state(row, usage, by_host.get(row.host, ()), is_alive(row))
+        state = _build_state(row, usage, by_host.get(row.host, ()), is_alive(row))
         if uuid in unreported:
             state = _subtract_claims(state, usage, unreported[uuid])
         states.append(state)
     return states
 
 
-def liveness(snapshot: Snapshot, activity: HostActivity) -> Callable[[HostRow], bool]:
+def liveness(snapshot: HostSnapshot, activity: HostActivity) -> Callable[[HostRow], bool]:
     """Return a function that checks whether a host's compute service is up, cached per heartbeat time."""
     heard_from, is_fresh = snapshot.heard_from, activity.is_fresh
     fresh: dict[datetime | None, bool] = {}
@@ -229,7 +229,7 @@ def liveness(snapshot: Snapshot, activity: HostActivity) -> Callable[[HostRow], 
     return is_alive
 
 
-def _state(
+def _build_state(
     row: HostRow, usage: Mapping[str, ProviderUsage], aggregates: tuple[AggregateRow, ...], alive: bool
 ) -> HostState:
     """Build a host state from the compute node's row and Placement's usage.
@@ -239,13 +239,16 @@ def _state(
     stats = row.stats
     servers, io_ops, failed = row.running_vms, row.current_workload, row.failed_builds
     if stats:
-        servers, io_ops = _count(stats.get("num_instances"), servers), _count(stats.get("io_workload"), io_ops)
-        failed = max(failed, _count(stats.get("failed_builds"), 0))
+        servers, io_ops = (
+            _parse_count(stats.get("num_instances"), servers),
+            _parse_count(stats.get("io_workload"), io_ops),
+        )
+        failed = max(failed, _parse_count(stats.get("failed_builds"), 0))
     memory, disk, cpus, pinned = usage.get("MEMORY_MB"), usage.get("DISK_GB"), usage.get("VCPU"), usage.get("PCPU")
-    free_ram = row.free_ram_mb if memory is None else _free(memory, row.ram_allocation_ratio)
+    free_ram = row.free_ram_mb if memory is None else _compute_free(memory, row.ram_allocation_ratio)
     least = row.disk_available_least
     if disk is not None:
-        free_disk = _free(disk, row.disk_allocation_ratio) * 1024
+        free_disk = _compute_free(disk, row.disk_allocation_ratio) * 1024
         if least is not None and least * 1024 < free_disk:
             free_disk = least * 1024
     else:
@@ -277,12 +280,12 @@ def _subtract_claims(state: HostState, usage: Mapping[str, ProviderUsage], unrep
     return state
 
 
-def _count(stat: object, default: int) -> int:
+def _parse_count(stat: object, default: int) -> int:
     """Return a number from the driver's free-form `stats`; `default` when it is not a whole number."""
     return int(stat) if isinstance(stat, int) or (isinstance(stat, str) and stat.isdecimal()) else default
 
 
-def _free(usage: ProviderUsage, ratio: float) -> int:
+def _compute_free(usage: ProviderUsage, ratio: float) -> int:
     """Return the free physical capacity: the capacity without the allocation ratio, minus the usage."""
     if ratio == 1.0 or ratio <= 0:
         return usage.capacity - usage.used
@@ -330,7 +333,7 @@ def add_servers(state: HostState, flavor: FlavorSpec, servers: int) -> HostState
     return replace(
         state,
         free_ram_mb=state.free_ram_mb - servers * flavor.memory_mb,
-        free_disk_mb=state.free_disk_mb - servers * _disk_mb(flavor),
+        free_disk_mb=state.free_disk_mb - servers * _compute_disk_mb(flavor),
         vcpus_used=state.vcpus_used + servers * flavor.vcpus,
         num_instances=state.num_instances + servers,
         num_io_ops=state.num_io_ops + servers,
@@ -344,7 +347,7 @@ def host_names(states: Iterable[HostState], limit: int = 20) -> str:
     return f"[{shown}{f', … {len(listed) - limit} more' if len(listed) > limit else ''}]"
 
 
-def _disk_mb(flavor: FlavorSpec) -> int:
+def _compute_disk_mb(flavor: FlavorSpec) -> int:
     return (flavor.root_gb + flavor.ephemeral_gb) * 1024
 
 

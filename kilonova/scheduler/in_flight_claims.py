@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 from kilonova.core.scheduling.request_spec import FlavorSpec
 
-Change = tuple[str, FlavorSpec, int]
+ClaimChange = tuple[str, FlavorSpec, int]
 """Resource provider, flavor, and 1 for a server that was chosen for it or -1 for one that was withdrawn."""
 
 
@@ -25,7 +25,7 @@ class InFlightClaims:
         self.running: set[DecisionClaims] = set()
 
     @contextmanager
-    def decision(self) -> Iterator[DecisionClaims]:
+    def track_decision(self) -> Iterator[DecisionClaims]:
         """Register a decision for the duration of the block, and yield its claims.
 
         Enter the block before querying Placement. An exception withdraws all claims of the decision.
@@ -54,12 +54,12 @@ class DecisionClaims:
 
     def __init__(self, in_flight: InFlightClaims) -> None:
         self._in_flight = in_flight
-        self.changes: list[Change] = []
+        self.changes: list[ClaimChange] = []
         self.pending: list[tuple[str, FlavorSpec]] = []
         self._confirmed: list[tuple[str, FlavorSpec]] = []
 
     @contextmanager
-    def exclusive(self) -> Iterator[list[Change]]:
+    def exclusive(self) -> Iterator[list[ClaimChange]]:
         """Lock out the other decisions for the block, and yield the changes they made since the previous call."""
         with self._in_flight.lock:
             changes, self.changes = self.changes, []
@@ -88,7 +88,7 @@ class DecisionClaims:
             self._publish([(provider, flavor, -1) for provider, flavor in (*self.pending, *self._confirmed)])
             self.pending, self._confirmed = [], []
 
-    def _publish(self, changes: list[Change]) -> None:
+    def _publish(self, changes: list[ClaimChange]) -> None:
         for other in self._in_flight.running:
             if other is not self:
                 other.changes += changes

@@ -38,11 +38,13 @@ class DecisionNotifications:
         """Queue the notification in the versioned and the unversioned format. Does not block or raise."""
         spec, server, event = message.spec, message.servers[0], f"{_EVENT}.{phase}"
         send = self.notifications.send
-        send(event, lambda: unversioned_payload(spec, server), f"scheduler.{self.host}", versioned=False, ctx=ctx)
-        send(event, lambda: payload(spec, server), f"nova-scheduler:{self.host}", versioned=True, ctx=ctx)
+        send(event, lambda: build_unversioned_payload(spec, server), f"scheduler.{self.host}", versioned=False, ctx=ctx)
+        send(
+            event, lambda: build_versioned_payload(spec, server), f"nova-scheduler:{self.host}", versioned=True, ctx=ctx
+        )
 
 
-def payload(spec: RequestSpec, server: str) -> dict[str, Any]:
+def build_versioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
     """Return the versioned payload. server: uuid of the request's first server."""
     group = spec.group
     return versioned(
@@ -58,23 +60,24 @@ def payload(spec: RequestSpec, server: str) -> dict[str, Any]:
             "image": versioned(
                 "ImageMetaPayload",
                 "1.0",
-                _image(spec.image)
+                _build_image_fields(spec.image)
                 | {
                     "properties": versioned("ImageMetaPropsPayload", "1.20", spec.image.properties),
                 },
             ),
-            "numa_topology": _numa(_topology(spec), server),
+            "numa_topology": _build_numa_payload(_get_topology(spec), server),
             "pci_requests": versioned(
                 "InstancePCIRequestsPayload",
                 "1.0",
                 {
                     "instance_uuid": server,
                     "requests": [
-                        versioned("InstancePCIRequestPayload", "1.1", _devices(row)) for row in spec.pci_requests
+                        versioned("InstancePCIRequestPayload", "1.1", _build_pci_fields(row))
+                        for row in spec.pci_requests
                     ],
                 },
             ),
-            "requested_destination": _destination(spec.requested_destination),
+            "requested_destination": _build_destination_payload(spec.requested_destination),
             "force_hosts": next(iter(spec.force_hosts), None),
             "force_nodes": next(iter(spec.force_nodes), None),
             "ignore_hosts": list(spec.ignore_hosts) or None,
@@ -102,13 +105,13 @@ def payload(spec: RequestSpec, server: str) -> dict[str, Any]:
     )
 
 
-def unversioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
+def build_unversioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
     """Return the payload in the older, unversioned format."""
     flavor = spec.flavor
     return {
         "request_spec": {
             "num_instances": spec.num_instances,
-            "image": _image(spec.image) | {"properties": spec.image.properties},
+            "image": _build_image_fields(spec.image) | {"properties": spec.image.properties},
             "instance_type": {"id": flavor.id} | flavor_fields(flavor),
             "instance_properties": {
                 "uuid": server,
@@ -119,19 +122,22 @@ def unversioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
                 "ephemeral_gb": flavor.ephemeral_gb,
                 "memory_mb": flavor.memory_mb,
                 "vcpus": flavor.vcpus,
-                "numa_topology": _cells(_topology(spec)),
-                "pci_requests": {"instance_uuid": server, "requests": [_devices(row) for row in spec.pci_requests]},
+                "numa_topology": _build_numa_cells(_get_topology(spec)),
+                "pci_requests": {
+                    "instance_uuid": server,
+                    "requests": [_build_pci_fields(row) for row in spec.pci_requests],
+                },
             },
         }
     }
 
 
-def _image(image: ImageSpec) -> dict[str, Any]:
+def _build_image_fields(image: ImageSpec) -> dict[str, Any]:
     """Return the image's payload fields. Fields that a request spec does not store are empty."""
     return {name: getattr(image, name) for name in _IMAGE_FIELDS} | dict.fromkeys(_EMPTY_IMAGE_FIELDS) | {"tags": []}
 
 
-def _devices(request: PciRequest) -> dict[str, Any]:
+def _build_pci_fields(request: PciRequest) -> dict[str, Any]:
     return {
         "request_id": request.id,
         "alias_name": request.alias,
@@ -141,7 +147,7 @@ def _devices(request: PciRequest) -> dict[str, Any]:
     }
 
 
-def _destination(destination: Destination | None) -> Mapping[str, Any] | None:
+def _build_destination_payload(destination: Destination | None) -> Mapping[str, Any] | None:
     if destination is None:
         return None
     cell = None
@@ -159,7 +165,7 @@ def _destination(destination: Destination | None) -> Mapping[str, Any] | None:
     )
 
 
-def _topology(spec: RequestSpec) -> GuestTopology | None:
+def _get_topology(spec: RequestSpec) -> GuestTopology | None:
     """Return the guest's NUMA topology; None if it has none or its extra specs are invalid.
 
     Invalid extra specs make the scheduling decision itself fail.
@@ -170,7 +176,7 @@ def _topology(spec: RequestSpec) -> GuestTopology | None:
         return None
 
 
-def _cells(topology: GuestTopology | None) -> list[dict[str, Any]] | None:
+def _build_numa_cells(topology: GuestTopology | None) -> list[dict[str, Any]] | None:
     if topology is None:
         return None
     return [
@@ -190,7 +196,7 @@ def _cells(topology: GuestTopology | None) -> list[dict[str, Any]] | None:
     ]
 
 
-def _numa(topology: GuestTopology | None, server: str) -> Mapping[str, Any] | None:
+def _build_numa_payload(topology: GuestTopology | None, server: str) -> Mapping[str, Any] | None:
     if topology is None:
         return None
     return versioned(
@@ -199,6 +205,6 @@ def _numa(topology: GuestTopology | None, server: str) -> Mapping[str, Any] | No
         {
             "instance_uuid": server,
             "emulator_threads_policy": topology.emulator_threads,
-            "cells": [versioned("InstanceNUMACellPayload", "1.2", cell) for cell in _cells(topology) or ()],
+            "cells": [versioned("InstanceNUMACellPayload", "1.2", cell) for cell in _build_numa_cells(topology) or ()],
         },
     )

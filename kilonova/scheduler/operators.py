@@ -12,7 +12,7 @@ from collections.abc import Callable
 Test = Callable[[str], bool]
 
 
-def _number(compare: Callable[[float, float], bool]) -> Callable[[str, str], bool]:
+def _build_numeric_test(compare: Callable[[float, float], bool]) -> Callable[[str, str], bool]:
     def test(value: str, operand: str) -> bool:
         try:
             return compare(float(value), float(operand))
@@ -23,11 +23,11 @@ def _number(compare: Callable[[float, float], bool]) -> Callable[[str, str], boo
 
 
 _COMPARE: dict[str, Callable[[str, str], bool]] = {
-    "=": _number(lambda value, operand: value >= operand),  # means "at least", for compatibility
-    "==": _number(lambda value, operand: value == operand),
-    "!=": _number(lambda value, operand: value != operand),
-    ">=": _number(lambda value, operand: value >= operand),
-    "<=": _number(lambda value, operand: value <= operand),
+    "=": _build_numeric_test(lambda value, operand: value >= operand),  # means "at least", for compatibility
+    "==": _build_numeric_test(lambda value, operand: value == operand),
+    "!=": _build_numeric_test(lambda value, operand: value != operand),
+    ">=": _build_numeric_test(lambda value, operand: value >= operand),
+    "<=": _build_numeric_test(lambda value, operand: value <= operand),
     "s==": lambda value, operand: value == operand,
     "s!=": lambda value, operand: value != operand,
     "s<": lambda value, operand: value < operand,

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from kilonova.scheduler import registry
 from kilonova.scheduler.claim import PlacementClient
-from kilonova.scheduler.host_lists import HostLists
-from kilonova.scheduler.host_state import Snapshot
+from kilonova.scheduler.host_lists import HostListCache
+from kilonova.scheduler.host_state import HostSnapshot
 from kilonova.scheduler.plugins import Filter, RequestFilter, Weigher
 from kilonova.scheduler.settings import SchedulerSettings
 
@@ -33,26 +33,26 @@ class Pipeline:
     filters: tuple[Filter, ...]
     weighers: tuple[Weigher, ...]
     client: PlacementClient
-    find_hosts: Callable[[Snapshot, Iterable[str]], Snapshot]
+    find_hosts: Callable[[HostSnapshot, Iterable[str]], HostSnapshot]
     take_group_hosts: TakeGroupHosts
-    lists: HostLists | None = None
+    lists: HostListCache | None = None
 
 
 def build(
     settings: SchedulerSettings,
     client: PlacementClient,
-    find_hosts: Callable[[Snapshot, Iterable[str]], Snapshot],
+    find_hosts: Callable[[HostSnapshot, Iterable[str]], HostSnapshot],
     take_group_hosts: TakeGroupHosts = ignore_group_hosts,
-    lists: HostLists | None = None,
+    lists: HostListCache | None = None,
 ) -> Pipeline:
     """Return the pipeline with the plug-ins that the settings enable.
 
     Raises UnknownPlugin for a name that does not exist.
     """
     return Pipeline(
-        registry.enabled_request_filters(settings),
-        registry.enabled_filters(settings),
-        registry.enabled_weighers(settings),
+        registry.load_enabled_request_filters(settings),
+        registry.load_enabled_filters(settings),
+        registry.load_enabled_weighers(settings),
         client,
         find_hosts,
         take_group_hosts,
@@ -60,6 +60,6 @@ def build(
     )
 
 
-def plugin_names(pipeline: Pipeline) -> frozenset[str]:
+def get_plugin_names(pipeline: Pipeline) -> frozenset[str]:
     """Return the names of the enabled filters and weighers."""
     return frozenset(row.name for row in pipeline.filters) | frozenset(row.name for row in pipeline.weighers)

@@ -14,21 +14,21 @@ import logging
 from collections.abc import Sequence
 
 from kilonova.core.scheduling.request_spec import Selection
-from kilonova.scheduler.candidate_hosts import candidate_hosts, listed_hosts
+from kilonova.scheduler.candidate_hosts import find_candidate_hosts, get_host_list
 from kilonova.scheduler.claim import Claims
 from kilonova.scheduler.host_list import HostList
-from kilonova.scheduler.host_lists import has_list
+from kilonova.scheduler.host_lists import is_cacheable
 from kilonova.scheduler.host_state import HostActivity, build_states
 from kilonova.scheduler.in_flight_claims import DecisionClaims, InFlightClaims
 from kilonova.scheduler.parts import Pipeline
-from kilonova.scheduler.placing import Placing, Selections
+from kilonova.scheduler.placing import HostSelector, Selections
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.stages import no_valid_host, run_filters, target_nodes
+from kilonova.scheduler.stages import build_no_valid_host, find_target_nodes, run_filters
 from kilonova.scheduler.trace import Trace
 
 LOG = logging.getLogger(__name__)
 
-CLAIM_BATCH = 100
+CLAIM_BATCH_SIZE = 100
 """Maximum number of servers in one call to Placement, which would otherwise take too long."""
 
 
@@ -54,21 +54,21 @@ def select_destinations(
     """
     trace.all_hosts = len(request.snapshot.hosts)
     cached_hosts: HostList | None = None
-    if pipeline.lists is not None and not moving and has_list(request):
+    if pipeline.lists is not None and not moving and is_cacheable(request):
         first = request.placing(servers[0])
-        request, cached_hosts = listed_hosts(pipeline, pipeline.lists, first, activity, trace, renew=renew)
+        request, cached_hosts = get_host_list(pipeline, pipeline.lists, first, activity, trace, renew=renew)
         candidates, states = cached_hosts.candidates, list(cached_hosts.states)
     else:
-        request, candidates, states = candidate_hosts(pipeline, request, activity, trace)
+        request, candidates, states = find_candidate_hosts(pipeline, request, activity, trace)
     claims = Claims(pipeline.client, request.spec, moving=moving)
     in_flight = in_flight or DecisionClaims(InFlightClaims())
-    selector = Placing(
+    selector = HostSelector(
         pipeline.filters, pipeline.weighers, claims, in_flight, request, states, candidates, trace, cached_hosts
     )
     try:
         _place(selector, servers, trace, together=not moving)
         with trace.timed("alternates"):
-            selections = selector.selections(servers, alternates=alternates)
+            selections = selector.build_selections(servers, alternates=alternates)
         if request.group is not None:
             with trace.timed("claim"):
                 pipeline.take_group_hosts(request.group.uuid, trace.winners)
@@ -85,7 +85,7 @@ def check_rebuild(
 
     Raises NoValidHost otherwise. Placement is not queried and nothing is claimed.
     """
-    nodes = target_nodes(request.spec, request.snapshot)
+    nodes = find_target_nodes(request.spec, request.snapshot)
     with trace.timed("host states"):
         states = build_states(request.snapshot, {node.uuid: {} for node in nodes}, activity)
         trace.hosts, trace.dropped_by = tuple(state.host for state in states), bytearray(len(states))
@@ -95,19 +95,19 @@ def check_rebuild(
     with trace.timed("filters"):
         passing = run_filters(filters, request.placing(server), states, list(range(len(states))), trace)
     if not passing:
-        raise no_valid_host(trace, 1, 0)
+        raise build_no_valid_host(trace, 1, 0)
     state = states[passing[0]]
     trace.winners[server] = state.host
     return ((Selection(state.host, state.node, state.uuid, state.cell_uuid, allocation_request=""),),)
 
 
-def _place(selector: Placing, servers: Sequence[str], trace: Trace, *, together: bool) -> None:
+def _place(selector: HostSelector, servers: Sequence[str], trace: Trace, *, together: bool) -> None:
     """Claim a host for each server, in batches if possible. Raises NoValidHost if a server finds no host."""
-    for start in range(0, len(servers), CLAIM_BATCH):
-        batch = servers[start : start + CLAIM_BATCH]
-        if together and len(batch) > 1 and selector.place_together(batch):
+    for start in range(0, len(servers), CLAIM_BATCH_SIZE):
+        batch = servers[start : start + CLAIM_BATCH_SIZE]
+        if together and len(batch) > 1 and selector.place_batch(batch):
             continue
         for placed, server in enumerate(batch, start):
             if not selector.place(server):
                 LOG.debug("There are %d hosts available but %d requested", placed, len(servers))
-                raise no_valid_host(trace, len(servers), placed)
+                raise build_no_valid_host(trace, len(servers), placed)

@@ -9,16 +9,16 @@ from itertools import islice
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.scheduler import group_policies
 from kilonova.scheduler.candidates import VERSION, Candidates
-from kilonova.scheduler.claim import Attempt, Claims
+from kilonova.scheduler.claim import ClaimAttempt, Claims
 from kilonova.scheduler.free_amounts import FreeAmounts
-from kilonova.scheduler.host_list import HostList, PresentState
+from kilonova.scheduler.host_list import HostList, HostRechecker
 from kilonova.scheduler.host_state import HostState, add_servers, consume, host_names
-from kilonova.scheduler.in_flight_claims import Change, DecisionClaims
+from kilonova.scheduler.in_flight_claims import ClaimChange, DecisionClaims
 from kilonova.scheduler.plugins import Filter, Weigher
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.stages import pick_order, restrict_to_named_hosts, run_filters
+from kilonova.scheduler.stages import order_hosts, restrict_to_named_hosts, run_filters
 from kilonova.scheduler.topology import limits_for, offer_of, requested_hardware
-from kilonova.scheduler.trace import SCORES, Trace
+from kilonova.scheduler.trace import MAX_SCORES, Trace
 from kilonova.scheduler.weighing import Floats, Ranking
 
 LOG = logging.getLogger(__name__)
@@ -26,7 +26,7 @@ LOG = logging.getLogger(__name__)
 Selections = tuple[tuple[Selection, ...], ...]
 
 
-class Placing:
+class HostSelector:
     """The host selection state of one request. Hosts are identified by their index in `states`."""
 
     def __init__(
@@ -54,16 +54,16 @@ class Placing:
         self._states = states
         self._candidates = candidates
         self._trace = trace
-        self._start = start
+        self._cached_hosts = start
         self._ranking: Ranking | None = None if start is None else start.ranking.copy()
-        self._present = None if start is None else PresentState(filters, request, start.activity, trace)
+        self._rechecker = None if start is None else HostRechecker(filters, request, start.activity, trace)
         self._winners: dict[str, int] = {}  # server to host
         self._refused: set[int] = set()  # hosts on which Placement refused a claim
         self._skip_filters = False
         self._order: list[int] = list(range(len(states)))  # hosts that passed the filters, best first
         self._ranked_for = ""  # the server for which `_order` was made
-        self._applied: list[Change] = []  # changes by other decisions that `_states` include
-        self._free_amounts: FreeAmounts | None = FreeAmounts(candidates.usage)  # None after `place_batch` failed
+        self._applied: list[ClaimChange] = []  # changes by other decisions that `_states` include
+        self._free_amounts: FreeAmounts | None = FreeAmounts(candidates.get_usage)  # None after `place_batch` failed
         self._hardware = requested_hardware(request.spec)
         self._allocation_requests: dict[str, str] = {}  # server to the JSON that is claimed for it
 
@@ -97,7 +97,7 @@ class Placing:
             LOG.debug("Attempting to claim resources for server %s on %s", server, state.host)
             with trace.timed("claim"):
                 taken = self._claims.claim_server(server, self._allocation_requests[server])
-            trace.attempts.append(Attempt(server, index, state.host, taken))
+            trace.attempts.append(ClaimAttempt(server, index, state.host, taken))
             if taken:
                 self._in_flight.confirm()
                 return index
@@ -118,16 +118,18 @@ class Placing:
         with self._in_flight.exclusive() as changes:
             if self._apply_changes(changes) or self._ranked_for != request.server:
                 self._order, self._ranked_for = self._rank(request, passing), request.server
-            for index in self._refused_last(self._order):
+            for index in self._move_rejected_last(self._order):
                 state = self._states[index]
                 if index in tried:
                     continue
                 if state.uuid not in self._candidates:
                     LOG.debug("%s has no allocation candidate; it cannot be claimed", state.host)
                     continue
-                if self._present is not None and not self._present.passes(index, state):
+                if self._rechecker is not None and not self._rechecker.passes(index, state):
                     continue
-                allocation_request = self._candidates.request(state.uuid, offer_of(state, self._hardware))
+                allocation_request = self._candidates.get_allocation_request(
+                    state.uuid, offer_of(state, self._hardware)
+                )
                 if free_amounts is not None and not free_amounts.reserve(allocation_request):
                     continue
                 self._allocation_requests[request.server] = allocation_request
@@ -135,11 +137,11 @@ class Placing:
                 return index
         return None
 
-    def _refused_last(self, order: list[int]) -> list[int]:
+    def _move_rejected_last(self, order: list[int]) -> list[int]:
         """Move the hosts on which Placement has already rejected a claim of this request to the end of the order."""
         return sorted(order, key=self._refused.__contains__) if self._refused else order
 
-    def _apply_changes(self, changes: Sequence[Change]) -> bool:
+    def _apply_changes(self, changes: Sequence[ClaimChange]) -> bool:
         """Apply the claims of other decisions to the host states and ranking; return whether a host changed."""
         if not changes:
             return False
@@ -154,7 +156,7 @@ class Placing:
                 changed = True
         return changed
 
-    def place_together(self, servers: Sequence[str]) -> bool:
+    def place_batch(self, servers: Sequence[str]) -> bool:
         """Choose hosts for several new servers and claim them all in one call.
 
         Returns False if a server finds no host or Placement rejects the claim. The selection state is then restored,
@@ -177,7 +179,7 @@ class Placing:
                 break
             self._consume(server, index)
             chosen[server] = index
-        if len(chosen) == len(servers) and self._claim_together(chosen):
+        if len(chosen) == len(servers) and self._claim_batch(chosen):
             return True
         self._in_flight.withdraw_pending()
         self._states[:], self._request, self._order, self._winners, self._trace.winners = before
@@ -185,7 +187,7 @@ class Placing:
         self._apply_changes(list(self._applied))
         return False
 
-    def _claim_together(self, chosen: Mapping[str, int]) -> bool:
+    def _claim_batch(self, chosen: Mapping[str, int]) -> bool:
         requests = {server: self._allocation_requests[server] for server in chosen}
         LOG.debug("Attempting to claim resources for %d servers at once", len(requests))
         with self._trace.timed("claim"):
@@ -193,15 +195,15 @@ class Placing:
                 return False
         self._in_flight.confirm()
         self._trace.attempts += [
-            Attempt(server, index, self._states[index].host, True) for server, index in chosen.items()
+            ClaimAttempt(server, index, self._states[index].host, True) for server, index in chosen.items()
         ]
         return True
 
     def _filter(self, request: Request) -> list[int]:
         """Return the hosts that pass the filters. After the first server, only filters with `once=False` run again."""
-        if self._start is not None and not self._winners:
-            self._start.note(self._trace)
-            passing = self._start.filtered.passing
+        if self._cached_hosts is not None and not self._winners:
+            self._cached_hosts.record_in(self._trace)
+            passing = self._cached_hosts.filtered.passing
         else:
             passing = self._run_filters(request)
         if LOG.isEnabledFor(logging.DEBUG):
@@ -213,7 +215,7 @@ class Placing:
         if not self._winners:
             passing, self._skip_filters = restrict_to_named_hosts(request, self._states, passing, self._trace)
         filters = self._filters
-        if self._skip_filters and not (filters := group_policies.enforcing_filters(request.group, filters)):
+        if self._skip_filters and not (filters := group_policies.get_enforcing_filters(request.group, filters)):
             return passing
         if self._winners:
             filters = [row for row in filters if not row.once]
@@ -222,25 +224,27 @@ class Placing:
     def _rank(self, request: Request, passing: list[int]) -> list[int]:
         if self._ranking is None:
             self._ranking = Ranking(self._weighers, request, self._states)
-        scores, parts = self._ranking.scores(passing)
-        order = pick_order(passing, scores, request.settings)
+        scores, parts = self._ranking.compute_scores(passing)
+        order = order_hosts(passing, scores, request.settings)
         if not self._winners:
-            self._note_scores(passing, scores, parts)
+            self._record_scores(passing, scores, parts)
         return order
 
-    def _note_scores(self, passing: list[int], scores: Floats, parts: Floats) -> None:
+    def _record_scores(self, passing: list[int], scores: Floats, parts: Floats) -> None:
         ranking = self._ranking
         if ranking is None:
             return
         self._trace.weighers = tuple(row.name for row in ranking.weighers)
-        best = (-scores).argsort(kind="stable")[:SCORES].tolist()
+        best = (-scores).argsort(kind="stable")[:MAX_SCORES].tolist()
         self._trace.scores = [
             (self._states[passing[place]].host, float(scores[place]), tuple(parts[:, place].tolist())) for place in best
         ]
         if LOG.isEnabledFor(logging.DEBUG):
             for number, row in enumerate(ranking.weighers):
-                raw = ranking.raw[number, passing[:SCORES]].tolist()
-                LOG.debug("%s: raw %s, normalised and multiplied %s", row.name, raw, parts[number, :SCORES].tolist())
+                raw = ranking.raw[number, passing[:MAX_SCORES]].tolist()
+                LOG.debug(
+                    "%s: raw %s, normalised and multiplied %s", row.name, raw, parts[number, :MAX_SCORES].tolist()
+                )
             weighed = (f"WeighedHost [host: {host}, weight: {total}]" for host, total, _ in self._trace.scores)
             LOG.debug("Weighed [%s]", ", ".join(weighed))
 
@@ -262,18 +266,18 @@ class Placing:
         if self._ranking is not None:
             self._ranking.update(self._request, index, self._states[index])
 
-    def selections(self, servers: Sequence[str], *, alternates: bool) -> Selections:
+    def build_selections(self, servers: Sequence[str], *, alternates: bool) -> Selections:
         """Return each server's host followed by its alternates: up to `max_attempts` - 1 unused hosts of its cell."""
         max_alternates = self._request.settings.max_attempts - 1 if alternates else 0
         order = self._order_for_alternates(servers[-1]) if max_alternates > 0 else []
         by_cell: dict[str, tuple[Selection, ...]] = {}
         selections = []
         for server in servers:
-            winner = self._selection(self._winners[server], self._allocation_requests[server])
+            winner = self._build_selection(self._winners[server], self._allocation_requests[server])
             cell = winner.cell_uuid
             if cell not in by_cell:
-                spare = islice(self._spare_hosts(order, cell), max_alternates)
-                by_cell[cell] = tuple(self._selection(index) for index in spare)
+                spare = islice(self._iter_alternates(order, cell), max_alternates)
+                by_cell[cell] = tuple(self._build_selection(index) for index in spare)
             selections.append((winner, *by_cell[cell]))
         self._trace.alternates = tuple(dict.fromkeys(row.host for rows in selections for row in rows[1:]))
         return tuple(selections)
@@ -285,17 +289,17 @@ class Placing:
         self._trace.next_round(last)
         return self._rank(self._request, self._filter(self._request.placing(last)))
 
-    def _spare_hosts(self, order: Sequence[int], cell: str) -> Iterator[int]:
+    def _iter_alternates(self, order: Sequence[int], cell: str) -> Iterator[int]:
         """Yield, in the given order, the cell's hosts that have an allocation candidate and were not selected."""
         winners = frozenset(self._winners.values())
         for index in order:
             row = self._states[index].row
             if index in winners or row.cell_uuid != cell or row.uuid not in self._candidates:
                 continue
-            if self._present is None or self._present.passes(index, self._states[index]):
+            if self._rechecker is None or self._rechecker.passes(index, self._states[index]):
                 yield index
 
-    def _selection(self, index: int, claimed: str = "") -> Selection:
+    def _build_selection(self, index: int, claimed: str = "") -> Selection:
         """Build the `Selection` for a host.
 
         claimed: the allocation request that was claimed; for an alternate it is looked up.
@@ -307,7 +311,8 @@ class Placing:
             node=state.node,
             provider_uuid=state.uuid,
             cell_uuid=state.cell_uuid,
-            allocation_request=claimed or self._candidates.request(state.uuid, offer_of(state, self._hardware)),
+            allocation_request=claimed
+            or self._candidates.get_allocation_request(state.uuid, offer_of(state, self._hardware)),
             allocation_request_version=VERSION,
             availability_zone=min(zones) if zones else self._request.settings.default_availability_zone,
             limits=limits_for(state, self._hardware),

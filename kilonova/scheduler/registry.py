@@ -134,7 +134,7 @@ _ALL_WEIGHERS = ("all_weighers", "nova.scheduler.weights.all_weighers")
 Row = TypeVar("Row", Filter, Weigher, RequestFilter)
 
 
-def enabled_filters(settings: SchedulerSettings) -> tuple[Filter, ...]:
+def load_enabled_filters(settings: SchedulerSettings) -> tuple[Filter, ...]:
     """Return the filters named by the option `enabled_filters`, in that order.
 
     Raises UnknownPlugin for a name that does not exist or that `available_filters` does not include.
@@ -149,7 +149,7 @@ def enabled_filters(settings: SchedulerSettings) -> tuple[Filter, ...]:
     )
 
 
-def enabled_request_filters(settings: SchedulerSettings) -> tuple[RequestFilter, ...]:
+def load_enabled_request_filters(settings: SchedulerSettings) -> tuple[RequestFilter, ...]:
     """Return the built-in request filters, then the external ones named by the option `request_filters`.
 
     Raises UnknownPlugin for a name that does not exist.
@@ -159,7 +159,7 @@ def enabled_request_filters(settings: SchedulerSettings) -> tuple[RequestFilter,
     return (*REQUEST_FILTERS, *others)
 
 
-def enabled_weighers(settings: SchedulerSettings) -> tuple[Weigher, ...]:
+def load_enabled_weighers(settings: SchedulerSettings) -> tuple[Weigher, ...]:
     """Return the weighers named by the option `weight_classes`, where `all_weighers` means all built-in ones.
 
     Raises UnknownPlugin for a name that does not exist.

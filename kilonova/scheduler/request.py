@@ -14,7 +14,7 @@ from typing import Any
 from kilonova.core import aliases
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.group_members import PlacedMembers
-from kilonova.scheduler.host_state import Snapshot
+from kilonova.scheduler.host_state import HostSnapshot
 from kilonova.scheduler.settings import SchedulerSettings
 
 _OLD_NAMES = {
@@ -82,7 +82,7 @@ class Request:
 
     spec: RequestSpec
     settings: SchedulerSettings
-    snapshot: Snapshot
+    snapshot: HostSnapshot
     server: str = ""
     group: GroupState | None = None
     hosts_of: Mapping[str, str] = field(default_factory=dict)

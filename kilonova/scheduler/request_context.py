@@ -22,23 +22,23 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import host_states, scheduling_context
 from kilonova.scheduler.host_cache import skip_unreadable_cell
 from kilonova.scheduler.request import SchedulingContext
-from kilonova.scheduler.request_filters.owner_nova_filter import NEEDED
+from kilonova.scheduler.request_filters.owner_nova_filter import MIN_SERVICE_VERSION
 from kilonova.scheduler.settings import SchedulerSettings
 
 LOG = logging.getLogger(__name__)
 
-IMAGES_FOR = 10.0
-VERSIONS_FOR = 60.0
+IMAGE_CACHE_TTL = 10.0
+VERSION_CACHE_TTL = 60.0
 Doc = dict[str, Any]
 
 
-class Identity(Protocol):
+class IdentityClient(Protocol):
     """The Keystone call that the scheduler uses. `project` returns None if the project does not exist."""
 
     def get_project(self, project_id: str) -> Doc | None: ...
 
 
-class Network(Protocol):
+class NetworkClient(Protocol):
     """The Neutron calls that the scheduler uses."""
 
     def show_port(self, port: str) -> Doc: ...
@@ -46,7 +46,7 @@ class Network(Protocol):
     def list_subnets(self, **filters: Any) -> list[Doc]: ...
 
 
-class Aggregates(Protocol):
+class AggregatesClient(Protocol):
     """The Placement call that returns a provider's (aggregates, generation), or raises NotFound."""
 
     def get_aggregates(self, uuid: str) -> tuple[list[str], int]: ...
@@ -56,9 +56,9 @@ class Aggregates(Protocol):
 class ExternalServices:
     """The clients for Keystone, Neutron and Placement; None for a service that the deployment does not have."""
 
-    identity: Identity | None = None
-    network: Network | None = None
-    placement: Aggregates | None = None
+    identity: IdentityClient | None = None
+    network: NetworkClient | None = None
+    placement: AggregatesClient | None = None
 
 
 class ContextLoader:
@@ -87,18 +87,18 @@ class ContextLoader:
         service clients propagate.
         """
         needs_project = self._needs_tags or self._needs_zones
-        project = self._project(ctx.project_id or spec.project_id) if needs_project else {}
-        interfaces, bad_segment = self._interfaces(spec) if self._needs_segments else ((), "")
+        project = self._fetch_project(ctx.project_id or spec.project_id) if needs_project else {}
+        interfaces, bad_segment = self._find_interface_aggregates(spec) if self._needs_segments else ((), "")
         return SchedulingContext(
             project_tags=frozenset(project.get("tags") or ()) if self._needs_tags else frozenset(),
             compute_zones=parse_compute_zones(project) if self._needs_zones else frozenset(),
             interfaces=interfaces,
             bad_segment=bad_segment,
-            lowest_compute=self._lowest_compute(),
-            alike=self._image_properties() if self._needs_images and spec.image.properties else {},
+            lowest_compute=self._get_lowest_compute_version(),
+            alike=self._count_image_properties() if self._needs_images and spec.image.properties else {},
         )
 
-    def _project(self, project_id: str) -> Doc:
+    def _fetch_project(self, project_id: str) -> Doc:
         if self._services.identity is None:
             raise NoValidHost(reason="The scheduler knows no identity service, which its filters need.")
         project = self._services.identity.get_project(project_id)
@@ -106,7 +106,7 @@ class ContextLoader:
             raise NoValidHost(reason=f"The identity service has no project {project_id}.")
         return project
 
-    def _interfaces(self, spec: RequestSpec) -> tuple[tuple[tuple[str, ...], ...], str]:
+    def _find_interface_aggregates(self, spec: RequestSpec) -> tuple[tuple[tuple[str, ...], ...], str]:
         """Return the aggregates of each requested interface's network segments, and an empty string.
 
         If a segment has no aggregate, returns an empty tuple and the id of that segment instead.
@@ -117,7 +117,7 @@ class ContextLoader:
         per_interface: list[tuple[str, ...]] = []
         for entry in spec.requested_networks:
             aggregates: dict[str, None] = {}
-            for segment in _segments(network, entry):
+            for segment in _list_segments(network, entry):
                 try:
                     uuids = placement.get_aggregates(segment)[0]
                 except NotFound:
@@ -128,20 +128,20 @@ class ContextLoader:
             per_interface.append(tuple(aggregates))
         return tuple(per_interface), ""
 
-    def _lowest_compute(self) -> int | None:
+    def _get_lowest_compute_version(self) -> int | None:
         read_at, lowest = self._lowest
         now = clock.monotonic()
-        if (lowest is not None and lowest >= NEEDED) or now - read_at < VERSIONS_FOR:
+        if (lowest is not None and lowest >= MIN_SERVICE_VERSION) or now - read_at < VERSION_CACHE_TTL:
             return lowest
         versions = self._read_cells(scheduling_context.get_min_compute_version)
         lowest = min((version for version in versions if version is not None), default=None)
         self._lowest = (now, lowest)
         return lowest
 
-    def _image_properties(self) -> Mapping[str, Counter[tuple[str, str]]]:
+    def _count_image_properties(self) -> Mapping[str, Counter[tuple[str, str]]]:
         """Return, for each host, the number of its servers with each image property (name, value)."""
         read_at, counts = self._images
-        if clock.monotonic() - read_at < IMAGES_FOR:
+        if clock.monotonic() - read_at < IMAGE_CACHE_TTL:
             return counts
         merged: dict[str, Counter[tuple[str, str]]] = {}
         for cell_counts in self._read_cells(scheduling_context.count_image_properties):
@@ -157,7 +157,7 @@ class ContextLoader:
         return results
 
 
-def _segments(network: Network, entry: Mapping[str, Any]) -> list[str]:
+def _list_segments(network: NetworkClient, entry: Mapping[str, Any]) -> list[str]:
     """Return the segment of the port's first address if it has one, else all segments of the network."""
     subnets = network.list_subnets(network_id=entry["network"]["id"])
     if entry.get("port"):

@@ -30,7 +30,7 @@ UNLIMITED_HINTS = ("group", "same_host", "different_host")
 
 
 @dataclass(slots=True)
-class GroupDraft:
+class RequestGroupBuilder:
     """One request group under construction."""
 
     resources: dict[str, int] = field(default_factory=dict)
@@ -56,46 +56,46 @@ def to_query(
     in_tree: uuid of the only provider tree to search. limit: maximum number of candidates. pinned: False requests VCPU
     in the place of PCPU, for hosts that do not report PCPU yet.
     """
-    groups, policy = _groups(spec, pinned=pinned)
-    unnamed = groups.setdefault("", GroupDraft())
+    groups, policy = _build_groups(spec, pinned=pinned)
+    unnamed = groups.setdefault("", RequestGroupBuilder())
     unnamed.member_of += [f"in:{','.join(sorted(uuids))}" for uuids in additions.aggregates]
     if additions.forbidden_aggregates:
         unnamed.member_of.append(f"!in:{','.join(sorted(additions.forbidden_aggregates))}")
     unnamed.in_tree = in_tree
-    pairs = [pair for suffix, group in groups.items() if group for pair in _pairs(suffix, group)]
+    pairs = [pair for suffix, group in groups.items() if group for pair in _iter_query_parameters(suffix, group)]
     if policy is not None:
         pairs.append(("group_policy", policy))
     if additions.required or additions.forbidden:
-        pairs.append(("root_required", _traits(additions.required, additions.forbidden)))
-    pairs += [("same_subtree", ",".join(sorted(suffixes))) for suffixes in _same_subtree(spec)]
+        pairs.append(("root_required", _format_traits(additions.required, additions.forbidden)))
+    pairs += [("same_subtree", ",".join(sorted(suffixes))) for suffixes in _iter_same_subtree(spec)]
     if limit is not None:
         pairs.append(("limit", str(limit)))
     return urlencode(sorted(pairs))
 
 
-def resource_amounts(spec: RequestSpec) -> dict[str, int]:
+def sum_resources(spec: RequestSpec) -> dict[str, int]:
     """Return the amounts that a server needs, by resource class, over all request groups."""
     totals: Counter[str] = Counter()
-    for group in _groups(spec)[0].values():
+    for group in _build_groups(spec)[0].values():
         totals.update(group.resources)
     return dict(totals)
 
 
 def requested_traits(spec: RequestSpec) -> set[str]:
     """Return all traits that the request requires, over all request groups."""
-    return {trait for group in _groups(spec)[0].values() for trait in group.required}
+    return {trait for group in _build_groups(spec)[0].values() for trait in group.required}
 
 
-def _same_subtree(spec: RequestSpec) -> Iterable[list[str]]:
+def _iter_same_subtree(spec: RequestSpec) -> Iterable[list[str]]:
     for entry in spec.requested_networks:
         if named := (entry.get("resource_request") or {}).get("same_subtree"):
             yield named
 
 
-def _groups(spec: RequestSpec, *, pinned: bool = True) -> tuple[dict[str, GroupDraft], str | None]:
+def _build_groups(spec: RequestSpec, *, pinned: bool = True) -> tuple[dict[str, RequestGroupBuilder], str | None]:
     groups, policy = _from_extra_specs(spec.flavor)
     named_by_flavor = sum(1 for suffix in groups if suffix)
-    unnamed = groups.setdefault("", GroupDraft())
+    unnamed = groups.setdefault("", RequestGroupBuilder())
     for key, value in spec.image.properties.items():
         if key.startswith("trait:") and value == "required":
             unnamed.required.add(key.removeprefix("trait:"))
@@ -116,7 +116,7 @@ def _groups(spec: RequestSpec, *, pinned: bool = True) -> tuple[dict[str, GroupD
     return groups, policy
 
 
-def _add_requested(groups: dict[str, GroupDraft], spec: RequestSpec) -> None:
+def _add_requested(groups: dict[str, RequestGroupBuilder], spec: RequestSpec) -> None:
     """Add the request groups of ports and devices.
 
     Raises ValueError if a group is empty or its name is missing or already used.
@@ -127,11 +127,11 @@ def _add_requested(groups: dict[str, GroupDraft], spec: RequestSpec) -> None:
             raise ValueError(f"The group of resources {row.requester!r} asks for nothing, or nobody asks for it.")
         if row.requester in groups:
             raise ValueError(f"Two groups of resources have the name {row.requester}.")
-        groups[row.requester] = GroupDraft(dict(row.resources), set(row.required), set(row.forbidden))
+        groups[row.requester] = RequestGroupBuilder(dict(row.resources), set(row.required), set(row.forbidden))
 
 
-def _from_extra_specs(flavor: FlavorSpec) -> tuple[dict[str, GroupDraft], str | None]:
-    groups: dict[str, GroupDraft] = {}
+def _from_extra_specs(flavor: FlavorSpec) -> tuple[dict[str, RequestGroupBuilder], str | None]:
+    groups: dict[str, RequestGroupBuilder] = {}
     policy: str | None = None
     for key, value in flavor.extra_specs.items():
         if key == "group_policy":
@@ -143,28 +143,28 @@ def _from_extra_specs(flavor: FlavorSpec) -> tuple[dict[str, GroupDraft], str | 
         if match is None:
             continue
         kind, suffix, name = match.groups()
-        group = groups.setdefault(suffix, GroupDraft())
+        group = groups.setdefault(suffix, RequestGroupBuilder())
         valid = _add_resource(group, name, value) if kind == "resources" else _add_trait(group, name, value)
         if not valid:
             LOG.warning("Ignoring the extra spec %s=%s of flavor %s: not valid", key, value, flavor.name)
     return groups, policy
 
 
-def _add_resource(group: GroupDraft, name: str, value: str) -> bool:
+def _add_resource(group: RequestGroupBuilder, name: str, value: str) -> bool:
     if (name not in _CLASSES and not _CUSTOM.match(name)) or not value.strip().isdecimal():
         return False
     group.resources[name] = int(value)
     return True
 
 
-def _add_trait(group: GroupDraft, name: str, value: str) -> bool:
+def _add_trait(group: RequestGroupBuilder, name: str, value: str) -> bool:
     if value not in ("required", "forbidden"):
         return False
     (group.required if value == "required" else group.forbidden).add(name)
     return True
 
 
-def _add_defaults(groups: dict[str, GroupDraft], spec: RequestSpec) -> None:
+def _add_defaults(groups: dict[str, RequestGroupBuilder], spec: RequestSpec) -> None:
     """Add the flavor's CPUs, memory and disk, except for resource classes that extra specs set (even to zero)."""
     named = {name for group in groups.values() for name in group.resources}
     flavor, resources = spec.flavor, groups[""].resources
@@ -177,16 +177,16 @@ def _add_defaults(groups: dict[str, GroupDraft], spec: RequestSpec) -> None:
         resources["DISK_GB"] = flavor.ephemeral_gb + swap_gb + (0 if spec.is_bfv else flavor.root_gb)
 
 
-def _pairs(suffix: str, group: GroupDraft) -> Iterable[tuple[str, str]]:
+def _iter_query_parameters(suffix: str, group: RequestGroupBuilder) -> Iterable[tuple[str, str]]:
     amounts = ",".join(f"{name}:{amount}" for name, amount in sorted(group.resources.items()))
     yield f"resources{suffix}", amounts
     if group.required or group.forbidden:
-        yield f"required{suffix}", _traits(group.required, group.forbidden)
+        yield f"required{suffix}", _format_traits(group.required, group.forbidden)
     for aggregates in group.member_of:
         yield f"member_of{suffix}", aggregates
     if group.in_tree is not None:
         yield f"in_tree{suffix}", group.in_tree
 
 
-def _traits(required: Iterable[str], forbidden: Iterable[str]) -> str:
+def _format_traits(required: Iterable[str], forbidden: Iterable[str]) -> str:
     return ",".join([*sorted(required), *(f"!{trait}" for trait in sorted(forbidden))])

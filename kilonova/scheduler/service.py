@@ -35,11 +35,11 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler import parts, pipeline
 from kilonova.scheduler.claim import release
 from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, move_plan, simulation
-from kilonova.scheduler.explain.decision_report import decision_of
-from kilonova.scheduler.filters.other_servers_filter import AWAY, TOGETHER
+from kilonova.scheduler.explain.decision_report import build_decision
+from kilonova.scheduler.filters.other_servers_filter import DIFFERENT_HOST_HINT, SAME_HOST_HINT
 from kilonova.scheduler.group_locks import GroupLocks
 from kilonova.scheduler.host_cache import HostCache
-from kilonova.scheduler.host_lists import HostLists, UpdatingPlacement
+from kilonova.scheduler.host_lists import HostListCache, IncrementalPlacementClient
 from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.notifications import DecisionNotifications
@@ -67,7 +67,7 @@ class Scheduler:
     def __init__(
         self,
         databases: Databases,
-        placement_client: UpdatingPlacement,
+        placement_client: IncrementalPlacementClient,
         settings: SchedulerSettings,
         find_deleted: Callable[[Sequence[str]], Iterable[str]] = lambda _servers: (),
         traces: TraceSink | None = None,
@@ -79,11 +79,11 @@ class Scheduler:
         self._group_locks = GroupLocks()
         self._in_flight = InFlightClaims()
         built = parts.build(settings, placement_client, self._hosts.find_hosts, partial(group_hosts.reserve, databases))
-        plugins = parts.plugin_names(built)
-        self._pipeline = replace(built, lists=HostLists(placement_client, (*built.filters, *built.weighers)))
+        plugins = parts.get_plugin_names(built)
+        self._pipeline = replace(built, lists=HostListCache(placement_client, (*built.filters, *built.weighers)))
         self._context = ContextLoader(databases, services, settings, plugins)
-        self._services, self._board_rows = services, eligibility.BoardRows()
-        self._down = liveness.down_after(settings.report_interval, settings.service_down_time)
+        self._services, self._eligibility_rows = services, eligibility.RowCalculator()
+        self._down_time = liveness.down_after(settings.report_interval, settings.service_down_time)
         self.traces = traces if traces is not None else RecentTraces()
         self._notifications = notifications
 
@@ -142,16 +142,16 @@ class Scheduler:
     def _select_once(
         self, ctx: Context, message: SelectDestinations, trace: Trace, *, renew: bool = False
     ) -> Selections:
-        with self._in_flight.decision() as in_flight:
+        with self._in_flight.track_decision() as in_flight:
             with trace.timed("request"):
-                request = self._request(ctx, message.spec)
+                request = self._build_request(ctx, message.spec)
             if message.operation == "rebuild":
-                return pipeline.check_rebuild(self._pipeline, request, message.servers[0], self._activity(), trace)
+                return pipeline.check_rebuild(self._pipeline, request, message.servers[0], self._get_activity(), trace)
             selections = pipeline.select_destinations(
                 self._pipeline,
                 request,
                 message.servers,
-                self._activity(),
+                self._get_activity(),
                 trace,
                 in_flight=in_flight,
                 alternates=message.alternates,
@@ -171,64 +171,66 @@ class Scheduler:
             if message.spec.group is not None:
                 group_hosts.release(self._databases.api, deleted)
 
-    def _request(self, ctx: Context, spec: RequestSpec, loader: ContextLoader | None = None) -> Request:
+    def _build_request(self, ctx: Context, spec: RequestSpec, loader: ContextLoader | None = None) -> Request:
         loader = loader or self._context
         return Request(
             spec,
             loader.settings,
-            self._hosts.snapshot(),
-            group=self._group(spec),
-            hosts_of=self._hosts.hosts_of(_hinted_servers(spec)),
+            self._hosts.get_snapshot(),
+            group=self._load_group(spec),
+            hosts_of=self._hosts.get_server_hosts(_list_hinted_servers(spec)),
             around=loader.load(ctx, spec),
         )
 
-    def _activity(self) -> HostActivity:
-        return HostActivity(self._hosts.unreported(), partial(liveness.is_up, now=clock.utcnow(), down_time=self._down))
+    def _get_activity(self) -> HostActivity:
+        return HostActivity(
+            self._hosts.get_unreported_claims(), partial(liveness.is_up, now=clock.utcnow(), down_time=self._down_time)
+        )
 
-    def _switched(self, filters: Mapping[str, bool]) -> tuple[parts.Pipeline, ContextLoader]:
+    def _override_filters(self, filters: Mapping[str, bool]) -> tuple[parts.Pipeline, ContextLoader]:
         """Return a dry-run pipeline with the given filters enabled or disabled, and a matching context loader."""
         if not filters:
             return self._pipeline, self._context
-        changed, settings = filter_overrides.switched(self._pipeline, self._settings, filters)
-        return changed, ContextLoader(self._databases, self._services, settings, parts.plugin_names(changed))
+        changed, settings = filter_overrides.apply_switches(self._pipeline, self._settings, filters)
+        return changed, ContextLoader(self._databases, self._services, settings, parts.get_plugin_names(changed))
 
     def simulate(self, ctx: Context, message: Simulate) -> Simulated:
         """Return the decision that the scheduler would make for these servers now. Nothing is claimed or stored."""
         trace = Trace(ctx.request_id, tuple(f"server-{number + 1}" for number in range(message.count)), message.spec)
-        dry, loader = self._switched(message.filters)
-        simulation.simulate(dry, lambda: self._request(ctx, message.spec, loader), self._activity, trace)
-        return Simulated(decision_of(trace, clock.utcnow()))
+        dry, loader = self._override_filters(message.filters)
+        simulation.simulate(dry, lambda: self._build_request(ctx, message.spec, loader), self._get_activity, trace)
+        return Simulated(build_decision(trace, clock.utcnow()))
 
     def plan_moves(self, ctx: Context, message: PlanMoves) -> PlannedMoves:
         """Choose destination hosts for a series of server moves, without claiming them."""
-        return move_plan.plan(self._pipeline, message.specs, partial(self._request, ctx), self._activity())
+        return move_plan.plan(self._pipeline, message.specs, partial(self._build_request, ctx), self._get_activity())
 
     def capacity(self, ctx: Context, message: MeasureCapacity) -> Capacity:
         """Return how many more servers with this request spec fit. Nothing is claimed."""
-        dry, loader = self._switched(message.filters)
-        return capacity.measure(dry, self._request(ctx, message.spec, loader), self._activity())
+        dry, loader = self._override_filters(message.filters)
+        return capacity.measure(dry, self._build_request(ctx, message.spec, loader), self._get_activity())
 
     def compute_board(self, ctx: Context, message: ComputeBoard) -> Board:
         """Compute the eligibility matrix: which hosts of each aggregate accept each request.
 
         Raises BoardBusy if another matrix is being computed, and UnknownAggregate or UnknownPlugin for an unknown name.
         """
-        dry, loader = self._switched(message.filters)
+        dry, loader = self._override_filters(message.filters)
 
-        def check(spec: RequestSpec) -> eligibility.Rejected:
-            request = self._request(Context(project_id=spec.project_id), spec, loader)  # as if that project asked
-            return eligibility.rejected_hosts(dry, request, self._activity())
+        def check(spec: RequestSpec) -> eligibility.HostRejections:
+            request = self._build_request(Context(project_id=spec.project_id), spec, loader)  # as if that project asked
+            return eligibility.find_rejected_hosts(dry, request, self._get_activity())
 
-        columns, more = eligibility.columns_of(self._hosts.snapshot(), message.aggregates)
-        rows = self._board_rows.compute(message.subjects, columns, check)
+        columns, more = eligibility.build_columns(self._hosts.get_snapshot(), message.aggregates)
+        rows = self._eligibility_rows.compute(message.subjects, columns, check)
         omitted = Omitted(len(message.subjects) - len(rows), more)
         return Board(
-            tuple(column for column, _ in columns), rows, filter_overrides.positions(dry, loader.settings), omitted
+            tuple(column for column, _ in columns), rows, filter_overrides.list_switches(dry, loader.settings), omitted
         )
 
     def filters(self, _ctx: Context, _message: ListFilters) -> FilterList:
         """List the filters and request filters that a dry run can enable or disable."""
-        return FilterList(filter_overrides.positions(self._pipeline, self._settings))
+        return FilterList(filter_overrides.list_switches(self._pipeline, self._settings))
 
     def reload(self) -> None:
         """Read every host of every cell again before the next decision."""
@@ -238,7 +240,7 @@ class Scheduler:
         """Mark the named hosts for reloading before the next decision; an empty list means all hosts."""
         self._hosts.invalidate(changed.hosts)
 
-    def _group(self, spec: RequestSpec) -> GroupState | None:
+    def _load_group(self, spec: RequestSpec) -> GroupState | None:
         return (
             None
             if spec.group is None
@@ -246,6 +248,6 @@ class Scheduler:
         )
 
 
-def _hinted_servers(spec: RequestSpec) -> list[str]:
+def _list_hinted_servers(spec: RequestSpec) -> list[str]:
     """Return the servers that the hints `different_host` and `same_host` name."""
-    return [server for hint in (AWAY, TOGETHER) for server in spec.scheduler_hints.get(hint, ())]
+    return [server for hint in (DIFFERENT_HOST_HINT, SAME_HOST_HINT) for server in spec.scheduler_hints.get(hint, ())]

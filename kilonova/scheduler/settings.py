@@ -81,16 +81,16 @@ class SchedulerSettings:
 
 def from_conf(conf: Any) -> SchedulerSettings:
     """Return the settings in an oslo.config object."""
-    image_weights = ratios(
+    image_weights = parse_ratios(
         "[filter_scheduler] image_props_weight_setting", conf.filter_scheduler.image_props_weight_setting
     )
-    metric_weights = ratios("[metrics] weight_setting", conf.metrics.weight_setting)
+    metric_weights = parse_ratios("[metrics] weight_setting", conf.metrics.weight_setting)
     return read_settings(
         SchedulerSettings, conf, image_props_weight_setting=image_weights, metrics_weight_setting=metric_weights
     )
 
 
-def ratios(option: str, parts: Sequence[str]) -> tuple[tuple[str, float], ...]:
+def parse_ratios(option: str, parts: Sequence[str]) -> tuple[tuple[str, float], ...]:
     """Parse a list of `name=number` items. Invalid items are logged and skipped."""
     pairs: list[tuple[str, float]] = []
     for part in parts:

@@ -11,40 +11,40 @@ from kilonova.core import ids
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, RequestSpec
 from kilonova.db.queries.host_states import HostRow
-from kilonova.scheduler.explain.causes import cause_of
-from kilonova.scheduler.explain.decision_report import explanation
-from kilonova.scheduler.host_state import HostState, Snapshot, host_names
+from kilonova.scheduler.explain.causes import find_cause
+from kilonova.scheduler.explain.decision_report import explain_failure
+from kilonova.scheduler.host_state import HostSnapshot, HostState, host_names
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.trace import FilterResult, Trace
 from kilonova.scheduler.verdict import PASS, Verdict
-from kilonova.scheduler.weighing import Floats, ordered
+from kilonova.scheduler.weighing import Floats, sort_by_score
 
 LOG = logging.getLogger(__name__)
 
 
-def requested_host(spec: RequestSpec) -> tuple[str | None, str | None, str | None]:
+def get_requested_host(spec: RequestSpec) -> tuple[str | None, str | None, str | None]:
     """Return the (host, node, cell) of the requested destination or forced host; None for each unset part."""
     destination = spec.requested_destination or Destination()
     host = destination.host or (spec.force_hosts[0] if spec.force_hosts else None)
     node = destination.node or (spec.force_nodes[0] if spec.force_nodes else None)
-    return host, node, destination_cell(spec)
+    return host, node, get_destination_cell(spec)
 
 
-def destination_cell(spec: RequestSpec) -> str | None:
+def get_destination_cell(spec: RequestSpec) -> str | None:
     """Return the cell to which the request is restricted; None without a restriction."""
     destination = spec.requested_destination
     return None if destination is None or destination.allow_cross_cell_move else destination.cell
 
 
-def target_nodes(spec: RequestSpec, snapshot: Snapshot) -> list[HostRow]:
+def find_target_nodes(spec: RequestSpec, snapshot: HostSnapshot) -> list[HostRow]:
     """Return the compute nodes that the request names as its destination; empty if it names none.
 
     Raises NoValidHost if no such node exists.
     """
-    host, node, cell = requested_host(spec)
+    host, node, cell = get_requested_host(spec)
     if host is None and node is None:
         return []
     nodes = snapshot.nodes(host, node, cell)
@@ -70,7 +70,7 @@ def restrict_to_named_hosts(
     requested destination, ignored hosts, forced hosts, forced nodes.
     """
     spec = request.spec
-    passing = _only_destination(spec, states, passing, trace)
+    passing = _restrict_to_destination(spec, states, passing, trace)
     if spec.ignore_hosts and passing:
         ignored = {host.lower() for host in spec.ignore_hosts}
         remaining = [index for index in passing if states[index].host.lower() not in ignored]
@@ -88,7 +88,9 @@ def restrict_to_named_hosts(
     return passing, bool(spec.force_hosts or spec.force_nodes)
 
 
-def _only_destination(spec: RequestSpec, states: Sequence[HostState], passing: list[int], trace: Trace) -> list[int]:
+def _restrict_to_destination(
+    spec: RequestSpec, states: Sequence[HostState], passing: list[int], trace: Trace
+) -> list[int]:
     destination = spec.requested_destination
     if destination is None or not (destination.host or destination.node):
         return passing
@@ -186,13 +188,13 @@ def _run_filter(
     return remaining
 
 
-def pick_order(passing: list[int], scores: Floats, settings: SchedulerSettings) -> list[int]:
+def order_hosts(passing: list[int], scores: Floats, settings: SchedulerSettings) -> list[int]:
     """Return the hosts in the order in which they are tried: by score, best first.
 
     With `shuffle_best_same_weighed_hosts`, hosts that share the best score are shuffled. With a `host_subset_size`
     above one, a random host among that many best hosts is moved to the front.
     """
-    order = ordered(passing, scores)
+    order = sort_by_score(passing, scores)
     if settings.shuffle_best_same_weighed_hosts and len(order) > 1:
         best = float(scores.max())
         tied = int((scores == best).sum())
@@ -204,13 +206,13 @@ def pick_order(passing: list[int], scores: Floats, settings: SchedulerSettings) 
     return order
 
 
-def no_valid_host(trace: Trace, requested: int, placed: int) -> NoValidHost:
+def build_no_valid_host(trace: Trace, requested: int, placed: int) -> NoValidHost:
     """Build the NoValidHost error for a request in which only `placed` of `requested` servers found a host.
 
     The error's `explanation` detail is meant for administrators.
     """
-    cause, for_owner = cause_of(trace, requested, placed)
+    cause, for_owner = find_cause(trace, requested, placed)
     reason = f"There are not enough hosts available. Reason: {for_owner}."
     return NoValidHost(
-        reason=reason, explanation=explanation(trace, requested, placed), cause=cause, owner_cause=for_owner
+        reason=reason, explanation=explain_failure(trace, requested, placed), cause=cause, owner_cause=for_owner
     )

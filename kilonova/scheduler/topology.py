@@ -33,7 +33,9 @@ def with_devices(spec: RequestSpec) -> RequestSpec:
 def with_offers(states: Sequence[HostState], spec: RequestSpec, candidates: Candidates) -> list[HostState]:
     """Return the host states with `offers` set to the device providers of each of their allocation candidates."""
     return [
-        replace(state, offers=tuple(providers_of(spec.pci_requests, row) for row in candidates.mappings(state.uuid)))
+        replace(
+            state, offers=tuple(providers_of(spec.pci_requests, row) for row in candidates.list_mappings(state.uuid))
+        )
         for state in states
     ]
 

@@ -17,13 +17,13 @@ from kilonova.core import clock
 from kilonova.core.scheduling.decision import Outcome
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
-from kilonova.scheduler.claim import Attempt
+from kilonova.scheduler.claim import ClaimAttempt
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.verdict import Verdict
 
-REASONS = 20
-SCORES = 50
-KEPT = 100
+MAX_REASONS = 20
+MAX_SCORES = 50
+MAX_RECENT_TRACES = 100
 
 
 @dataclass(slots=True, eq=False)
@@ -38,7 +38,7 @@ class FilterResult:
     @property
     def reasons(self) -> list[tuple[str, Verdict]]:
         """The first `MAX_REASONS` verdicts, each with its host name."""
-        return self.verdicts[:REASONS]
+        return self.verdicts[:MAX_REASONS]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class Trace:
     filters: list[FilterResult] = field(default_factory=list)
     weighers: tuple[str, ...] = ()
     scores: list[tuple[str, float, tuple[float, ...]]] = field(default_factory=list)
-    attempts: list[Attempt] = field(default_factory=list)
+    attempts: list[ClaimAttempt] = field(default_factory=list)
     winners: dict[str, str] = field(default_factory=dict)
     alternates: tuple[str, ...] = ()
     outcome: Outcome = Outcome.PLACED
@@ -118,7 +118,7 @@ class Trace:
         finally:
             self.seconds[stage] = self.seconds.get(stage, 0.0) + clock.monotonic() - started
 
-    def why(self) -> list[str]:
+    def format_rejections(self) -> list[str]:
         """Return one line for each filter that rejected hosts, with its first reasons."""
         return [
             f"{row.name}: {row.before} → {row.after}" + "".join(f"; {host}: {verdict}" for host, verdict in row.reasons)
@@ -133,7 +133,7 @@ class Trace:
             f"decision for {sizes} ({timing})",
             *(f"{name} added {added}" for name, added in self.additions),
             f"query {self.query}",
-            *self.why(),
+            *self.format_rejections(),
             *(f"{host}: {total:.3f}" for host, total, _ in self.scores[:5]),
             f"winners {self.winners}; alternates {list(self.alternates)}; {self.failure or 'claimed'}",
         ]
@@ -161,17 +161,17 @@ class TraceSink(Protocol):
 class RecentTraces:
     """An in-memory buffer of the newest traces, for a scheduler that does not store them."""
 
-    def __init__(self, size: int = KEPT) -> None:
+    def __init__(self, size: int = MAX_RECENT_TRACES) -> None:
         self._traces: deque[Trace] = deque(maxlen=size)
 
     def add(self, trace: Trace) -> None:
         """Add a trace; the oldest one is dropped when there are too many."""
         self._traces.append(trace)
 
-    def newest(self) -> list[Trace]:
+    def list_newest_first(self) -> list[Trace]:
         """Return all traces, newest first."""
         return list(reversed(self._traces))
 
-    def of(self, server: str) -> Trace | None:
+    def find_for_server(self, server: str) -> Trace | None:
         """Return the newest trace for a server."""
-        return next((trace for trace in self.newest() if server in trace.servers), None)
+        return next((trace for trace in self.list_newest_first() if server in trace.servers), None)

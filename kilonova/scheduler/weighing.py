@@ -28,17 +28,17 @@ Indices = npt.NDArray[np.intp]
 
 def normalise(raw: Floats, minimum: Floats, maximum: Floats) -> Floats:
     """Scale each row of `raw` (weighers × hosts) to 0…1. minimum, maximum: fixed ends per row, or nan."""
-    return _scaled(raw, *_span(raw, minimum, maximum))
+    return _scale(raw, *_compute_bounds(raw, minimum, maximum))
 
 
-def _span(raw: Floats, minimum: Floats, maximum: Floats) -> tuple[Floats, Floats]:
+def _compute_bounds(raw: Floats, minimum: Floats, maximum: Floats) -> tuple[Floats, Floats]:
     """Return the minimum and maximum between which each row is scaled."""
     low = np.where(np.isnan(minimum), np.fmin(raw.min(axis=1), maximum), minimum)
     high = np.where(np.isnan(maximum), np.fmax(raw.max(axis=1), minimum), maximum)
     return low, high
 
 
-def _scaled(raw: Floats, low: Floats, high: Floats) -> Floats:
+def _scale(raw: Floats, low: Floats, high: Floats) -> Floats:
     low, high = low[:, None], high[:, None]
     span = high - low
     scaled = (np.clip(raw, low, high) - low) / np.where(span > 0, span, 1.0)
@@ -62,9 +62,9 @@ class Ranking:
                 raw.append(values)
         self.weighers: tuple[Weigher, ...] = tuple(rows)
         self.raw: Floats = np.array(raw, dtype=np.float64).reshape(len(rows), len(states))
-        self.minimum: Floats = _nan_for_none([row.minimum for row in rows])
-        self.maximum: Floats = _nan_for_none([row.maximum for row in rows])
-        self.multipliers: Floats = _multipliers(rows, request, states)
+        self.minimum: Floats = _to_float_array([row.minimum for row in rows])
+        self.maximum: Floats = _to_float_array([row.maximum for row in rows])
+        self.multipliers: Floats = _build_multipliers(rows, request, states)
         self._reset()
 
     def _reset(self) -> None:
@@ -80,7 +80,7 @@ class Ranking:
         other.raw, other._weighted, other._changed = self.raw.copy(), self._weighted.copy(), set(self._changed)
         return other
 
-    def followed_by(self, more: Ranking) -> Ranking:
+    def concatenate(self, more: Ranking) -> Ranking:
         """Return a ranking of this ranking's hosts followed by the hosts of `more`, for an identical request."""
         other = copy(self)
         other.raw = np.concatenate([self.raw, more.raw], axis=1)
@@ -98,7 +98,7 @@ class Ranking:
             self.raw[number, index] = values[0] if values is not None else 0.0
         self._changed.add(index)
 
-    def scores(self, passing: Sequence[int]) -> tuple[Floats, Floats]:
+    def compute_scores(self, passing: Sequence[int]) -> tuple[Floats, Floats]:
         """Return the total score of each host at these indices, and each weigher's share. A single host scores 0."""
         if len(passing) < 2 or not self.weighers:
             return np.zeros(len(passing)), np.zeros((len(self.weighers), len(passing)))
@@ -110,14 +110,14 @@ class Ranking:
     def _rescale(self, picked: Indices) -> None:
         """Update the weighted values, with the minimum and maximum of the picked hosts."""
         raw = self.raw if len(picked) == self.raw.shape[1] else self.raw[:, picked]
-        low, high = _span(raw, self.minimum, self.maximum)
+        low, high = _compute_bounds(raw, self.minimum, self.maximum)
         stale = ((low != self._scaled_between[0]) | (high != self._scaled_between[1])).nonzero()[0]
         self._set_weighted(stale, slice(None), low, high)
         self._set_weighted(slice(None), np.fromiter(self._changed, np.intp), low, high)
         self._scaled_between, self._changed = (low, high), set()
 
     def _set_weighted(self, rows: Indices | slice, columns: Indices | slice, low: Floats, high: Floats) -> None:
-        parts = _scaled(self.raw[rows][:, columns], low[rows], high[rows])
+        parts = _scale(self.raw[rows][:, columns], low[rows], high[rows])
         multipliers = self.multipliers[rows]
         parts *= multipliers[:, columns] if multipliers.shape[1] > 1 else multipliers
         if isinstance(rows, slice):
@@ -126,18 +126,18 @@ class Ranking:
             self._weighted[rows] = parts
 
 
-def ordered(passing: Sequence[int], scores: Floats) -> list[int]:
+def sort_by_score(passing: Sequence[int], scores: Floats) -> list[int]:
     """Sort host indices by score, best first; equal scores keep their order."""
     return [passing[position] for position in np.argsort(-scores, kind="stable").tolist()]
 
 
-def _nan_for_none(values: Sequence[float | None]) -> Floats:
+def _to_float_array(values: Sequence[float | None]) -> Floats:
     return np.array([math.nan if value is None else value for value in values], dtype=np.float64)
 
 
-def _multipliers(weighers: Sequence[Weigher], request: Request, states: Sequence[HostState]) -> Floats:
+def _build_multipliers(weighers: Sequence[Weigher], request: Request, states: Sequence[HostState]) -> Floats:
     """Return the multipliers as one column for all hosts or, if some aggregate overrides one, a column per host."""
-    configured = [row.sign * _configured(row, request.settings) for row in weighers]
+    configured = [row.sign * _get_configured_multiplier(row, request.settings) for row in weighers]
     column = np.array(configured, dtype=np.float64).reshape(len(weighers), 1)
     overridden = [row.metadata_key in request.snapshot.aggregates.keys for row in weighers]
     if not any(overridden):
@@ -145,12 +145,12 @@ def _multipliers(weighers: Sequence[Weigher], request: Request, states: Sequence
     full = np.repeat(column, len(states), axis=1)
     for number, weigher in enumerate(weighers):
         if overridden[number]:
-            default = _configured(weigher, request.settings)
-            full[number] = weigher.sign * np.array(_overridden(weigher.metadata_key, default, states))
+            default = _get_configured_multiplier(weigher, request.settings)
+            full[number] = weigher.sign * np.array(_get_host_multipliers(weigher.metadata_key, default, states))
     return full
 
 
-def _overridden(key: str, default: float, states: Sequence[HostState]) -> list[float]:
+def _get_host_multipliers(key: str, default: float, states: Sequence[HostState]) -> list[float]:
     """Return each host's multiplier after aggregate overrides, read once per distinct set of aggregates."""
     keys = [id(state.aggregates) for state in states]
     example = dict(zip(keys, states, strict=True))
@@ -158,6 +158,6 @@ def _overridden(key: str, default: float, states: Sequence[HostState]) -> list[f
     return [multipliers[aggregates] for aggregates in keys]
 
 
-def _configured(weigher: Weigher, settings: SchedulerSettings) -> float:
+def _get_configured_multiplier(weigher: Weigher, settings: SchedulerSettings) -> float:
     multiplier = weigher.multiplier
     return float(getattr(settings, multiplier)) if isinstance(multiplier, str) else multiplier

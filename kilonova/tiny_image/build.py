@@ -54,5 +54,5 @@ def _build(work: Path, target: Path) -> None:
     trees.make_root(packages, work / "root")
     trees.make_initrd(packages, work / "initial", work / "initrd")
     disk.write(packages, work / "root", work / "initrd", work / "disk")
-    with files.created(target) as partial:
+    with files.create_atomically(target) as partial:
         qemu_img.convert(work / "disk", "raw", partial, "qcow2")

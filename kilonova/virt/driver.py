@@ -18,7 +18,7 @@ from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, TryAgain, Unsupported
 from kilonova.core.image_data import ImageData as ImageData
-from kilonova.virt.host import Held, HostIdentity, HostState, Usage
+from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage
 
 T = TypeVar("T")
 
@@ -36,7 +36,7 @@ class GuestNotFound(NotFound):
     code, message = GUEST_NOT_FOUND, "The hypervisor has no guest {server}."
 
 
-class HypervisorSilent(TryAgain):
+class HypervisorUnreachable(TryAgain):
     """The hypervisor is down or hangs. Any driver call may raise this, and may still have taken effect."""
 
     code, message = "hypervisor_silent", "The hypervisor of the host does not answer."
@@ -231,7 +231,7 @@ class Pinning(Protocol):
     returns.
     """
 
-    def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[Held]]:
+    def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[DedicatedResources]]:
         """Return the dedicated resources of each guest, by host. Omits guests and hosts that have none."""
         ...
 
@@ -260,7 +260,7 @@ class Devices(Protocol):
 
 
 @runtime_checkable
-class Growing(Protocol):
+class VolumeExtend(Protocol):
     """Driver protocol to extend attached volumes. The driver also reports the trait COMPUTE_VOLUME_EXTEND."""
 
     def grow(self, host: str, server: str, disk: Disk) -> None:
@@ -272,7 +272,7 @@ class Growing(Protocol):
 
 
 @runtime_checkable
-class Swapping(Protocol):
+class VolumeSwap(Protocol):
     """Driver protocol to replace an attached volume with another while the guest runs."""
 
     def swap(self, host: str, server: str, old: Disk, new: Disk) -> None:
@@ -389,7 +389,7 @@ class Rescue(Protocol):
 
 
 @runtime_checkable
-class Moving(Protocol):
+class ColdMigration(Protocol):
     """Driver protocol for resize and cold migration.
 
     Until one is discarded, the guest has two versions: the original and a resized copy. If both are on one host, all
@@ -466,7 +466,7 @@ class RemoteConsoles(Protocol):
 
 
 @runtime_checkable
-class Insight(Protocol):
+class GuestDiagnostics(Protocol):
     """Driver protocol for the CPU, memory, disk and network statistics of running guests."""
 
     def diagnostics(self, host: str, server: str) -> Diagnostics:

@@ -80,7 +80,7 @@ class Usage:
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class DedicatedResources:
     """The host resources dedicated to one guest: its NUMA topology and PCI device addresses.
 
     numa_topology is serialized by `core.numa.wire`.

@@ -8,7 +8,7 @@ from typing import Any
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.sources import AgentSources
-from kilonova.agent.state import agent_identity
+from kilonova.agent.state import load_agent_id
 from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
 from kilonova.wiring.broker import open_bus
@@ -25,7 +25,7 @@ def agent(conf: Any) -> Cloud:
     users = ServiceUsers(conf)
     capacity, images = users.rest("placement"), HttpImages(users.rest("glance"))
     driver = open_driver(conf, directory, AgentSources(bus, images))
-    settings, identity = AgentSettings.from_conf(conf), agent_identity(directory, conf.host)
+    settings, identity = AgentSettings.from_conf(conf), load_agent_id(directory, conf.host)
     one = Agent(identity, bus, driver, HttpPlacement(capacity), settings, directory)
 
     def stop() -> None:

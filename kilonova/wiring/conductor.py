@@ -9,10 +9,10 @@ from kilonova.cells.cell_databases import API, CELL0
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.reports import AgentReports, NewHosts
+from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
-from kilonova.conductor.volume_usage import VolumeUsage
+from kilonova.conductor.volume_usage import VolumeUsagePoller
 from kilonova.conf.http_server import url
 from kilonova.core.errors import Unavailable
 from kilonova.core.metrics import Meters
@@ -69,14 +69,14 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
     parts: list[Any] = [notifier, RoleCheck(shared.users)]
     if cell is not None:
         database = shared.cells.database(cell)
-        new_hosts = NewHosts.from_conf(conf, all_in_one=False)
+        new_hosts = NewHostPolicy.from_conf(conf, all_in_one=False)
         reports = AgentReports(
             database,
             shared.cells.api,
             cell,
             shared.bus,
             new_hosts,
-            engine.agent_seen,
+            engine.on_heartbeat,
             shared.directory,
             resume_guests=api.settings.resume_guests_state_on_host_boot,
         )
@@ -85,7 +85,7 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
         if conf.instance_usage_audit:
             parts.append(UsageAuditor(database, api.settings.usage_audit_period, notifier))
         if conf.volume_usage_poll_interval > 0:
-            parts.append(VolumeUsage(api, database, notifier, conf.volume_usage_poll_interval))
+            parts.append(VolumeUsagePoller(api, database, notifier, conf.volume_usage_poll_interval))
     process_meters = meters(conf)
     reconcilers = ReconcilerLoop(api, meters=process_meters)
     if API in journals:

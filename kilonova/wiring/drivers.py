@@ -16,7 +16,7 @@ from typing import Any, Final
 from kilonova.conf.load import ConfigError
 from kilonova.core import public_api
 from kilonova.core.errors import KilonovaError
-from kilonova.virt.driver import Driver, HypervisorSilent, Sources
+from kilonova.virt.driver import Driver, HypervisorUnreachable, Sources
 
 Factory = Callable[[Any, Path, Sources], Driver]
 
@@ -40,7 +40,7 @@ def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
     from kilonova.virt.libvirt.host.hypervisor import Hypervisor
     from kilonova.virt.libvirt.settings import LibvirtSettings
 
-    if (reason := binding.missing()) is not None:
+    if (reason := binding.get_import_error()) is not None:
         raise ConfigError(reason)
     settings = LibvirtSettings.from_conf(conf)
     uri = settings.connection_uri or "qemu:///system"
@@ -51,12 +51,12 @@ def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
         settings=settings,
         sources=sources,
         instances_path=Path(settings.instances_path),
-        peer_uri=settings.peer_uri(address),
+        peer_uri=settings.get_peer_uri(address),
         address=address,
     )
     try:
         host.connection.get()
-    except HypervisorSilent as error:
+    except HypervisorUnreachable as error:
         raise ConfigError(
             f"libvirt does not answer at {uri}. Start libvirtd, and check that this user may "
             "connect to it and that [libvirt] connection_uri is right."

@@ -12,7 +12,7 @@ from kilonova.http.noauth import NOAUTH, NoAuth, NoAuthElsewhere, is_loopback
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import server_settings
 from kilonova.placement import app as placement
-from kilonova.placement.placement_context import settings as placement_settings
+from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.policy import make_policy
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.prepare import prepare as prepare_placement

@@ -29,7 +29,7 @@ from kilonova.db.queries import cell_mappings, hosts
 from kilonova.db.queries import region as stored_region
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.db.schema_sync import require_api, require_cell
-from kilonova.scheduler.resource_request import resource_amounts
+from kilonova.scheduler.resource_request import sum_resources
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.sql.urls import mask_password, parse
@@ -85,7 +85,7 @@ class Region:
             baremetal=clients.baremetal,
             shares=clients.shares,
             agent_of=self.directory.find_agent,
-            resources_of=resource_amounts,
+            resources_of=sum_resources,
             passwords=PasswordCipher(self.conf.password_keys),
             notifications=self.notifier,
             journals=None if journals is None else tuple(journals),

@@ -29,42 +29,45 @@ class ActionNotifications:
 
     def __init__(self, api: ApiContext) -> None:
         self._api = api
-        self._wanted = any(api.notifications.wants(versioned=each) for each in (True, False))
+        self._enabled = any(api.notifications.wants(versioned=each) for each in (True, False))
 
-    def started(self, connection: Connection, run: AnyRun) -> None:
+    def send_start(self, connection: Connection, run: AnyRun) -> None:
         """Send the start notifications when a workflow begins, or is retried on another host."""
-        if (row := self._row(run)) is not None and not row.part_of:
-            for notification in (row, *_within(run, row)):
-                connection.after_commit.append(self._sending(run, notification, "start", None))
+        if (row := self._find_notification(run)) is not None and not row.part_of:
+            for notification in (row, *_list_nested_notifications(run, row)):
+                connection.after_commit.append(self._build_sender(run, notification, "start", None))
 
     def send(self, connection: Connection, run: AnyRun, names: Sequence[str]) -> None:
         """Send the notifications that a step or a workflow declares."""
-        for name_and_phase in names if self._wanted else ():
+        for name_and_phase in names if self._enabled else ():
             name, _, phase = name_and_phase.partition(".")
-            connection.after_commit.append(self._sending(run, NOTIFICATIONS[name], phase, None))
+            connection.after_commit.append(self._build_sender(run, NOTIFICATIONS[name], phase, None))
 
-    def ended(self, connection: Connection, run: AnyRun, failure: Failure | None) -> None:
+    def send_end(self, connection: Connection, run: AnyRun, failure: Failure | None) -> None:
         """Send the end or error notifications of a workflow.
 
         failure: None if the workflow succeeded.
         """
-        row = self._row(run)
+        row = self._find_notification(run)
         if row is not None and row.part_of and failure is not None:
             row = NOTIFICATIONS[row.part_of]
         if row is not None and (failure is None or row.errors):
             phase = "error" if failure else "end"
             # first, because the commit may wake a workflow that follows this one and sends its own start
             connection.after_commit[:0] = [
-                self._sending(run, notification, phase, failure) for notification in (*_within(run, row), row)
+                self._build_sender(run, notification, phase, failure)
+                for notification in (*_list_nested_notifications(run, row), row)
             ]
 
-    def _row(self, run: AnyRun) -> ServerNotification | None:
-        if not self._wanted or run.database == API:
+    def _find_notification(self, run: AnyRun) -> ServerNotification | None:
+        if not self._enabled or run.database == API:
             return None
         action = _ACTIONS.get(run.order.row) or find_by_workflow(run.name)
         return None if action is None else NOTIFICATIONS.get(action.notification)
 
-    def _sending(self, run: AnyRun, row: ServerNotification, phase: str, failure: Failure | None) -> Callable[[], None]:
+    def _build_sender(
+        self, run: AnyRun, row: ServerNotification, phase: str, failure: Failure | None
+    ) -> Callable[[], None]:
         database, _ = self._api.database(run.database)
         uuid, ctx = run.subject, run.ctx
 
@@ -94,5 +97,5 @@ class ActionNotifications:
         of_servers.send(self._api.notifications, row, context)
 
 
-def _within(run: AnyRun, row: ServerNotification) -> tuple[ServerNotification, ...]:
+def _list_nested_notifications(run: AnyRun, row: ServerNotification) -> tuple[ServerNotification, ...]:
     return (NOTIFICATIONS[row.within],) if row.within and run.order.host else ()

@@ -55,25 +55,25 @@ def assisted_snapshot() -> Workflow[AssistedSnapshot, SnapshotState]:
             Step("snapshot", snapshot, NOTHING, why="A snapshot that was taken stays: the volume service deletes it."),
             Step("report", report, NOTHING, why="The volume service completes the snapshot then.", tries=TRIES),
         ),
-        on_failed=failed,
+        on_failed=on_failed,
     )
 
 
-def _host(run: AnyRun) -> str | None:
+def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _asked(_api: ApiContext, run: SnapshotRun, ticket: Ticket) -> VolumeSnapshot:
+def _build_request(_api: ApiContext, run: SnapshotRun, ticket: Ticket) -> VolumeSnapshot:
     params = run.params
     return VolumeSnapshot(ticket, params.volume, params.take, params.merge, params.into)
 
 
-def _agent_down(_run: AnyRun, _host: str) -> Outcome[SnapshotState]:
+def _raise_agent_down(_run: AnyRun, _host: str) -> Outcome[SnapshotState]:
     raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
 
 
 _COMMAND = guests.while_agent_up(
-    command(guest_volume_snapshot, build=_asked, host=_host, seconds=3600), _host, _agent_down
+    command(guest_volume_snapshot, build=_build_request, host=_get_host, seconds=3600), _get_host, _raise_agent_down
 )
 
 
@@ -91,7 +91,7 @@ def report(api: ApiContext, run: SnapshotRun) -> None:
     _report(api, run, failed=run.state.failed)
 
 
-def failed(api: ApiContext, run: SnapshotRun, _failure: Failure) -> None:
+def on_failed(api: ApiContext, run: SnapshotRun, _failure: Failure) -> None:
     """Report a failed snapshot after the server was deleted or the volume service was unreachable."""
     _report(api, run, failed=True)
 

@@ -15,7 +15,7 @@ from kilonova.db.queries.new_workflow import ActionRecord
 from kilonova.workflows.engine.step import DECLARATIONS, Workflow
 
 
-def _find() -> tuple[Workflow[Any, Any], ...]:
+def _load_workflows() -> tuple[Workflow[Any, Any], ...]:
     for module in pkgutil.walk_packages(workflows.__path__, f"{workflows.__name__}."):
         if module.name != __name__:
             importlib.import_module(module.name)
@@ -41,5 +41,5 @@ def check(declared: tuple[Workflow[Any, Any], ...]) -> None:
             )
 
 
-WORKFLOWS: Final = _find()
+WORKFLOWS: Final = _load_workflows()
 check(WORKFLOWS)

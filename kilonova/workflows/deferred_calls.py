@@ -19,7 +19,7 @@ from kilonova.workflows.engine.step import NOTHING, Failure, NoState, Parked, Ru
 
 LOG = logging.getLogger(__name__)
 
-_LONGEST_CREATION_S = 6 * 3600
+_VOLUME_CREATION_TIMEOUT_S = 6 * 3600
 
 
 @declare
@@ -30,7 +30,7 @@ def delete_volumes() -> Workflow[DeleteVolumes, NoState]:
         DeleteVolumes,
         NoState,
         (Step("delete", _delete_volumes, NOTHING, why="Volumes that are already deleted are skipped.", tries=10),),
-        on_failed=_give_back_at_least,
+        on_failed=_release_volumes_after_failure,
     )
 
 
@@ -58,7 +58,7 @@ def forget_host() -> Workflow[ForgetHost, NoState]:
 
 def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked | None:
     if not device_volumes.release_volumes(api, run.ctx, run.subject, run.params.devices):
-        if run.elapsed < _LONGEST_CREATION_S:
+        if run.elapsed < _VOLUME_CREATION_TIMEOUT_S:
             return Parked((), min(120.0, 0.05 + run.elapsed / 2))
         LOG.warning("A volume for server %s is still being created, and stays", run.subject)
     for volume in run.params.volumes:
@@ -69,7 +69,7 @@ def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked
     return None
 
 
-def _give_back_at_least(api: ApiContext, run: Run[DeleteVolumes, NoState], _failure: Failure) -> None:
+def _release_volumes_after_failure(api: ApiContext, run: Run[DeleteVolumes, NoState], _failure: Failure) -> None:
     device_volumes.release_volumes(api, run.ctx, run.subject, run.params.devices)
 
 

@@ -36,7 +36,7 @@ from kilonova.workflows.engine.step import (
 from kilonova.workflows.moves import unshelve
 from kilonova.workflows.moves.confirm import DROP_ORIGINAL
 from kilonova.workflows.steps import accelerators, disks, guest_spec, guests, ports, share_access
-from kilonova.workflows.steps.preempt import others_end
+from kilonova.workflows.steps.preempt import wait_for_cancelled
 
 
 class DeleteState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -61,7 +61,7 @@ def delete() -> Workflow[NoParams, DeleteState]:
         (
             Step(
                 "settle",
-                others_end(all_before=True),
+                wait_for_cancelled(all_before=True),
                 NOTHING,
                 why="The workflows that the deletion has cancelled undo their steps first.",
             ),
@@ -82,40 +82,40 @@ def delete() -> Workflow[NoParams, DeleteState]:
             replace(DROP_ORIGINAL, at_once=lambda _api, run: None if run.state.resized else Done()),
         ),
         last_return="settle",
-        on_done=deleted,
-        on_error=failed,
-        on_failed=failed,
+        on_done=on_done,
+        on_error=on_failed,
+        on_failed=on_failed,
     )
 
 
-def _host(run: DeleteRun) -> str | None:
+def _get_host(run: DeleteRun) -> str | None:
     host: str | None = run.notes.get("host")
     return host
 
 
-def _destroy_request(api: ApiContext, run: DeleteRun, ticket: Ticket) -> Destroy:
-    return Destroy(ticket, guest_spec.disks_on_record(api, run))
+def _build_destroy_request(api: ApiContext, run: DeleteRun, ticket: Ticket) -> Destroy:
+    return Destroy(ticket, guest_spec.get_stored_disks(api, run))
 
 
 _destroy_guest = guests.while_agent_up(
-    command(guest_destroy, build=_destroy_request, host=_host), _host, guests.leave_guest
+    command(guest_destroy, build=_build_destroy_request, host=_get_host), _get_host, guests.leave_guest
 )
 
 
-def _server(api: ApiContext, run: DeleteRun) -> Server | None:
+def _get_server(api: ApiContext, run: DeleteRun) -> Server | None:
     return servers.get(api.cells.database(run.database), run.subject)
 
 
 def destroy(api: ApiContext, run: DeleteRun) -> Outcome[DeleteState]:
     """Have the agent destroy the guest, unless the server has no host or the agent is down."""
     if "host" not in run.notes:
-        server = _server(api, run)
+        server = _get_server(api, run)
         host = server.host if server is not None else None
         if host is None:
             return Done()
         agent = api.agent_of(host)
         if agent is None or not (agent.up or run.epoch > 1):  # after a restart the first heartbeat may be late
-            guests.send_once(api, run, guest_destroy, _destroy_request, host)  # it may only be forced down
+            guests.send_once(api, run, guest_destroy, _build_destroy_request, host)  # it may only be forced down
             return guests.leave_guest(run, host)
         run.note("host", host)
     return _destroy_guest(api, run)
@@ -157,7 +157,7 @@ def _release_ports(api: ApiContext, server: Server, spec: RequestSpec | None) ->
         )
 
 
-def deleted(api: ApiContext, run: DeleteRun) -> Write:
+def on_done(api: ApiContext, run: DeleteRun) -> Write:
     """Mark the server's row as deleted, and delete its block devices."""
     with api.cells.api.write() as connection:
         requests.queue_delete(connection, run.subject)
@@ -169,7 +169,7 @@ def deleted(api: ApiContext, run: DeleteRun) -> Write:
     return write
 
 
-def failed(api: ApiContext, run: DeleteRun, failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: DeleteRun, failure: Failure) -> Write:
     """Set the server to ERROR, so that it can be deleted again, and count it against quotas again."""
     with api.cells.api.write() as connection:
         requests.queue_delete(connection, run.subject, queued=False)

@@ -29,14 +29,14 @@ def extend_volume() -> Workflow[ExtendVolume, NoState]:
     )
 
 
-def _device(api: ApiContext, run: ExtendRun) -> BlockDevice | None:
+def _find_device(api: ApiContext, run: ExtendRun) -> BlockDevice | None:
     devices = block_devices.list_for_server(api.cells.database(run.database), run.subject)
     return next((device for device in devices if device.volume_id == run.params.volume), None)
 
 
 def store(api: ApiContext, run: ExtendRun) -> Done[NoState]:
     """Store the volume's size with the block device."""
-    device = _device(api, run)
+    device = _find_device(api, run)
     if device is None:
         return Done()  # it has been detached meanwhile
     size = int(api.volumes.show(None, run.params.volume)["size"])
@@ -47,15 +47,15 @@ def store(api: ApiContext, run: ExtendRun) -> Done[NoState]:
     return Done(write=write)
 
 
-def _grow(api: ApiContext, run: ExtendRun, ticket: Ticket) -> GrowDisk:
-    device = _device(api, run)
+def _build_grow_request(api: ApiContext, run: ExtendRun, ticket: Ticket) -> GrowDisk:
+    device = _find_device(api, run)
     assert device is not None
-    return GrowDisk(ticket, disks.disk_of(device))
+    return GrowDisk(ticket, disks.to_disk(device))
 
 
-_GROW = command(guest_grow_disk, build=_grow, host=lambda run: run.order.host, seconds=600)
+_GROW = command(guest_grow_disk, build=_build_grow_request, host=lambda run: run.order.host, seconds=600)
 
 
 def grow(api: ApiContext, run: ExtendRun) -> Outcome[NoState]:
     """Have the agent notify the guest of the new size, unless the volume was detached."""
-    return Done() if _device(api, run) is None else _GROW(api, run)
+    return Done() if _find_device(api, run) is None else _GROW(api, run)

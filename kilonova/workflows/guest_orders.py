@@ -19,8 +19,8 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
-from kilonova.workflows.steps.request_guard import if_answered
+from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
+from kilonova.workflows.steps.request_guard import require_response
 
 
 @declare
@@ -33,7 +33,7 @@ def crash_dump() -> Workflow[NoParams, NoState]:
         (
             Step(
                 "dump",
-                command(guest_crash_dump, build=_dump, host=_host, seconds=600),
+                command(guest_crash_dump, build=_build_dump_request, host=_get_host, seconds=600),
                 NOTHING,
                 why="The guest's kernel decides what it does then. Most write their memory to a disk and reboot.",
             ),
@@ -51,19 +51,19 @@ def change_password() -> Workflow[PasswordChange, NoState]:
         (
             Step(
                 "settle",
-                others_end(),
+                wait_for_cancelled(),
                 NOTHING,
                 why="Waits for a workflow that an administrator has cancelled by resetting the server's state.",
             ),
             Step(
                 "record",
-                if_answered(record),
+                require_response(record),
                 NOTHING,
                 why="The request has asked the guest, which answers at once. A refusal is a fault of the server.",
             ),
         ),
-        on_done=ended,
-        on_failed=failed,
+        on_done=on_done,
+        on_failed=on_failed,
     )
 
 
@@ -73,11 +73,11 @@ class PasswordRefused(StepFailed):
     code, message = "password_refused", "The administrator's password is unchanged: {reason}"
 
 
-def _host(run: AnyRun) -> str | None:
+def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _dump(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> CrashDump:
+def _build_dump_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> CrashDump:
     return CrashDump(ticket)
 
 
@@ -87,11 +87,11 @@ def record(_api: ApiContext, run: Run[PasswordChange, NoState]) -> None:
         raise PasswordRefused(reason=run.params.refusal)
 
 
-def ended(api: ApiContext, run: AnyRun) -> Write:
+def on_done(api: ApiContext, run: AnyRun) -> Write:
     """Clear the server's task_state, so that it accepts the next action."""
     return change_unless_overridden(api, run, {"task_state": None})
 
 
-def failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
     """Clear the server's task_state after the password change has failed."""
-    return ended(api, run)
+    return on_done(api, run)

@@ -36,8 +36,8 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import guests, ports, unreleased
-from kilonova.workflows.steps.preempt import these_end
-from kilonova.workflows.steps.request_guard import if_answered
+from kilonova.workflows.steps.preempt import wait_for_workflows
+from kilonova.workflows.steps.request_guard import require_response
 
 AttachRun = Run[AttachInterface, NoState]
 DetachRun = Run[DetachInterface, NoState]
@@ -57,12 +57,12 @@ def attach_interface() -> Workflow[AttachInterface, NoState]:
         (
             Step(
                 "plug",
-                if_answered(plug),
-                take_back,
+                require_response(plug),
+                undo_plug,
                 why="The request has bound the port. The undo also covers an agent that reports too late.",
             ),
         ),
-        on_failed=not_attached,
+        on_failed=on_attach_failed,
     )
 
 
@@ -76,8 +76,8 @@ def detach_interface() -> Workflow[DetachInterface, NoState]:
         (
             Step(
                 "wait",
-                these_end(lambda run: run.params.after),
-                give_back,
+                wait_for_workflows(lambda run: run.params.after),
+                undo_unplug,
                 why="The interface may still be on its way to the guest. The undo gives it back, because the guest may "
                 "have lost it by now, also by a reboot.",
             ),
@@ -96,37 +96,47 @@ def detach_interface() -> Workflow[DetachInterface, NoState]:
             ),
         ),
         last_return="unplug",
-        on_done=detached,
-        on_failed=not_detached,
-        on_error=detached_late,
+        on_done=on_detach_done,
+        on_failed=on_detach_failed,
+        on_error=on_detach_error,
     )
 
 
-def _host(run: InterfaceRun) -> str | None:
+def _get_host(run: InterfaceRun) -> str | None:
     return run.order.host
 
 
-def _agent_down(_run: InterfaceRun, _host: str) -> Outcome[NoState]:
+def _raise_agent_down(_run: InterfaceRun, _host: str) -> Outcome[NoState]:
     raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
 
 
-def _change(run: InterfaceRun, ticket: Ticket, *, attach: bool) -> DeviceChange:
+def _build_request(run: InterfaceRun, ticket: Ticket, *, attach: bool) -> DeviceChange:
     return DeviceChange(ticket, vif=msgspec.convert(run.params.vif, Vif), attach=attach)
 
 
 _PLUG = guests.while_agent_up(
-    command(guest_device, build=lambda _api, run, ticket: _change(run, ticket, attach=True), host=_host, seconds=600),
-    _host,
-    _agent_down,
+    command(
+        guest_device,
+        build=lambda _api, run, ticket: _build_request(run, ticket, attach=True),
+        host=_get_host,
+        seconds=600,
+    ),
+    _get_host,
+    _raise_agent_down,
 )
 _UNPLUG = guests.while_agent_up(
-    command(guest_device, build=lambda _api, run, ticket: _change(run, ticket, attach=False), host=_host, seconds=600),
-    _host,
-    _agent_down,
+    command(
+        guest_device,
+        build=lambda _api, run, ticket: _build_request(run, ticket, attach=False),
+        host=_get_host,
+        seconds=600,
+    ),
+    _get_host,
+    _raise_agent_down,
 )
 
 
-def _if_possible(change: StepFunction[Any, NoState], api: ApiContext, run: InterfaceRun) -> Outcome[NoState]:
+def _try_command(change: StepFunction[Any, NoState], api: ApiContext, run: InterfaceRun) -> Outcome[NoState]:
     """Run a plug or unplug command as an undo, ignoring failures such as a missing guest or unreachable agent."""
     try:
         return change(api, run)
@@ -143,12 +153,12 @@ def plug(api: ApiContext, run: AttachRun) -> Outcome[NoState]:
     return _PLUG(api, run)
 
 
-def take_back(api: ApiContext, run: AttachRun) -> Outcome[NoState]:
+def undo_plug(api: ApiContext, run: AttachRun) -> Outcome[NoState]:
     """Unplug the interface, in case the failed attach has reached the guest."""
-    return _if_possible(_UNPLUG, api, run) if run.order.answered else Done()
+    return _try_command(_UNPLUG, api, run) if run.order.answered else Done()
 
 
-def not_attached(api: ApiContext, run: AttachRun, _failure: Failure) -> Write:
+def on_attach_failed(api: ApiContext, run: AttachRun, _failure: Failure) -> Write:
     """Release the port after a failed attach, including a port that the API request created but did not record."""
     vif = run.params.vif
     if vif and not vif["ours"]:
@@ -169,7 +179,7 @@ def _unbind(api: ApiContext, run: InterfaceRun) -> None:
 # -- detach ------------------------------------------------------------------------------------------------------------
 
 
-def _attached_anew(api: ApiContext, run: DetachRun) -> bool:
+def _is_reattached(api: ApiContext, run: DetachRun) -> bool:
     """Return whether the user has attached the port again, after its first attachment had failed."""
     server = servers.get(api.cells.database(run.database), run.subject)
     vifs = server.network_info if server is not None else []
@@ -178,17 +188,17 @@ def _attached_anew(api: ApiContext, run: DetachRun) -> bool:
 
 def unplug(api: ApiContext, run: DetachRun) -> Outcome[NoState]:
     """Unplug the interface from the guest."""
-    return Done() if _attached_anew(api, run) else _UNPLUG(api, run)
+    return Done() if _is_reattached(api, run) else _UNPLUG(api, run)
 
 
-def give_back(api: ApiContext, run: DetachRun) -> Outcome[NoState]:
+def undo_unplug(api: ApiContext, run: DetachRun) -> Outcome[NoState]:
     """Plug the interface into the guest again after a failed detach."""
-    return Done() if _attached_anew(api, run) else _if_possible(_PLUG, api, run)
+    return Done() if _is_reattached(api, run) else _try_command(_PLUG, api, run)
 
 
 def release(api: ApiContext, run: DetachRun) -> None:
     """Delete the port if it was created for the server, else unbind it."""
-    if _attached_anew(api, run):
+    if _is_reattached(api, run):
         return
     if run.params.vif["ours"]:
         api.network.delete_port(run.params.vif["id"])
@@ -197,7 +207,7 @@ def release(api: ApiContext, run: DetachRun) -> None:
         _unbind(api, run)
 
 
-def detached(_api: ApiContext, run: DetachRun) -> Write:
+def on_detach_done(_api: ApiContext, run: DetachRun) -> Write:
     """Remove the interface from the server's row."""
     port = run.params.vif["id"]
 
@@ -209,23 +219,23 @@ def detached(_api: ApiContext, run: DetachRun) -> Write:
     return write
 
 
-def detached_late(api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
+def on_detach_error(api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
     """Remove an unplugged interface after releasing its port has failed.
 
     The release is tried once more, and otherwise left to a reconciler.
     """
     with suppress(KilonovaError):
         release(api, run)
-        return detached(api, run)
+        return on_detach_done(api, run)
 
     def write(connection: Connection) -> None:
-        detached(api, run)(connection)
+        on_detach_done(api, run)(connection)
         unreleased.record(connection, run.subject, run.params.vif["id"])
 
     return write
 
 
-def not_detached(_api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
+def on_detach_failed(_api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
     """Clear the interface's "detaching" mark after a failed detach."""
     port = run.params.vif["id"]
 

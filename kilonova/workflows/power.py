@@ -32,7 +32,7 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import guest_shares, guest_spec
-from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
+from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
 
 PowerRun = Run[NoParams, NoState]
 
@@ -47,21 +47,21 @@ def power() -> Workflow[NoParams, NoState]:
         (
             Step(
                 "settle",
-                others_end(starts=lambda run: OUTCOMES[run.order.row].starts),
+                wait_for_cancelled(starts=lambda run: OUTCOMES[run.order.row].starts),
                 NOTHING,
                 why="A hard reboot replaces a pause that hangs, whose command must not come after the reboot's.",
             ),
             Step(
                 "power",
-                change,
+                change_power,
                 NOTHING,
                 why="A guest that starts gets its volumes and interfaces as they are connected now. Nothing to undo: a "
                 "guest that did not reach the state is left as it is.",
                 tries=TRIES,
             ),
         ),
-        on_done=reached,
-        on_failed=failed,
+        on_done=on_done,
+        on_failed=on_failed,
     )
 
 
@@ -95,28 +95,28 @@ OUTCOMES: Final[dict[str, PowerOutcome]] = {
 }
 
 
-def _host(run: AnyRun) -> str | None:
+def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _power(api: ApiContext, run: PowerRun, ticket: Ticket) -> Power:
+def _build_power_request(api: ApiContext, run: PowerRun, ticket: Ticket) -> Power:
     command = OUTCOMES[run.order.row].command
-    if guest_spec.connections_refreshed(run):
-        return Power(ticket, command, guest=guest_spec.current_guest(api, run))
+    if guest_spec.has_refreshed_connections(run):
+        return Power(ticket, command, guest=guest_spec.build_current_guest(api, run))
     if command == "shutdown":
-        guest_shares.find(api, run)
-    return Power(ticket, command, shares=guest_shares.found(run))
+        guest_shares.load(api, run)
+    return Power(ticket, command, shares=guest_shares.get_loaded(run))
 
 
-def _reboot(api: ApiContext, run: PowerRun, ticket: Ticket) -> Reboot:
-    return Reboot(ticket, guest_spec.current_guest(api, run), guest_spec.disks_on_record(api, run))
+def _build_reboot_request(api: ApiContext, run: PowerRun, ticket: Ticket) -> Reboot:
+    return Reboot(ticket, guest_spec.build_current_guest(api, run), guest_spec.get_stored_disks(api, run))
 
 
-_CHANGE_POWER = command(guest_power, build=_power, host=_host, seconds=600)
-_REBUILD_GUEST = command(guest_reboot, build=_reboot, host=_host, seconds=600)
+_CHANGE_POWER = command(guest_power, build=_build_power_request, host=_get_host, seconds=600)
+_REBUILD_GUEST = command(guest_reboot, build=_build_reboot_request, host=_get_host, seconds=600)
 
 
-def change(api: ApiContext, run: PowerRun) -> Outcome[NoState]:
+def change_power(api: ApiContext, run: PowerRun) -> Outcome[NoState]:
     """Send the agent the power or reboot command for the action."""
     outcome = OUTCOMES[run.order.row]
     if outcome.starts:
@@ -124,31 +124,33 @@ def change(api: ApiContext, run: PowerRun) -> Outcome[NoState]:
     return (_REBUILD_GUEST if outcome.command == "reboot-hard" else _CHANGE_POWER)(api, run)
 
 
-def reached(api: ApiContext, run: PowerRun) -> Write:
+def on_done(api: ApiContext, run: PowerRun) -> Write:
     """Store the vm_state and power_state that the action has reached."""
     outcome = OUTCOMES[run.order.row]
-    return _write(api, run, _values(outcome), shares.ACTIVE if outcome.starts else shares.INACTIVE)
+    return _write(api, run, _get_final_state(outcome), shares.ACTIVE if outcome.starts else shares.INACTIVE)
 
 
-def _values(outcome: PowerOutcome) -> dict[str, Any]:
+def _get_final_state(outcome: PowerOutcome) -> dict[str, Any]:
     return {"vm_state": outcome.vm_state, "task_state": None, "power_state": outcome.power_state}
 
 
-def failed(api: ApiContext, run: PowerRun, failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: PowerRun, failure: Failure) -> Write:
     """Clear the task_state after a failure, and set the server to ERROR if its guest's state is unknown."""
     values: dict[str, Any] = {"task_state": None}
     outcome = OUTCOMES[run.order.row]
     if failure.code == SHARE_FAILED:
-        off = _values(outcome)  # the guest is off, and a share is still mounted
+        off = _get_final_state(outcome)  # the guest is off, and a share is still mounted
         return _write(api, run, {**values, "vm_state": states.ERROR} if outcome.starts else off, shares.ERROR)
-    if outcome.error and not _unharmed(run, failure):
+    if outcome.error and not _is_guest_unchanged(run, failure):
         values["vm_state"] = states.ERROR
     return _write(api, run, values)
 
 
-def _unharmed(run: PowerRun, failure: Failure) -> bool:
+def _is_guest_unchanged(run: PowerRun, failure: Failure) -> bool:
     """Return whether the guest is known to be unchanged: its agent reports so, or has not received a command."""
-    not_sent = failure.step == "power" and OUTCOMES[run.order.row].starts and not guest_spec.connections_refreshed(run)
+    not_sent = (
+        failure.step == "power" and OUTCOMES[run.order.row].starts and not guest_spec.has_refreshed_connections(run)
+    )
     return failure.code == GUEST_UNHARMED or not_sent
 
 

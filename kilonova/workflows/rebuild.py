@@ -37,20 +37,20 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import guest_spec, vif_plugging
-from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.image_check import ImageRefused, check_host
-from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
+from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
 
 RebuildRun = Run[RebuildParams, Any]
 """A run of this workflow, or of another one that ends with the same steps."""
 
-AS_BEFORE = (GUEST_UNHARMED, "claim_refused")
+GUEST_UNCHANGED_CODES = (GUEST_UNHARMED, "claim_refused")
 """Agent error codes which mean that the guest is unchanged."""
 
 
 SETTLE: Final[Step[Any, Any]] = Step(
     "settle",
-    others_end(starts=lambda run: True),
+    wait_for_cancelled(starts=lambda run: True),
     NOTHING,
     why="Waits for a workflow that an administrator has cancelled by resetting the server's state.",
 )
@@ -65,7 +65,7 @@ def rebuild() -> Workflow[RebuildParams, NoState]:
         NoState,
         (
             SETTLE,
-            on_host(
+            mark_rebuild_start(
                 Step(
                     "start",
                     start,
@@ -75,21 +75,21 @@ def rebuild() -> Workflow[RebuildParams, NoState]:
                     tries=TRIES,
                 )
             ),
-            finish_step(),
+            build_finish_step(),
         ),
         last_return="start",
-        on_done=rebuilt,
-        on_failed=failed,
-        on_error=failed,
+        on_done=on_done,
+        on_failed=on_failed,
+        on_error=on_failed,
     )
 
 
-def on_host(step: AnyStep) -> AnyStep:
+def mark_rebuild_start(step: AnyStep) -> AnyStep:
     """Return the step with the event and notifications that mark the start of a rebuild or evacuation on the host."""
     return replace(step, event="compute_rebuild_instance", notifies=("rebuild_scheduled", "rebuild.start"))
 
 
-def finish_step() -> Step[RebuildParams, Any]:
+def build_finish_step() -> Step[RebuildParams, Any]:
     """Return the last step of every rebuild."""
     return Step(
         "finish",
@@ -97,17 +97,17 @@ def finish_step() -> Step[RebuildParams, Any]:
         NOTHING,
         why="The guest runs when its interfaces are plugged. That of a stopped server is off again.",
         tries=TRIES,
-        at_once=runs_already,
+        at_once=skip_finish_if_running,
     )
 
 
-def host_of(run: AnyRun) -> str | None:
+def get_host(run: AnyRun) -> str | None:
     """Return the host of the guest."""
     return run.order.host
 
 
-def _vifs(run: AnyRun) -> list[dict[str, Any]]:
-    return guest_spec.current_vifs(run)
+def _get_vifs(run: AnyRun) -> list[dict[str, Any]]:
+    return guest_spec.get_current_vifs(run)
 
 
 # -- the guest with its new disk -------------------------------------------------------------------------------------
@@ -115,40 +115,40 @@ def _vifs(run: AnyRun) -> list[dict[str, Any]]:
 
 def start(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
     """Check that the host accepts the image, then have the agent rebuild the guest."""
-    if run.params.other_image and not guest_spec.connections_refreshed(run):
-        check_host(api, run, server_of(api, run), run.params.image)
-    return start_anew(api, run)
+    if run.params.other_image and not guest_spec.has_refreshed_connections(run):
+        check_host(api, run, get_server(api, run), run.params.image)
+    return rebuild_guest(api, run)
 
 
-def start_anew(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
+def rebuild_guest(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
     """Have the agent start the guest with its new disk, and with the current connections of volumes and ports."""
     guest_spec.refresh_connections(api, run)
     return _START(api, run)
 
 
-def _request(api: ApiContext, run: RebuildRun, ticket: Ticket) -> guest_commands.Rebuild:
+def _build_rebuild_request(api: ApiContext, run: RebuildRun, ticket: Ticket) -> guest_commands.Rebuild:
     return guest_commands.Rebuild(
         ticket,
-        new_guest(api, run),
-        guest_spec.disks_on_record(api, run),
+        build_guest_spec(api, run),
+        guest_spec.get_stored_disks(api, run),
         keep_ephemeral=run.params.preserve_ephemeral,
-        paused=run.params.stopped or vif_plugging.starts_paused(api, _vifs(run)),
+        paused=run.params.stopped or vif_plugging.should_start_paused(api, _get_vifs(run)),
     )
 
 
-def new_guest(api: ApiContext, run: RebuildRun) -> GuestSpec:
+def build_guest_spec(api: ApiContext, run: RebuildRun) -> GuestSpec:
     """Return the guest's specification with the new image, which is not stored in the server yet."""
     params = run.params
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
-    guest = guest_spec.current_guest(api, run, password)
-    server = server_of(api, run)
+    guest = guest_spec.build_current_guest(api, run, password)
+    server = get_server(api, run)
     server = msgspec.structs.replace(server, **get_image_columns(server, params.image))
     guest = guest_spec.with_root_image(guest, Image(server.image_ref, server.image_properties))
     return msgspec.structs.replace(guest, config_drive=server.config_drive)
 
 
-def _started(api: ApiContext, run: RebuildRun, result: dict[str, Any]) -> Done[Any]:
-    store = take_image(api, run)
+def _on_guest_rebuilt(api: ApiContext, run: RebuildRun, result: dict[str, Any]) -> Done[Any]:
+    store = store_image(api, run)
     topology = result.get("numa_topology")
 
     def write(connection: Connection) -> None:
@@ -159,7 +159,7 @@ def _started(api: ApiContext, run: RebuildRun, result: dict[str, Any]) -> Done[A
     return Done(write=write)
 
 
-def take_image(api: ApiContext, run: RebuildRun) -> Write:
+def store_image(api: ApiContext, run: RebuildRun) -> Write:
     """Store the new image in the request spec now, and return the SQL callback that stores it in the server."""
     image = run.params.image
     with api.cells.api.write() as connection:
@@ -178,7 +178,7 @@ def take_image(api: ApiContext, run: RebuildRun) -> Write:
     return write
 
 
-_START = command(guest_rebuild, build=_request, host=host_of, seconds=3600, done=_started)
+_START = command(guest_rebuild, build=_build_rebuild_request, host=get_host, seconds=3600, done=_on_guest_rebuilt)
 
 
 # -- back to the state before ----------------------------------------------------------------------------------------
@@ -189,24 +189,26 @@ def finish(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
     return (_STOP if run.params.stopped else _RUN)(api, run)
 
 
-def runs_already(api: ApiContext, run: RebuildRun) -> Done[Any] | None:
+def skip_finish_if_running(api: ApiContext, run: RebuildRun) -> Done[Any] | None:
     """Skip the step `finish` if the guest was not started paused."""
-    return None if run.params.stopped or vif_plugging.starts_paused(api, _vifs(run)) else Done()
+    return None if run.params.stopped or vif_plugging.should_start_paused(api, _get_vifs(run)) else Done()
 
 
-def _stop_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> Power:
+def _build_stop_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> Power:
     return Power(ticket, "shutdown", timeout=0)
 
 
-def _run_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> Power:
+def _build_run_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> Power:
     return Power(ticket, "running")
 
 
-_STOP = command(guest_power, build=_stop_request, host=host_of, seconds=600)
-_RUN = vif_plugging.until_plugged(_vifs, command(guest_power, build=_run_request, host=host_of, seconds=3600))
+_STOP = command(guest_power, build=_build_stop_request, host=get_host, seconds=600)
+_RUN = vif_plugging.wait_until_plugged(
+    _get_vifs, command(guest_power, build=_build_run_request, host=get_host, seconds=3600)
+)
 
 
-def rebuilt(api: ApiContext, run: RebuildRun) -> Write:
+def on_done(api: ApiContext, run: RebuildRun) -> Write:
     """Set the server to ACTIVE, or to STOPPED if it was stopped before the rebuild."""
     values: dict[str, Any] = {"vm_state": states.ACTIVE, "power_state": states.RUNNING, "launched_at": clock.utcnow()}
     if run.params.stopped:
@@ -214,15 +216,17 @@ def rebuilt(api: ApiContext, run: RebuildRun) -> Write:
     return set_state(api, run, values)
 
 
-def failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless its guest is known to be unchanged and its host accepts the image."""
-    untouched = not guest_spec.connections_refreshed(run) or (failure.step == "start" and failure.code in AS_BEFORE)
+    untouched = not guest_spec.has_refreshed_connections(run) or (
+        failure.step == "start" and failure.code in GUEST_UNCHANGED_CODES
+    )
     if untouched and failure.code != ImageRefused.code:
         return set_state(api, run, {})
     set_error = set_state(api, run, {"vm_state": states.ERROR})
     if untouched or failure.code == DISK_KEPT:
         return set_error
-    store = take_image(api, run)
+    store = store_image(api, run)
 
     def write(connection: Connection) -> None:
         store(connection)  # even if a later action has overridden the rebuild: the disk has been replaced

@@ -37,25 +37,25 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.rebuild import (
-    AS_BEFORE,
+    GUEST_UNCHANGED_CODES,
     SETTLE,
     RebuildRun,
-    finish_step,
-    host_of,
-    on_host,
-    rebuilt,
+    build_finish_step,
+    get_host,
+    mark_rebuild_start,
+    on_done,
+    rebuild_guest,
     set_state,
-    start_anew,
-    take_image,
+    store_image,
 )
 from kilonova.workflows.steps import disks, guests, user_token
-from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.image_check import ImageRefused, check_host
 
 _EVENT: Final = "volume-reimaged"
 _POLL_S: Final = 30.0  # interval for asking the volume service, in case an event was lost
-_BEGUN: Final = "reimage"  # note
-_LONGEST_REIMAGE_S: Final = 3600.0  # how long an undo waits for a reimage that has timed out
+_STARTED_NOTE: Final = "reimage"  # note
+_MAX_REIMAGE_WAIT_S: Final = 3600.0  # how long an undo waits for a reimage that has timed out
 
 
 @declare
@@ -74,7 +74,7 @@ def rebuild_volume() -> Workflow[RebuildParams, NoState]:
                 why="The host must accept the image before anything is changed.",
                 tries=TRIES,
             ),
-            on_host(
+            mark_rebuild_start(
                 Step(
                     "release",
                     release,
@@ -99,35 +99,35 @@ def rebuild_volume() -> Workflow[RebuildParams, NoState]:
             ),
             Step(
                 "connect",
-                guests.until_agent_answers(connect, host_of),
+                guests.retry_while_unreachable(connect, get_host),
                 NOTHING,
                 why="The guest starts with the volume's new connection.",
                 tries=TRIES,
             ),
             Step(
                 "start",
-                start_anew,
+                rebuild_guest,
                 NOTHING,
                 why="As in the rebuild of a server with a local root disk.",
                 task_state="rebuild_spawning",
                 tries=TRIES,
             ),
-            finish_step(),
+            build_finish_step(),
         ),
         last_return="reimage",
-        on_done=rebuilt,
-        on_failed=failed,
-        on_error=failed_late,
+        on_done=on_done,
+        on_failed=on_failed,
+        on_error=on_error,
     )
 
 
-class VolumeNotReimaged(KilonovaError):
+class VolumeReimageFailed(KilonovaError):
     """The volume service could not replace the content of the volume, or not in time."""
 
     status, code, message = 500, "volume_not_reimaged", "Volume {volume} did not get the image {image}: {reason}"
 
 
-def _root(api: ApiContext, run: AnyRun) -> BlockDevice:
+def _get_root_device(api: ApiContext, run: AnyRun) -> BlockDevice:
     devices = block_devices.list_for_server(api.cells.database(run.database), run.subject)
     return next(device for device in devices if device.boot_index == 0)
 
@@ -138,14 +138,14 @@ def _root(api: ApiContext, run: AnyRun) -> BlockDevice:
 def check(api: ApiContext, run: RebuildRun) -> None:
     """Raise ImageRefused if the server's host must not run the image."""
     if run.params.other_image:
-        check_host(api, run, server_of(api, run), run.params.image)
+        check_host(api, run, get_server(api, run), run.params.image)
 
 
-def _release_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
-    return Power(ticket, "shutdown", disks=(disks.disk_of(_root(api, run)),))
+def _build_release_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
+    return Power(ticket, "shutdown", disks=(disks.to_disk(_get_root_device(api, run)),))
 
 
-_RELEASE: Final = command(guest_power, build=_release_request, host=host_of, seconds=600)
+_RELEASE: Final = command(guest_power, build=_build_release_request, host=get_host, seconds=600)
 
 
 def release(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
@@ -161,17 +161,17 @@ def release(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
 # -- the volume gets the image ---------------------------------------------------------------------------------------
 
 
-def _attachments(api: ApiContext, run: AnyRun, volume: str) -> list[str]:
+def _list_attachment_ids(api: ApiContext, run: AnyRun, volume: str) -> list[str]:
     return sorted(candidate["id"] for candidate in device_volumes.list_attachments(api, volume, run.subject))
 
 
 def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:
     """Replace the root volume's attachment with a new attachment that has no host."""
-    root = _root(api, run)
+    root = _get_root_device(api, run)
     volume, old = root.volume_id or "", root.attachment_id or ""
     created: list[str] = []
     run.on_fenced(lambda: _delete_unused(api, run, created), at_end=True)
-    new = next((candidate for candidate in _attachments(api, run, volume) if candidate != old), None)
+    new = next((candidate for candidate in _list_attachment_ids(api, run, volume) if candidate != old), None)
     if new is None:
         new = api.volumes.create_attachment(run.ctx, volume, run.subject)["id"]
         created.append(new)
@@ -193,22 +193,22 @@ def reimage(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
     The volume's metadata may already name the image, so a note records that reimaging has begun. Without the note the
     call is repeated, which is harmless while the guest is off.
     """
-    image, volume = run.params.image, _root(api, run).volume_id or ""
+    image, volume = run.params.image, _get_root_device(api, run).volume_id or ""
     details, event = api.volumes.show(run.ctx, volume), run.event(_EVENT, volume)
     status = details["status"]
     if status == "error" or (event is not None and event.payload.get("status") == "failed"):
-        raise VolumeNotReimaged(volume=volume, image=image.id, reason="the volume service reports an error")
-    begun = _BEGUN in run.notes
+        raise VolumeReimageFailed(volume=volume, image=image.id, reason="the volume service reports an error")
+    begun = _STARTED_NOTE in run.notes
     if _has_image(details, run) and (event is not None or (begun and status != "downloading")):
-        return Done(write=take_image(api, run))
+        return Done(write=store_image(api, run))
     limit = api.settings.reimage_timeout_per_gb * max(1, -(-image.size // GIB))
     if run.elapsed >= limit:
-        raise VolumeNotReimaged(volume=volume, image=image.id, reason=f"it has not within {limit} seconds")
+        raise VolumeReimageFailed(volume=volume, image=image.id, reason=f"it has not within {limit} seconds")
     if status != "downloading":
         with user_token.as_user(api, run) as user:  # the volume service reads the image and its keys as the caller
             api.volumes.reimage(user, volume, image.id or "")
     if not begun:
-        run.note(_BEGUN, True)
+        run.note(_STARTED_NOTE, True)
     return Parked([(_EVENT, volume)], min(limit - run.elapsed, _POLL_S))
 
 
@@ -222,10 +222,10 @@ def _has_image(volume: dict[str, Any], run: RebuildRun) -> bool:
 
 def connect(api: ApiContext, run: AnyRun) -> Done[Any]:
     """Connect the volume to the server's host."""
-    server, root = server_of(api, run), _root(api, run)
+    server, root = get_server(api, run), _get_root_device(api, run)
     attachment = disks.connect(api, run.ctx, server, root.attachment_id or "", root.device_name)
     api.volumes.complete_attachment(run.ctx, attachment["id"])
-    text = disks.connection_text(attachment)
+    text = disks.dump_connection_info(attachment)
     return Done(write=lambda connection: block_devices.update(connection, root.uuid, connection_info=text))
 
 
@@ -233,22 +233,22 @@ def attach_when_idle(api: ApiContext, run: AnyRun) -> Outcome[Any]:
     """Reattach the root volume, after waiting for any timed-out reimage, which sets the volume's status at its end."""
     if servers.get(api.cells.database(run.database), run.subject) is None:
         return Done()
-    volume = _root(api, run).volume_id or ""
+    volume = _get_root_device(api, run).volume_id or ""
     status = api.volumes.show(None, volume)["status"]
-    if status == "downloading" and run.elapsed < _LONGEST_REIMAGE_S:
+    if status == "downloading" and run.elapsed < _MAX_REIMAGE_WAIT_S:
         return Parked((), min(_POLL_S, 0.05 + run.elapsed / 2))
     if status in ("downloading", "error"):
         return Done()  # it stays reserved, and a reconciler connects it when it is usable
-    return attach_again(api, run)
+    return reattach(api, run)
 
 
-def attach_again(api: ApiContext, run: AnyRun) -> Done[Any]:
+def reattach(api: ApiContext, run: AnyRun) -> Done[Any]:
     """Leave the volume with one attachment, which is connected to the server's host."""
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
         return Done()
-    root = _root(api, run)
-    existing = _attachments(api, run, root.volume_id or "")
+    root = _get_root_device(api, run)
+    existing = _list_attachment_ids(api, run, root.volume_id or "")
     if not existing:
         return Done()  # a reconciler attaches it again
     current = root.attachment_id if root.attachment_id in existing else existing[0]
@@ -257,7 +257,7 @@ def attach_again(api: ApiContext, run: AnyRun) -> Done[Any]:
             api.volumes.delete_attachment(run.ctx, other)
     attachment = disks.connect(api, run.ctx, server, current or "", root.device_name)
     api.volumes.complete_attachment(run.ctx, attachment["id"])
-    text = disks.connection_text(attachment)
+    text = disks.dump_connection_info(attachment)
 
     def write(connection: Connection) -> None:
         block_devices.update(connection, root.uuid, attachment_id=attachment["id"], connection_info=text)
@@ -268,15 +268,19 @@ def attach_again(api: ApiContext, run: AnyRun) -> Done[Any]:
 # -- after a failure -------------------------------------------------------------------------------------------------
 
 
-def failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless its guest is known to be unchanged and its host accepts the image."""
-    untouched = failure.step in ("settle", "check") or (failure.step == "release" and failure.code in AS_BEFORE)
+    untouched = failure.step in ("settle", "check") or (
+        failure.step == "release" and failure.code in GUEST_UNCHANGED_CODES
+    )
     if untouched and failure.code != ImageRefused.code:
         return set_state(api, run, {})
     set_error = set_state(api, run, {"vm_state": states.ERROR})
-    if failure.step != "reimage" or not _has_image(api.volumes.show(run.ctx, _root(api, run).volume_id or ""), run):
+    if failure.step != "reimage" or not _has_image(
+        api.volumes.show(run.ctx, _get_root_device(api, run).volume_id or ""), run
+    ):
         return set_error
-    store = take_image(api, run)
+    store = store_image(api, run)
 
     def write(connection: Connection) -> None:
         store(connection)
@@ -285,9 +289,9 @@ def failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
     return write
 
 
-def failed_late(api: ApiContext, run: RebuildRun, _failure: Failure) -> Write:
+def on_error(api: ApiContext, run: RebuildRun, _failure: Failure) -> Write:
     """Reattach the root volume and set the server to ERROR, after a failure that followed the reimage."""
-    attached, set_error = attach_again(api, run).write, set_state(api, run, {"vm_state": states.ERROR})
+    attached, set_error = reattach(api, run).write, set_state(api, run, {"vm_state": states.ERROR})
 
     def write(connection: Connection) -> None:
         set_error(connection)

@@ -17,7 +17,7 @@ DELETING = ("deleting", "soft-deleting")
 """Values of task_state that no other workflow overwrites."""
 
 
-def _action_and_event(run: AnyRun) -> tuple[str, str]:
+def _get_action_and_event(run: AnyRun) -> tuple[str, str]:
     """Return the names of the workflow's instance action and of its event."""
     row = find_by_workflow(run.name)
     action = run.order.action or (row.action if row else run.name)
@@ -35,11 +35,11 @@ class ServerRecorder:
 
     def attempt_started(self, connection: Connection, run: AnyRun) -> None:
         """Open the event of the workflow's action."""
-        action, event = _action_and_event(run)
+        action, event = _get_action_and_event(run)
         if run.database != API and event:
             actions.open_event(connection, run.subject, action, run.ctx.request_id, event, run.order.host)
         if self._notifications is not None:
-            self._notifications.started(connection, run)
+            self._notifications.send_start(connection, run)
 
     def step_started(self, connection: Connection, run: AnyRun, step: AnyStep) -> None:
         """Set the step's task_state, open its action event, and send its notifications."""
@@ -50,7 +50,7 @@ class ServerRecorder:
             servers.update(connection, run.subject, {"task_state": step.task_state}, not_tasks=protected)
         if step.event:
             self._close_events(connection, run, None)
-            action, _ = _action_and_event(run)
+            action, _ = _get_action_and_event(run)
             actions.open_event(connection, run.subject, action, run.ctx.request_id, step.event, run.order.host)
         if self._notifications is not None:
             self._notifications.send(connection, run, step.notifies)
@@ -68,7 +68,7 @@ class ServerRecorder:
             return
         if self._notifications is not None:
             self._notifications.send(connection, run, workflow.notifies(run) if workflow.notifies else ())
-            self._notifications.ended(connection, run, error)
+            self._notifications.send_end(connection, run, error)
         action_id = self._close_events(connection, run, error)
         if action_id is not None:
             actions.close(connection, action_id, failed=error is not None)
@@ -84,5 +84,10 @@ class ServerRecorder:
         traceback = None if error is None else error.details or error.text
         details = None if error is None else error.text[:255]
         return actions.close_events(
-            connection, run.subject, _action_and_event(run)[0], run.ctx.request_id, traceback=traceback, details=details
+            connection,
+            run.subject,
+            _get_action_and_event(run)[0],
+            run.ctx.request_id,
+            traceback=traceback,
+            details=details,
         )

@@ -30,7 +30,7 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import guest_shares, guest_spec
-from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
+from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
 
 _SETTLE = "Waits for a workflow that an administrator has cancelled by resetting the server's state."
 
@@ -43,7 +43,7 @@ def rescue() -> Workflow[RescueParams, NoState]:
         RescueParams,
         NoState,
         (
-            Step("settle", others_end(starts=lambda run: True), NOTHING, why=_SETTLE),
+            Step("settle", wait_for_cancelled(starts=lambda run: True), NOTHING, why=_SETTLE),
             Step(
                 "rescue",
                 start_rescue,
@@ -53,8 +53,8 @@ def rescue() -> Workflow[RescueParams, NoState]:
                 tries=TRIES,
             ),
         ),
-        on_done=rescued,
-        on_failed=failed,
+        on_done=on_rescue_done,
+        on_failed=on_failed,
     )
 
 
@@ -66,31 +66,31 @@ def unrescue() -> Workflow[NoParams, NoState]:
         NoParams,
         NoState,
         (
-            Step("settle", others_end(starts=lambda run: True), NOTHING, why=_SETTLE),
+            Step("settle", wait_for_cancelled(starts=lambda run: True), NOTHING, why=_SETTLE),
             Step("unrescue", end_rescue, NOTHING, why="It can be repeated after the rescue has ended.", tries=TRIES),
         ),
-        on_done=unrescued,
-        on_failed=failed,
+        on_done=on_unrescue_done,
+        on_failed=on_failed,
     )
 
 
-def _host(run: AnyRun) -> str | None:
+def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _rescue(api: ApiContext, run: Run[RescueParams, NoState], ticket: Ticket) -> guest_commands.Rescue:
+def _build_rescue_request(api: ApiContext, run: Run[RescueParams, NoState], ticket: Ticket) -> guest_commands.Rescue:
     params = run.params
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
-    guest = guest_spec.current_guest(api, run, password)
+    guest = guest_spec.build_current_guest(api, run, password)
     return guest_commands.Rescue(ticket, guest, Image(params.image, params.properties), params.device, params.bus)
 
 
-def _unrescue(api: ApiContext, run: AnyRun, ticket: Ticket) -> guest_commands.Unrescue:
-    return guest_commands.Unrescue(ticket, guest_spec.current_guest(api, run))
+def _build_unrescue_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> guest_commands.Unrescue:
+    return guest_commands.Unrescue(ticket, guest_spec.build_current_guest(api, run))
 
 
-_START = command(guest_rescue, build=_rescue, host=_host, seconds=1800)
-_END = command(guest_unrescue, build=_unrescue, host=_host, seconds=600)
+_START = command(guest_rescue, build=_build_rescue_request, host=_get_host, seconds=1800)
+_END = command(guest_unrescue, build=_build_unrescue_request, host=_get_host, seconds=600)
 
 
 def start_rescue(api: ApiContext, run: Run[RescueParams, NoState]) -> Outcome[NoState]:
@@ -105,20 +105,20 @@ def end_rescue(api: ApiContext, run: AnyRun) -> Outcome[NoState]:
     return _END(api, run)
 
 
-def rescued(api: ApiContext, run: AnyRun) -> Write:
+def on_rescue_done(api: ApiContext, run: AnyRun) -> Write:
     """Set the server to RESCUED."""
     values = {"vm_state": states.RESCUED, "power_state": states.RUNNING, "launched_at": clock.utcnow()}
     return _write(api, run, running=True, **values)
 
 
-def unrescued(api: ApiContext, run: AnyRun) -> Write:
+def on_unrescue_done(api: ApiContext, run: AnyRun) -> Write:
     """Set the server to ACTIVE."""
     return _write(api, run, running=True, vm_state=states.ACTIVE, power_state=states.RUNNING)
 
 
-def failed(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless its guest is known to be unchanged."""
-    unchanged = failure.code == GUEST_UNHARMED or not guest_spec.connections_refreshed(run)
+    unchanged = failure.code == GUEST_UNHARMED or not guest_spec.has_refreshed_connections(run)
     return _write(api, run) if unchanged else _write(api, run, vm_state=states.ERROR)
 
 

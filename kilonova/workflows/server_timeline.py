@@ -25,7 +25,7 @@ RUNNING: Final = "running"
 
 
 @dataclass(slots=True)
-class ActionStory:
+class ActionTimeline:
     """The timeline of one action on a server. Times are milliseconds since 1970.
 
     result: "running", "done", "failed" or "cancelled". error: why it failed. decisions: by decision number.
@@ -41,14 +41,14 @@ class ActionStory:
     decisions: dict[int, Decision] = field(default_factory=dict)
 
 
-def milliseconds(moment: datetime) -> int:
+def to_milliseconds(moment: datetime) -> int:
     """Convert a naive UTC datetime from the database to milliseconds since 1970."""
     return int(moment.replace(tzinfo=UTC).timestamp() * 1000)
 
 
-def read(api: ApiContext, found: FoundServer) -> list[ActionStory]:
+def read(api: ApiContext, found: FoundServer) -> list[ActionTimeline]:
     """Return the latest actions on a server, oldest first."""
-    timelines = _recorded_actions(api, found)
+    timelines = _read_actions(api, found)
     first_of_request = found.uuid  # the workflow `boot` is journaled for the first server of a request
     for number in reversed(decisions.list_ids_for_server(api.cells.api, found.uuid, MAX_ACTIONS)):
         decision = decisions.get(api.cells.api, number)
@@ -56,28 +56,28 @@ def read(api: ApiContext, found: FoundServer) -> list[ActionStory]:
             action.decisions[number] = decision
             if decision.server_count > 1:
                 first_of_request = decision.servers[0]
-    for row in _workflows(api, found, first_of_request):
+    for row in _read_workflows(api, found, first_of_request):
         request = json.loads(row.context).get("request_id") or ""
         if found.cell is None:  # instance actions are stored in cells
-            timelines.setdefault(request, ActionStory("create", request, milliseconds(row.created_at), 0))
+            timelines.setdefault(request, ActionTimeline("create", request, to_milliseconds(row.created_at), 0))
         if request in timelines:
             _add_workflow(timelines[request], row)
     return list(timelines.values())
 
 
-def _recorded_actions(api: ApiContext, found: FoundServer) -> dict[str, ActionStory]:
+def _read_actions(api: ApiContext, found: FoundServer) -> dict[str, ActionTimeline]:
     """Return the instance actions by the id of their request, oldest first."""
-    timelines: dict[str, ActionStory] = {}
+    timelines: dict[str, ActionTimeline] = {}
     for row in reversed(instance_actions.list_actions(api, found, limit=MAX_ACTIONS)):
-        start, end = milliseconds(row.start_time), milliseconds(row.finish_time or row.start_time)
-        action = timelines.setdefault(row.request_id, ActionStory(row.action, row.request_id, start, end))
+        start, end = to_milliseconds(row.start_time), to_milliseconds(row.finish_time or row.start_time)
+        action = timelines.setdefault(row.request_id, ActionTimeline(row.action, row.request_id, start, end))
         if row.message:
             _, events = instance_actions.get_action(api, found, row.request_id)
             action.result, action.error = "failed", next((event.details for event in events if event.details), "")
     return timelines
 
 
-def _workflows(api: ApiContext, found: FoundServer, first_of_request: str) -> list[journal_history.WorkflowRecord]:
+def _read_workflows(api: ApiContext, found: FoundServer, first_of_request: str) -> list[journal_history.WorkflowRecord]:
     limit = 2 * MAX_ACTIONS
     rows = journal_history.list_latest(*api.database(API), first_of_request, limit)
     if found.cell is not None:
@@ -85,24 +85,24 @@ def _workflows(api: ApiContext, found: FoundServer, first_of_request: str) -> li
     return sorted(rows, key=lambda row: row.created_at)
 
 
-def _add_workflow(action: ActionStory, row: journal_history.WorkflowRecord) -> None:
+def _add_workflow(action: ActionTimeline, row: journal_history.WorkflowRecord) -> None:
     try:
         log = state_machine.decode(row.log)
     except state_machine.JournalNewer:  # the action is shown without its steps
         log = state_machine.Log()
-    action.start = min(action.start, milliseconds(row.created_at))
-    action.end = max(action.end, milliseconds(row.updated_at))
+    action.start = min(action.start, to_milliseconds(row.created_at))
+    action.end = max(action.end, to_milliseconds(row.updated_at))
     action.periods += log.timeline
     if row.state not in journal.ENDED:
         action.result, action.end = RUNNING, now_ms()
         if log.since and not log.end:
-            action.periods.append(state_machine.period(log, _step_name(row), RUNNING, action.end))
+            action.periods.append(state_machine.build_period(log, _get_step_name(row), RUNNING, action.end))
     elif log.failure is not None:
         action.result = "cancelled" if log.failure.code == state_machine.CANCELLED else "failed"
         action.error = log.failure.text
 
 
-def _step_name(row: journal_history.WorkflowRecord) -> str:
+def _get_step_name(row: journal_history.WorkflowRecord) -> str:
     """Return the name of the current step, or the workflow's name if the workflow is from another release."""
     from kilonova.workflows.catalogue import WORKFLOWS  # it imports this module, like all of the package
 

@@ -27,7 +27,7 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import guest_shares, guests, share_access
-from kilonova.workflows.steps.preempt import these_end
+from kilonova.workflows.steps.preempt import wait_for_workflows
 
 ShareRun = Run[ShareParams, NoState]
 
@@ -42,14 +42,14 @@ def attach_share() -> Workflow[ShareParams, NoState]:
         (
             Step(
                 "grant",
-                guests.until_agent_answers(grant, lambda run: run.order.host),
+                guests.retry_while_unreachable(grant, lambda run: run.order.host),
                 revoke,
                 why="The host can mount the share at the next start of the server.",
                 tries=TRIES,
             ),
         ),
-        on_done=attached,
-        on_failed=not_attached,
+        on_done=on_attach_done,
+        on_failed=on_attach_failed,
     )
 
 
@@ -63,7 +63,7 @@ def detach_share() -> Workflow[ShareParams, NoState]:
         (
             Step(
                 "wait",
-                these_end(lambda run: run.params.after),
+                wait_for_workflows(lambda run: run.params.after),
                 NOTHING,
                 why="The server may be starting with the share, or the share may still be on its way to it.",
             ),
@@ -81,19 +81,21 @@ def detach_share() -> Workflow[ShareParams, NoState]:
                 tries=10,
             ),
         ),
-        on_done=detached,
-        on_failed=not_detached,
+        on_done=on_detach_done,
+        on_failed=on_detach_failed,
     )
 
 
-def _unmount(_api: ApiContext, run: ShareRun, ticket: Ticket) -> Unmount:
+def _build_unmount_request(_api: ApiContext, run: ShareRun, ticket: Ticket) -> Unmount:
     return Unmount(ticket, (guest_shares.describe(run.params.share),))
 
 
-unmount = guests.host_command(guest_unmount, _unmount, lambda run: run.order.host, guests.fail, seconds=600)
+unmount = guests.build_command_step(
+    guest_unmount, _build_unmount_request, lambda run: run.order.host, guests.fail, seconds=600
+)
 
 
-def _row(api: ApiContext, run: ShareRun) -> ServerShare | None:
+def _find_share(api: ApiContext, run: ShareRun) -> ServerShare | None:
     """Return the share's current row, or None if it is no longer attached to the server."""
     server_shares = rows.list_for_server(api.cells.database(run.database), run.subject)
     return next((share for share in server_shares if share.uuid == run.params.share.uuid), None)
@@ -105,26 +107,26 @@ def grant(api: ApiContext, run: ShareRun) -> Outcome[NoState]:
     The grantee is stored in the share's row first, so that other servers do not revoke the rule from then on. Raises
     AccessRefused if the rule fails, and HostUnreachable if the host's agent does not respond.
     """
-    share = _row(api, run)
+    share = _find_share(api, run)
     if share is None:
         return Done()
     if share.access_to is None:
-        uuid, grantee = share.uuid, _receiver(api, run)
+        uuid, grantee = share.uuid, _get_grantee(api, run)
         return Parked((), 0.0, lambda connection: rows.set_access(connection, uuid, grantee))
     return Done() if share_access.grant(api, share) else share_access.wait(api, run, share, "not active yet")
 
 
-def _receiver(api: ApiContext, run: ShareRun) -> str:
+def _get_grantee(api: ApiContext, run: ShareRun) -> str:
     """Return the address of the server's host, or the server's own user for CEPHFS."""
     host = run.order.host
     if run.params.share.share_proto == "CEPHFS" or host is None:
         return f"kilonova-{run.subject}"
-    return share_access.address_of(api, run.ctx, host)
+    return share_access.get_host_address(api, run.ctx, host)
 
 
 def revoke(api: ApiContext, run: ShareRun) -> Outcome[NoState]:
     """Revoke the access to the share, and wait until the rule is deleted. Raises AccessRefused if that fails."""
-    share = _row(api, run)
+    share = _find_share(api, run)
     if share is None:
         return Done()
     if not share_access.revoke(api, api.cells.database(run.database), share):
@@ -137,21 +139,21 @@ def _set_status(connection: Connection, run: ShareRun, before: str, status: str)
     rows.set_status(connection, run.subject, [run.params.share.share_id], status, before=[before])
 
 
-def attached(_api: ApiContext, run: ShareRun) -> Write:
+def on_attach_done(_api: ApiContext, run: ShareRun) -> Write:
     """Set the share to "inactive": it is mounted when the server next starts."""
     return lambda connection: _set_status(connection, run, ATTACHING, INACTIVE)
 
 
-def not_attached(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
+def on_attach_failed(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
     """Set the share to "error". It is not mounted at the next start, unless its access could not be revoked."""
     return lambda connection: _set_status(connection, run, ATTACHING, ERROR)
 
 
-def detached(_api: ApiContext, run: ShareRun) -> Write:
+def on_detach_done(_api: ApiContext, run: ShareRun) -> Write:
     """Delete the share's row."""
     return lambda connection: rows.delete(connection, run.params.share.uuid)
 
 
-def not_detached(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
+def on_detach_failed(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
     """Set the share to "error", because it may still be mounted or have its access rule."""
     return lambda connection: _set_status(connection, run, DETACHING, ERROR)

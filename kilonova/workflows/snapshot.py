@@ -24,10 +24,10 @@ from kilonova.workflows.engine.step import (
     Workflow,
     declare,
 )
-from kilonova.workflows.guest_orders import ended, failed
+from kilonova.workflows.guest_orders import on_done, on_failed
 from kilonova.workflows.steps import root_image
-from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
-from kilonova.workflows.steps.request_guard import if_answered
+from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
+from kilonova.workflows.steps.request_guard import require_response
 
 LOG = logging.getLogger(__name__)
 
@@ -44,7 +44,7 @@ def snapshot() -> Workflow[SnapshotParams, NoState]:
         (
             Step(
                 "settle",
-                if_answered(settle),
+                require_response(settle),
                 delete_unfinished,
                 why="Waits for a workflow that a reset of the state has cancelled. The undo deletes the request's "
                 "image unless it is active: its user may have deleted the server on seeing that.",
@@ -66,8 +66,8 @@ def snapshot() -> Workflow[SnapshotParams, NoState]:
             ),
         ),
         last_return="upload",
-        on_done=ended,
-        on_failed=failed,
+        on_done=on_done,
+        on_failed=on_failed,
     )
 
 
@@ -81,7 +81,7 @@ def volume_image() -> Workflow[VolumeImageParams, NoState]:
         (
             Step(
                 "record",
-                if_answered(record),
+                require_response(record),
                 clean_up,
                 why="The request has done the work. Unless it has succeeded, the undo thaws the guest, and deletes "
                 "the image and the snapshots.",
@@ -90,7 +90,7 @@ def volume_image() -> Workflow[VolumeImageParams, NoState]:
     )
 
 
-_OTHERS_END = others_end()
+_OTHERS_END = wait_for_cancelled()
 _UPLOAD = root_image.upload(lambda run: run.params.image, lambda _api, run: run.params.owner)
 
 

@@ -28,8 +28,8 @@ from kilonova.workflows.engine.step import (
 )
 from kilonova.workflows.moves.confirm import DROP_ORIGINAL
 from kilonova.workflows.steps import guest_shares, guest_spec, guests
-from kilonova.workflows.steps.preempt import change_unless_overridden, others_end
-from kilonova.workflows.steps.request_guard import if_answered
+from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
+from kilonova.workflows.steps.request_guard import require_response
 
 
 @declare
@@ -42,7 +42,7 @@ def soft_delete() -> Workflow[NoParams, NoState]:
         (
             Step(
                 "settle",
-                others_end(),
+                wait_for_cancelled(),
                 NOTHING,
                 why="The workflows that the deletion has cancelled undo their steps first.",
             ),
@@ -55,8 +55,8 @@ def soft_delete() -> Workflow[NoParams, NoState]:
             ),
             DROP_ORIGINAL,
         ),
-        on_done=stopped,
-        on_failed=not_stopped,
+        on_done=on_soft_delete_done,
+        on_failed=on_soft_delete_failed,
     )
 
 
@@ -70,7 +70,7 @@ def restore() -> Workflow[NoParams, NoState]:
         (
             Step(
                 "settle",
-                if_answered(others_end(starts=lambda run: True)),
+                require_response(wait_for_cancelled(starts=lambda run: True)),
                 NOTHING,
                 why="Waits for a workflow that an administrator has cancelled by resetting the server's state.",
             ),
@@ -82,28 +82,28 @@ def restore() -> Workflow[NoParams, NoState]:
                 tries=TRIES,
             ),
         ),
-        on_done=started,
-        on_failed=not_started,
+        on_done=on_restore_done,
+        on_failed=on_restore_failed,
     )
 
 
-def _host(run: AnyRun) -> str | None:
+def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _off(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
-    guest_shares.find(api, run)
-    return Power(ticket, "shutdown", 0, shares=guest_shares.found(run))
+def _build_power_off_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
+    guest_shares.load(api, run)
+    return Power(ticket, "shutdown", 0, shares=guest_shares.get_loaded(run))
 
 
-def _on(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
-    return Power(ticket, "running", guest=guest_spec.current_guest(api, run))
+def _build_power_on_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
+    return Power(ticket, "running", guest=guest_spec.build_current_guest(api, run))
 
 
 _SWITCH_OFF = guests.while_agent_up(
-    command(guest_power, build=_off, host=_host, seconds=600), _host, guests.leave_guest
+    command(guest_power, build=_build_power_off_request, host=_get_host, seconds=600), _get_host, guests.leave_guest
 )
-_SWITCH_ON = command(guest_power, build=_on, host=_host, seconds=600)
+_SWITCH_ON = command(guest_power, build=_build_power_on_request, host=_get_host, seconds=600)
 
 
 def stop(api: ApiContext, run: AnyRun) -> Outcome[NoState]:
@@ -122,38 +122,38 @@ def start(api: ApiContext, run: AnyRun) -> Outcome[NoState]:
     return _SWITCH_ON(api, run)
 
 
-def stopped(api: ApiContext, run: AnyRun) -> Write:
+def on_soft_delete_done(api: ApiContext, run: AnyRun) -> Write:
     """Set the server to SOFT_DELETED, and store the time in `deleted_at`."""
-    _count(api, run, False)
+    _set_counted(api, run, False)
     values = {"vm_state": states.SOFT_DELETED, "power_state": states.SHUTDOWN, "deleted_at": clock.utcnow()}
     return _write(api, run, shares.INACTIVE, **values)
 
 
-def not_stopped(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
+def on_soft_delete_failed(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
     """Clear the task_state after a failed soft delete. The server keeps its vm_state."""
-    _count_as_it_is(api, run)
+    _sync_quota_usage(api, run)
     return _write(api, run)
 
 
-def started(api: ApiContext, run: AnyRun) -> Write:
+def on_restore_done(api: ApiContext, run: AnyRun) -> Write:
     """Set the server to ACTIVE."""
     return _write(api, run, shares.ACTIVE, vm_state=states.ACTIVE, power_state=states.RUNNING, deleted_at=None)
 
 
-def not_started(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
+def on_restore_failed(api: ApiContext, run: AnyRun, failure: Failure) -> Write:
     """Clear the task_state after a failed restore. The server stays soft-deleted."""
-    _count_as_it_is(api, run)
+    _sync_quota_usage(api, run)
     return _write(api, run)
 
 
-def _count_as_it_is(api: ApiContext, run: AnyRun) -> None:
+def _sync_quota_usage(api: ApiContext, run: AnyRun) -> None:
     """Count the server against quotas unless it is deleted. A later action may have changed its state."""
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is not None:
-        _count(api, run, server.vm_state != states.SOFT_DELETED and server.task_state != "deleting")
+        _set_counted(api, run, server.vm_state != states.SOFT_DELETED and server.task_state != "deleting")
 
 
-def _count(api: ApiContext, run: AnyRun, counted: bool) -> None:
+def _set_counted(api: ApiContext, run: AnyRun, counted: bool) -> None:
     """Set whether the server counts against quotas. Idempotent."""
     with api.cells.api.write() as connection:
         requests.queue_delete(connection, run.subject, queued=not counted)

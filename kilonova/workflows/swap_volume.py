@@ -23,7 +23,7 @@ from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Run, Step, Workflow, Write, declare
 from kilonova.workflows.steps import disks, guests
-from kilonova.workflows.steps.request_guard import if_answered
+from kilonova.workflows.steps.request_guard import require_response
 
 
 class SwapState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -38,7 +38,7 @@ class SwapState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 SwapRun = Run[SwapVolume, SwapState]
 
-_TOLD = (None, "completing", "success", "error")  # migration statuses after a report
+_REPORTED_STATUSES = (None, "completing", "success", "error")  # migration statuses after a report
 
 
 @declare
@@ -51,14 +51,16 @@ def swap_volume() -> Workflow[SwapVolume, SwapState]:
         (
             Step(
                 "connect",
-                if_answered(guests.until_agent_answers(connect, _host)),
+                require_response(guests.retry_while_unreachable(connect, _get_host)),
                 disconnect_new,
                 why="The undo removes the attachment, also one that the request made and could not report.",
                 tries=TRIES,
             ),
             Step(
                 "swap",
-                command(guest_swap_disk, build=_swap, host=_host, seconds=24 * 3600, done=swapped),
+                command(
+                    guest_swap_disk, build=_build_swap_request, host=_get_host, seconds=24 * 3600, done=store_attachment
+                ),
                 NOTHING,
                 why="The guest writes to the old volume until all data are copied. After a failure it keeps it.",
             ),
@@ -71,16 +73,16 @@ def swap_volume() -> Workflow[SwapVolume, SwapState]:
             ),
         ),
         last_return="swap",
-        on_failed=not_swapped,
-        on_error=completed_late,
+        on_failed=on_failed,
+        on_error=on_error,
     )
 
 
-def _host(run: SwapRun) -> str | None:
+def _get_host(run: SwapRun) -> str | None:
     return run.order.host
 
 
-def _new_device(run: SwapRun) -> BlockDevice:
+def _build_new_device(run: SwapRun) -> BlockDevice:
     """Return the block device with the new volume."""
     return msgspec.structs.replace(run.params.device, volume_id=run.params.new, attachment_id=run.params.attachment)
 
@@ -92,20 +94,20 @@ def connect(api: ApiContext, run: SwapRun) -> Done[SwapState]:
         raise VolumeNotFound(volume=run.params.new)
     device = run.params.device
     attachment = disks.connect(api, run.ctx, server, run.params.attachment, device.device_name)
-    return Done(SwapState(disks.disk_of(device, attachment), disks.connection_text(attachment)))
+    return Done(SwapState(disks.to_disk(device, attachment), disks.dump_connection_info(attachment)))
 
 
 def disconnect_new(api: ApiContext, run: SwapRun) -> None:
     """Delete the attachment of the new volume, if it exists."""
-    device_volumes.detach(api, run.ctx, run.subject, _new_device(run))
+    device_volumes.detach(api, run.ctx, run.subject, _build_new_device(run))
 
 
-def _swap(_api: ApiContext, run: SwapRun, ticket: Ticket) -> SwapDisk:
+def _build_swap_request(_api: ApiContext, run: SwapRun, ticket: Ticket) -> SwapDisk:
     assert run.state.disk is not None
-    return SwapDisk(ticket, disks.disk_of(run.params.device), run.state.disk)
+    return SwapDisk(ticket, disks.to_disk(run.params.device), run.state.disk)
 
 
-def swapped(_api: ApiContext, run: SwapRun, _result: dict[str, Any]) -> Done[SwapState]:
+def store_attachment(_api: ApiContext, run: SwapRun, _result: dict[str, Any]) -> Done[SwapState]:
     """Store the new attachment in the block device, so that the next start uses it. The volume id is unchanged."""
     size = run.state.disk.size if run.state.disk is not None else None
 
@@ -128,18 +130,18 @@ def complete(api: ApiContext, run: SwapRun) -> None:
     # First, or Cinder drops the attachment without ending the host's access to the old data.
     api.volumes.delete_attachment(None, old.attachment_id or "")
     with suppress(VolumeNotFound):
-        if api.volumes.show(None, old.volume_id or "").get("migration_status") not in _TOLD:
+        if api.volumes.show(None, old.volume_id or "").get("migration_status") not in _REPORTED_STATUSES:
             api.volumes.finish_migration(None, old.volume_id or "", run.params.new)
 
 
-def completed_late(api: ApiContext, run: SwapRun, _failure: Failure) -> Write | None:
+def on_error(api: ApiContext, run: SwapRun, _failure: Failure) -> Write | None:
     """Try once more to complete the swap in the volume service, because the guest already uses the new volume."""
     with suppress(KilonovaError):
         complete(api, run)
     return None
 
 
-def not_swapped(api: ApiContext, run: SwapRun, _failure: Failure) -> Write | None:
+def on_failed(api: ApiContext, run: SwapRun, _failure: Failure) -> Write | None:
     """Notify the volume service that the swap has failed and the guest still uses the old volume."""
     with suppress(VolumeNotFound, VolumeUnusable):
         api.volumes.finish_migration(None, run.params.device.volume_id or "", run.params.new, failed=True)

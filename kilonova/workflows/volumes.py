@@ -22,7 +22,7 @@ from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Run, Step, Workflow, Write, declare
 from kilonova.workflows.steps import disks, guests, unreleased
-from kilonova.workflows.steps.request_guard import if_answered
+from kilonova.workflows.steps.request_guard import require_response
 
 
 class VolumeState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -48,14 +48,14 @@ def attach_volume() -> Workflow[VolumeParams, VolumeState]:
         (
             Step(
                 "connect",
-                if_answered(guests.until_agent_answers(connect, _host)),
+                require_response(guests.retry_while_unreachable(connect, _get_host)),
                 disconnect,
                 why="The undo removes the attachment, also one that the request made and could not report.",
                 tries=TRIES,
             ),
             Step(
                 "plug",
-                command(guest_device, build=_plug, host=_host, seconds=600),
+                command(guest_device, build=_build_plug_request, host=_get_host, seconds=600),
                 NOTHING,
                 why="A guest that does not take the disk is unchanged, so there is nothing to undo.",
             ),
@@ -68,9 +68,9 @@ def attach_volume() -> Workflow[VolumeParams, VolumeState]:
             ),
         ),
         last_return="plug",
-        on_done=attached,
-        on_failed=not_attached,
-        on_error=attached_late,
+        on_done=on_attach_done,
+        on_failed=on_attach_failed,
+        on_error=on_attach_error,
     )
 
 
@@ -84,7 +84,7 @@ def detach_volume() -> Workflow[VolumeParams, VolumeState]:
         (
             Step(
                 "unplug",
-                if_answered(command(guest_device, build=_unplug, host=_host, seconds=600)),
+                require_response(command(guest_device, build=_build_unplug_request, host=_get_host, seconds=600)),
                 NOTHING,
                 why="The guest writes its last data before the volume service disconnects the volume.",
             ),
@@ -97,13 +97,13 @@ def detach_volume() -> Workflow[VolumeParams, VolumeState]:
             ),
         ),
         last_return="unplug",
-        on_done=detached,
-        on_failed=not_detached,
-        on_error=detached_late,
+        on_done=on_detach_done,
+        on_failed=on_detach_failed,
+        on_error=on_detach_error,
     )
 
 
-def _host(run: VolumeRun) -> str | None:
+def _get_host(run: VolumeRun) -> str | None:
     return run.order.host
 
 
@@ -120,10 +120,10 @@ def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
             connection,
             device.uuid,
             attachment_id=attachment["id"],
-            connection_info=disks.connection_text(attachment),
+            connection_info=disks.dump_connection_info(attachment),
         )
 
-    return Done(VolumeState(attachment["id"], disks.disk_of(device, attachment)), write)
+    return Done(VolumeState(attachment["id"], disks.to_disk(device, attachment)), write)
 
 
 def disconnect(api: ApiContext, run: VolumeRun) -> None:
@@ -131,12 +131,12 @@ def disconnect(api: ApiContext, run: VolumeRun) -> None:
     device_volumes.detach(api, run.ctx, run.subject, run.params.device)
 
 
-def _plug(_api: ApiContext, run: VolumeRun, ticket: Ticket) -> DeviceChange:
+def _build_plug_request(_api: ApiContext, run: VolumeRun, ticket: Ticket) -> DeviceChange:
     return DeviceChange(ticket, run.state.disk, attach=True)
 
 
-def _unplug(_api: ApiContext, run: VolumeRun, ticket: Ticket) -> DeviceChange:
-    return DeviceChange(ticket, disks.disk_of(run.params.device), attach=False)
+def _build_unplug_request(_api: ApiContext, run: VolumeRun, ticket: Ticket) -> DeviceChange:
+    return DeviceChange(ticket, disks.to_disk(run.params.device), attach=False)
 
 
 def _update_attachments(connection: Connection, uuid: str) -> None:
@@ -154,22 +154,22 @@ def complete(api: ApiContext, run: VolumeRun) -> None:
     api.volumes.complete_attachment(run.ctx, run.state.attachment)
 
 
-def attached(api: ApiContext, run: VolumeRun) -> Write:
+def on_attach_done(api: ApiContext, run: VolumeRun) -> Write:
     """Show the volume in the server's list of attached volumes."""
     return lambda connection: _update_attachments(connection, run.subject)
 
 
-def attached_late(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
+def on_attach_error(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
     """Finish an attach whose disk is already in the guest, after completing the attachment has failed.
 
     Completion is tried once more, and otherwise left to a reconciler.
     """
     with suppress(KilonovaError):
         complete(api, run)
-    return attached(api, run)
+    return on_attach_done(api, run)
 
 
-def not_attached(api: ApiContext, run: VolumeRun, failure: Failure) -> Write:
+def on_attach_failed(api: ApiContext, run: VolumeRun, failure: Failure) -> Write:
     """Delete the attachment and the block device."""
     disconnect(api, run)
 
@@ -180,7 +180,7 @@ def not_attached(api: ApiContext, run: VolumeRun, failure: Failure) -> Write:
     return write
 
 
-def detached(api: ApiContext, run: VolumeRun) -> Write:
+def on_detach_done(api: ApiContext, run: VolumeRun) -> Write:
     """Delete the block device."""
     return lambda connection: _delete_device(connection, run)
 
@@ -190,14 +190,14 @@ def _delete_device(connection: Connection, run: VolumeRun) -> None:
     _update_attachments(connection, run.subject)
 
 
-def detached_late(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
+def on_detach_error(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
     """Finish a detach whose disk has already left the guest, after deleting the attachment has failed.
 
     The deletion is tried once more, and otherwise left to a reconciler.
     """
     with suppress(KilonovaError):
         disconnect(api, run)
-        return detached(api, run)
+        return on_detach_done(api, run)
 
     def write(connection: Connection) -> None:
         _delete_device(connection, run)
@@ -207,7 +207,7 @@ def detached_late(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
     return write
 
 
-def not_detached(api: ApiContext, run: VolumeRun, failure: Failure) -> Write:
+def on_detach_failed(api: ApiContext, run: VolumeRun, failure: Failure) -> Write:
     """Set the volume back from "detaching" to "in-use", because the guest has kept the disk."""
     with suppress(VolumeNotFound):
         api.volumes.roll_detaching(run.ctx, run.params.device.volume_id or "")

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 from kilonova.placement.app import OPS
-from kilonova.placement.policy import rules
+from kilonova.placement.policy import build_rules
 
 ROWS = {row["name"]: row for row in json.loads(Path(__file__).with_name("placement_policies.json").read_text())}
 
@@ -14,7 +14,7 @@ ROWS = {row["name"]: row for row in json.loads(Path(__file__).with_name("placeme
 def test_names_defaults_and_scopes_are_the_releases() -> None:
     found = {
         rule.name: (rule.default, list(rule.scopes), rule.deprecated and list(rule.deprecated[:2]))
-        for rule in rules(OPS)
+        for rule in build_rules(OPS)
     }
     assert found == {
         name: (row["default"], row["scopes"], list(row["deprecated"].values()) if "deprecated" in row else None)
@@ -23,7 +23,7 @@ def test_names_defaults_and_scopes_are_the_releases() -> None:
 
 
 def test_each_rule_guards_the_operations_that_it_guards_in_the_release() -> None:
-    found = {rule.name: {_plain(one) for one in rule.operations} for rule in rules(OPS)}
+    found = {rule.name: {_plain(one) for one in rule.operations} for rule in build_rules(OPS)}
     assert found == {name: {_plain(one) for one in row.get("operations", ())} for name, row in ROWS.items()}
 
 

@@ -10,7 +10,7 @@ import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image, Vif, VifNetwork
 from kilonova.core import ids
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import ImageData
 from kilonova.virt.libvirt.driver import LibvirtDriver
@@ -51,7 +51,7 @@ class Images:
 class Hosts:
     """Hosts with these names. Their guests boot from `boot_sector`."""
 
-    def __init__(self, yard: Yard, libvirtd: Callable[[str], Libvirtd], *names: str) -> None:
+    def __init__(self, yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd], *names: str) -> None:
         self.yard, self.directory, self.images = yard, yard.directory.parent, Images()
         self.image = self.images.add(boot_sector.DISK)
         self._hosts = [self._host(name, number, libvirtd(name)) for number, name in enumerate(names, 1)]
@@ -68,7 +68,7 @@ class Hosts:
         found: list[object] = []
         for host in map(driver.hypervisor, driver.hosts()):
             sockets = host.socket_dir.iterdir() if host.socket_dir else ()
-            found += [*interfaces.plugged(host), *sockets, *host.instances_path.glob("[!_]*")]
+            found += [*interfaces.list_taps(host), *sockets, *host.instances_path.glob("[!_]*")]
             for guest in driver.guests(host.name):
                 found.append(guest)
                 driver.remove(host.name, guest.server, ())

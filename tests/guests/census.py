@@ -37,7 +37,7 @@ def differences(cloud: GuestCloud, hosts: int) -> list[str]:
 
 def processes(cloud: GuestCloud, program: str) -> Iterator[tuple[int, str]]:
     """(id, command line) of the yard's processes of a program."""
-    for member in cloud.yard.layout.members():
+    for member in cloud.yard.layout.list_members():
         with suppress(OSError):
             argv = Path(f"/proc/{member.pid}/cmdline").read_text().split("\0")
             if program in argv[0]:
@@ -60,7 +60,7 @@ def _of_server(server: dict[str, Any], ports: list[dict[str, Any]]) -> tuple[set
 def _in_yard(cloud: GuestCloud) -> Iterator[tuple[object, ...]]:
     yard = cloud.yard
     yield from (("qemu", *re.findall(r"-uuid (\S+)", line)) for _, line in processes(cloud, libvirtd.EMULATOR))
-    daemons = {pid: name.removeprefix(names.DHCP_PREFIX) for name, pid in yard.daemons().items()}
+    daemons = {pid: name.removeprefix(names.DHCP_PREFIX) for name, pid in yard.list_daemons().items()}
     yield from (("dhcp", daemons.get(pid)) for pid, _ in processes(cloud, "dnsmasq"))
     links = json.loads(yard.run(["ip", "-json", "link"]))
     yield from (("tap", link["ifname"]) for link in links if names.TAP.fullmatch(link["ifname"]))
@@ -69,7 +69,7 @@ def _in_yard(cloud: GuestCloud) -> Iterator[tuple[object, ...]]:
 
 
 def _on_host(cloud: GuestCloud, host: int) -> Iterator[tuple[object, ...]]:
-    daemon, instances = libvirtd.of(cloud.yard, host), cloud.directory / f"hosts/qemu-{host}/instances"
+    daemon, instances = libvirtd.get_daemon(cloud.yard, host), cloud.directory / f"hosts/qemu-{host}/instances"
     for domain in Connection(daemon.uri).get().listAllDomains():
         uuid = domain.UUIDString()
         yield "domain", host, uuid

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from kilonova.http.transport import SocketTransport
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from tests.http.compute.cloud import BASE, Client, login
 from tests.scenario import stage
 from tests.scenario.stage import NETWORK
@@ -85,8 +85,8 @@ class GuestCloud:
         return output(self.command(*words))
 
     @property
-    def yard(self) -> Yard:
-        return Yard(self.directory / "yard")
+    def yard(self) -> RootlessNamespace:
+        return RootlessNamespace(self.directory / "yard")
 
     @property
     def image(self) -> str:

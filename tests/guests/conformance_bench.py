@@ -8,7 +8,7 @@ from dataclasses import replace
 from kilonova.core import ids
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
-from kilonova.virt.conformance import Bench, Rule
+from kilonova.virt.conformance import DriverHarness, Rule
 from kilonova.virt.driver import Passwords, Quiescing
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import domains
@@ -21,7 +21,7 @@ PINNED = guest_text(GuestTopology((CELL,), "dedicated"))
 NEED_LINUX = (Passwords, Quiescing)
 
 
-def bench_for(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> Bench:
+def bench_for(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
     """Its guests are boot sectors, unless the rule needs an agent in the guest."""
 
     def booted(server: str) -> None:
@@ -34,9 +34,9 @@ def bench_for(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> Bench:
     return replace(_bench(hosts, driver), guest=lambda: hosts.guest(image=linux, memory_mb=192), booted=booted)
 
 
-def _bench(hosts: Hosts, driver: LibvirtDriver) -> Bench:
+def _bench(hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
     disk = hosts.volume()
-    return Bench(
+    return DriverHarness(
         driver,
         "one",
         lambda: hosts.guest(vifs=(hosts.port(),)),

@@ -72,7 +72,7 @@ class Pair:
         return answered(lambda: domains.get(self.driver.hypervisor(host), spec.uuid))
 
     def file(self, host: str, spec: GuestSpec, name: str = "disk") -> Path:
-        return self.driver.hypervisor(host).directory(spec.uuid).path / name
+        return self.driver.hypervisor(host).get_directory(spec.uuid).path / name
 
     def write(self, host: str, spec: GuestSpec, byte: int, name: str = "disk") -> None:
         """Change a disk while the guest is switched off for it."""
@@ -96,7 +96,7 @@ class Pair:
         guests = answered(lambda: self.driver.guests(name))
         places = ((host.socket_dir, "*"), (host.tpm_path, "*"), (host.instances_path, f"*/migration.{name}.*"))
         files = [path for place, pattern in places if place for path in place.glob(pattern)]
-        return [*guests, *interfaces.plugged(host), *files]
+        return [*guests, *interfaces.list_taps(host), *files]
 
 
 @contextmanager

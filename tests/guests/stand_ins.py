@@ -14,7 +14,7 @@ from kilonova.embedded.network import topology
 from kilonova.embedded.network.app import make_app
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.service import DataPlane
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from kilonova.sql.engine import Database
 from tests.http.network.conftest import Client, Remembered
 from tests.support.waiting import until
@@ -42,7 +42,7 @@ def _who_asks(environ: Doc, start_response: Callable[..., Any]) -> list[bytes]:
 class StandIn:
     """A namespace; None is the outer one."""
 
-    yard: Yard
+    yard: RootlessNamespace
     netns: str | None
     port: Doc
 
@@ -101,7 +101,7 @@ class StandIn:
 class Site:
     """Changes go through the API."""
 
-    def __init__(self, yard: Yard) -> None:
+    def __init__(self, yard: RootlessNamespace) -> None:
         self.yard, self.events, self.outer = yard, Remembered(), StandIn(yard, None, {})
         database = Database(f"sqlite:///{yard.directory.parent}/network.db")
         topology.bootstrap(database, admin_project="p", demo_project="p", public_cidr="127.102.0.0/16")

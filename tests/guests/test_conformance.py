@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 import pytest
 
 from kilonova.core.errors import KilonovaError
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt import conformance
 from kilonova.virt.conformance import Rule
@@ -27,7 +27,7 @@ RULES = [
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
     return Hosts(yard, libvirtd, "one", "two")
 
 

@@ -15,10 +15,10 @@ from kilonova.bus.guest import GuestSpec, Image
 from kilonova.core import states
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.libvirt.domain_xml import properties
-from kilonova.virt.libvirt.domain_xml.domain import domain_xml
+from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import domains, lifecycle
 from kilonova.virt.libvirt.guest.record import Record
@@ -30,7 +30,12 @@ from tests.guests.benches import Hosts
 from tests.guests.cloud import KILONOVA, eventually, output
 
 HOST = "one"
-ROWS = (*properties.COMBINED, *properties.OF_DOMAIN, *properties.OF_DISK, *properties.OF_INTERFACE)
+ROWS = (
+    *properties.COMBINED,
+    *properties.DOMAIN_PROPERTIES,
+    *properties.DISK_PROPERTIES,
+    *properties.INTERFACE_PROPERTIES,
+)
 NEED_MORE = {"hw:maxphysaddr_mode": {"hw:maxphysaddr_bits": "40"}, "hw:tpm_model": {"hw:tpm_version": "2.0"}}
 CHOICES = [(row.names.split()[0], value) for row in ROWS for value in row.values.choices if value != "passthrough"]
 NEEDS_ROOT = ("hw:locked_memory", "true")
@@ -38,7 +43,7 @@ CPU = max(os.sched_getaffinity(0))
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
     return Hosts(yard, libvirtd, HOST)
 
 
@@ -68,7 +73,7 @@ def test_libvirt_accepts_each_choice_of_each_row(hosts: Hosts, driver: LibvirtDr
     host, drives = driver.hypervisor(HOST), [Drive("root", "/disk"), Drive("config", "/config", device="cdrom")]
     for name, value in CHOICES:
         spec = guest(hosts, {name: value} | NEED_MORE.get(name, {}))
-        xml = lifecycle.describe(host, Record.of(spec), drives)
+        xml = lifecycle.build_xml(host, Record.from_spec(spec), drives)
         domains.undefine(host.connection.get().defineXMLFlags(xml, libvirt.VIR_DOMAIN_DEFINE_VALIDATE))
 
 
@@ -80,7 +85,9 @@ def test_what_needs_other_hardware_or_root_is_valid_by_libvirts_schema(hosts: Ho
     host = driver.hypervisor(HOST)
     with_kvm = replace(host, settings=LibvirtSettings(spice_enabled=True, rx_queue_size=512), socket_dir=None)
     drives, cells = [ceph, Drive("kernel", "/kernel")], driver.state(HOST).cells
-    xml = domain_xml(with_kvm, Record.of(spec), drives, serial_port=10000, cells=cells, mounts={"tag": Path("/mnt")})
+    xml = build_domain_xml(
+        with_kvm, Record.from_spec(spec), drives, serial_port=10000, cells=cells, mounts={"tag": Path("/mnt")}
+    )
     with closing(libvirt.open("test:///default")) as parser:
         parser.defineXMLFlags(xml, libvirt.VIR_DOMAIN_DEFINE_VALIDATE).undefine()
 
@@ -128,5 +135,5 @@ def test_uefi_boots_an_unsigned_system_only_without_secure_boot(
     spec = hosts.guest(image=hosts.images.add((tmp_path / "tiny").read_bytes(), "qcow2", **wishes), memory_mb=256)
     says(driver, spec, words)
     host = driver.hypervisor(HOST)
-    assert host.directory(spec.uuid).nvram.exists()
+    assert host.get_directory(spec.uuid).nvram.exists()
     assert list((host.tpm_path / spec.uuid).rglob("*.permall"))

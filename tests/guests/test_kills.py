@@ -16,7 +16,7 @@ from contextlib import suppress
 
 import pytest
 
-from kilonova.virt.driver import HypervisorSilent
+from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.binding import libvirt
 from tests.guests import boot_sector, census
 from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually
@@ -119,7 +119,7 @@ def hold(cloud: GuestCloud, operation: str, call: str) -> Guest:
 
 
 def kill(cloud: GuestCloud, victims: tuple[str, ...]) -> None:
-    known = {"control": cloud.pid, **cloud.yard.pids()}
+    known = {"control": cloud.pid, **cloud.yard.get_pids()}
     known |= {f"qemu-{pid}": pid for pid, _ in census.processes(cloud, "qemu-system")}
     for name, pid in known.items():
         if name.startswith(victims):
@@ -141,7 +141,7 @@ def comes_to_rest(cloud: GuestCloud) -> None:
     def at_rest() -> bool:
         for server in cloud.demo.get("/servers?status=VERIFY_RESIZE")["servers"]:
             cloud.demo.ask("POST", f"/servers/{server['id']}/action", {"confirmResize": None})
-        with suppress(HypervisorSilent, libvirt.libvirtError, OSError):
+        with suppress(HypervisorUnreachable, libvirt.libvirtError, OSError):
             return not census.differences(cloud, HOSTS)
         return False
 

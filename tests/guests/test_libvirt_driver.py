@@ -15,9 +15,9 @@ from msgspec.structs import replace
 
 from kilonova.bus.calls import CHANGED_UNSEEN
 from kilonova.core import states
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
-from kilonova.virt.driver import GuestFailed, GuestUnharmed, HypervisorSilent
+from kilonova.virt.driver import GuestFailed, GuestUnharmed, HypervisorUnreachable
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import consoles, domains
 from kilonova.virt.libvirt.host import processes
@@ -31,7 +31,7 @@ BLANK = bytes(1 << 20)
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
     return Hosts(yard, libvirtd, HOST)
 
 
@@ -53,14 +53,14 @@ def test_a_blank_disk_runs_and_its_bounded_console_says_that_nothing_boots(hosts
     watched(driver)
     driver.start(HOST, spec)
     host = driver.hypervisor(HOST)
-    log = host.directory(spec.uuid).console_log
+    log = host.get_directory(spec.uuid).console_log
     eventually(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid), log.read_bytes)
     with log.open("ab") as file:
-        file.write(b"x" * consoles.LONGEST_LOG + b"\x1b[2Jend")
-    eventually(lambda: log.stat().st_size < consoles.SHOWN_BYTES)
+        file.write(b"x" * consoles.MAX_LOG_BYTES + b"\x1b[2Jend")
+    eventually(lambda: log.stat().st_size < consoles.MAX_OUTPUT_BYTES)
     domains.get(host, spec.uuid).reset()
     eventually(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid).partition("xend")[2])
-    assert log.stat().st_size < len(driver.console_output(HOST, spec.uuid)) <= consoles.SHOWN_BYTES
+    assert log.stat().st_size < len(driver.console_output(HOST, spec.uuid)) <= consoles.MAX_OUTPUT_BYTES
 
 
 def test_a_guest_that_died_with_libvirt_is_told_of_and_commands_are_not(hosts: Hosts, driver: LibvirtDriver) -> None:
@@ -68,7 +68,7 @@ def test_a_guest_that_died_with_libvirt_is_told_of_and_commands_are_not(hosts: H
     driver.start(HOST, spec)
     for state in ("paused", "running", "reboot-soft"):
         driver.power(HOST, spec.uuid, state, 0)
-    for pid in (hosts.yard.daemons()[DAEMON], *processes.of_guest(spec.uuid)):
+    for pid in (hosts.yard.list_daemons()[DAEMON], *processes.find_pids(spec.uuid)):
         os.kill(pid, signal.SIGKILL)
     assert told.get(timeout=PATIENCE)[0] == states.SHUTDOWN
     assert driver.guest(HOST, spec.uuid).power_state == states.SHUTDOWN
@@ -94,17 +94,17 @@ def test_a_failed_start_leaves_nothing_and_names_no_path(hosts: Hosts, driver: L
     server = driver.start(HOST, hosts.guest()).server
     with pytest.raises(GuestUnharmed):
         driver.attach(HOST, server, lost)
-    assert domains.record_of(domains.get(driver.hypervisor(HOST), server)).spec.disks == ()
+    assert domains.read_record(domains.get(driver.hypervisor(HOST), server)).spec.disks == ()
 
 
 def test_what_is_left_without_a_domain_is_swept_or_listed(hosts: Hosts, driver: LibvirtDriver) -> None:
     spec, host = hosts.guest(), driver.hypervisor(HOST)
-    directory = host.directory(spec.uuid)
+    directory = host.get_directory(spec.uuid)
     directory.claim(HOST)
     (directory.path / "disk.part").touch()
     interfaces.plug(host, spec, hosts.port())
     with closing(hosts.driver()) as after:
-        assert (directory.files(), interfaces.plugged(host)) == (set(), {})
+        assert (directory.list_files(), interfaces.list_taps(host)) == (set(), {})
         assert [guest.power_state for guest in after.guests(HOST)] == [states.NOSTATE]
 
 
@@ -141,7 +141,7 @@ def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> N
         before = driver.state(HOST)
         hosts.yard.signal(DAEMON, signal.SIGSTOP)
         try:
-            with pytest.raises(HypervisorSilent):
+            with pytest.raises(HypervisorUnreachable):
                 driver.guests(HOST)
             eventually(driver.silent_hosts)
             assert driver.state(HOST).vcpus == before.vcpus
@@ -156,10 +156,10 @@ def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> N
 def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
     hosts: Hosts, driver: LibvirtDriver, delay: float
 ) -> None:
-    spec, daemon = hosts.guest(vifs=(hosts.port(),)), hosts.yard.daemons()[DAEMON]
+    spec, daemon = hosts.guest(vifs=(hosts.port(),)), hosts.yard.list_daemons()[DAEMON]
 
     def started() -> bool:
-        with suppress(HypervisorSilent):
+        with suppress(HypervisorUnreachable):
             return bool(driver.start(HOST, spec) and driver.guests(HOST))
         return False
 
@@ -171,9 +171,9 @@ def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
         os.kill(daemon, signal.SIGKILL)
     eventually(started)
     eventually(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid), lambda: driver.guests(HOST))
-    assert len(list(processes.of_guest(spec.uuid))) == 1
+    assert len(list(processes.find_pids(spec.uuid))) == 1
     driver.remove(HOST, spec.uuid, ())
-    assert not any(processes.of_guest(spec.uuid))
+    assert not any(processes.find_pids(spec.uuid))
 
 
 @pytest.mark.full

@@ -13,7 +13,7 @@ from kilonova.bus.guest import Disk
 from kilonova.core import states
 from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.core.numa.wire import guest_text
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.guest import domains
@@ -26,7 +26,7 @@ from tests.guests.pairs import SLOW_LINK, LiveMove, long, paired
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
     return Hosts(yard, libvirtd, "one", "two")
 
 
@@ -52,11 +52,11 @@ def memory_is_whole(move: LiveMove) -> bool:
     return min(counts) >= max(counts) - 1
 
 
-def kill(yard: Yard, victim: str, host: str) -> None:
+def kill(yard: RootlessNamespace, victim: str, host: str) -> None:
     if victim == "libvirtd":
-        before = yard.daemons()[f"libvirtd-{host}"]
+        before = yard.list_daemons()[f"libvirtd-{host}"]
         os.kill(before, signal.SIGKILL)
-        eventually(lambda: yard.daemons().get(f"libvirtd-{host}", before) != before)
+        eventually(lambda: yard.list_daemons().get(f"libvirtd-{host}", before) != before)
     else:
         (pid,) = yard.runtime_dir.glob(f"r{1 if host == 'one' else 2}/libvirt/qemu/run/kn-*.pid")
         os.kill(int(pid.read_text()), signal.SIGTERM if victim == "qemu, gently" else signal.SIGKILL)
@@ -85,10 +85,10 @@ def test_a_guest_arrives_with_its_disks_and_gets_the_devices_of_its_new_host(hos
         assert boot_sector.READY in pair.driver.console_output("two", spec.uuid)
         host, domain = pair.driver.hypervisor("two"), pair.domain("two", spec)
         assert elsewhere.connection is not None
-        assert host.console_socket(spec.uuid, "vnc").exists()
-        for xml in (domains.xml(domain), domains.xml(domain, inactive=True)):
+        assert host.get_console_socket(spec.uuid, "vnc").exists()
+        for xml in (domains.read_xml(domain), domains.read_xml(domain, inactive=True)):
             assert xml.findall(f"cputune/vcpupin[@cpuset='{max(cpus)}']")
-            assert xml.findall(f"devices/interface/target[@dev='{host.tap(spec.vifs[0].id)}']")
+            assert xml.findall(f"devices/interface/target[@dev='{host.get_tap_name(spec.vifs[0].id)}']")
             assert xml.findall(f"devices/disk/source[@file='{elsewhere.connection['data']['device_path']}']")
         assert [held.numa_topology for held in pair.driver.held(["two"])["two"]] == [pinned(max(cpus))]
         pair.driver.detach("two", spec.uuid, elsewhere, 60)
@@ -119,7 +119,9 @@ def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
 @pytest.mark.parametrize(
     ("victim", "host"), [("qemu, gently", "two"), ("libvirtd", "one"), ("qemu", "two"), ("libvirtd", "two")]
 )
-def test_a_guest_runs_on_after_a_break_in_the_middle(endless: LiveMove, yard: Yard, victim: str, host: str) -> None:
+def test_a_guest_runs_on_after_a_break_in_the_middle(
+    endless: LiveMove, yard: RootlessNamespace, victim: str, host: str
+) -> None:
     kill(yard, victim, host)
     with pytest.raises(GuestFailed):
         endless.finish()
@@ -127,7 +129,9 @@ def test_a_guest_runs_on_after_a_break_in_the_middle(endless: LiveMove, yard: Ya
 
 
 @pytest.mark.full
-def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(endless: LiveMove, yard: Yard) -> None:
+def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(
+    endless: LiveMove, yard: RootlessNamespace
+) -> None:
     kill(yard, "qemu", "one")
     with pytest.raises(GuestFailed):
         endless.finish()
@@ -148,7 +152,9 @@ def test_a_new_agent_aborts_a_migration_that_it_has_paused(endless: LiveMove) ->
 
 
 @pytest.mark.full
-def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(endless: LiveMove, yard: Yard) -> None:
+def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(
+    endless: LiveMove, yard: RootlessNamespace
+) -> None:
     domain = endless.pair.domain("one", endless.spec)
     eventually(lambda: endless.look() and domain.jobStats()["memory_iteration"] > 3)
     assert (endless.look().phase, domain.migrateGetMaxDowntime()) == ("pre-copy", 10)

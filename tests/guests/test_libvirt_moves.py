@@ -17,7 +17,7 @@ from kilonova.bus.guest import GuestSpec, Image
 from kilonova.clients.images import ImageNotFound
 from kilonova.core import ids, states
 from kilonova.disk_images import qemu_img
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration import tpm
@@ -33,7 +33,7 @@ class Killed(BaseException):
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
     return Hosts(yard, libvirtd, "one", "two")
 
 
@@ -106,7 +106,7 @@ def test_a_kill_at_any_rename_of_a_resize_loses_nothing(hosts: Hosts, to: str, m
             surviving(driver.activate, "one", spec.uuid, migration, "original")
             surviving(driver.discard, to, spec.uuid, migration, "copy", ())
             assert (driver.guest("one", spec.uuid).name, pair.read("one", spec)) == (spec.name, 1)
-            assert [*driver.guests("two"), *driver.hypervisor("one").other_versions()] == []
+            assert [*driver.guests("two"), *driver.hypervisor("one").list_inactive_versions()] == []
             if next(moments) <= fatal:
                 break
         assert fatal == 8
@@ -204,7 +204,7 @@ def test_uefi_variables_secure_boot_and_the_tpm_survive_every_move(hosts: Hosts,
         driver = pair.driver
         driver.start("one", spec, paused=True)
         driver.power("one", spec.uuid, "shutdown", 0)
-        tpm.stow(driver.hypervisor("one"), spec.uuid)
+        tpm.save(driver.hypervisor("one"), spec.uuid)
         store_in_tpm(pair.file("one", spec, "tpm/tpm2"))
         variables = pair.file("one", spec, "nvram.fd").read_bytes()[:-4] + b"mine"
         assert "KEK".encode("utf-16-le") in variables, "the keys of secure boot are enrolled"

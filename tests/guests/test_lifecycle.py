@@ -81,7 +81,7 @@ def _has_its_network(guest: Guest, outside: str) -> None:
 @pytest.mark.parametrize("victim", ["libvirtd", "dhcp", "uplink", "keeper", "anchor"])
 def test_a_guest_outlives_each_process_of_the_yard(cloud: GuestCloud, guest: Guest, outside: str, victim: str) -> None:
     def pids() -> set[int]:
-        return {pid for name, pid in cloud.yard.pids().items() if name.startswith(victim)}
+        return {pid for name, pid in cloud.yard.get_pids().items() if name.startswith(victim)}
 
     with booting(guest, 0):
         killed = pids()

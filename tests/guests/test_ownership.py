@@ -92,7 +92,7 @@ def test_other_domains_and_our_own_with_novas_metadata_do_not_keep_the_driver_fr
 
 def test_a_domain_and_a_directory_without_a_record_stay_although_they_have_the_servers_uuid(hosts, driver, host):
     spec = hosts.guest()
-    directory = host.directory(spec.uuid)
+    directory = host.get_directory(spec.uuid)
     directory.path.mkdir()
     directory.root_disk.write_bytes(b"data")
     with foreign_domain(host, uuid=spec.uuid) as domain:
@@ -112,10 +112,10 @@ def test_the_cache_deletes_no_file_of_nova_and_those_of_earlier_releases_are_our
     novas = [old_file(host, name) for name in ("ephemeral_1_0706d66", "swap_64", "a" * 40, "b" * 40 + ".part")]
     earlier = [old_file(host, name) for name in (ids.new_uuid(), ids.new_uuid() + ".part")]
     shutil.rmtree(host.instances_path / guest_files.CACHE_RECORDS)
-    image_cache_records.add_earlier_files(host)
+    image_cache_records.add_legacy_files(host)
     later = old_file(host, ids.new_uuid())
-    image_cache_records.add_earlier_files(host)
-    image_cache.keep_clean(with_settings(host, image_cache_interval=-1), threading.Event())
+    image_cache_records.add_legacy_files(host)
+    image_cache.run_cleanup_loop(with_settings(host, image_cache_interval=-1), threading.Event())
     image_cache.remove_unused(host)
     assert [path for path in (*novas, *earlier, later) if path.exists()] == [*novas, later]
 
@@ -123,7 +123,7 @@ def test_the_cache_deletes_no_file_of_nova_and_those_of_earlier_releases_are_our
 @pytest.mark.parametrize("name", ["disk.eph0", "disk.swap", "disk.local"])
 def test_the_cache_keeps_the_backing_file_of_any_disk(hosts, host, name):
     cached = image_cache.fetch(host, hosts.images.add(bytes(MIB)).id)
-    directory = host.directory(ids.new_uuid())
+    directory = host.get_directory(ids.new_uuid())
     directory.path.mkdir()
     (directory.path / "disk").write_bytes(bytes(MIB))  # raw, as Nova's may be
     qemu_img.create(directory.path / name, "qcow2", MIB, backing=str(cached))
@@ -137,17 +137,17 @@ def test_the_cache_keeps_the_backing_file_of_any_disk(hosts, host, name):
 def test_report_only_mode_deletes_no_image_file_or_tap(hosts, host, caplog):
     cached, spec = image_cache.fetch(host, hosts.images.add(bytes(MIB)).id), hosts.guest(vifs=(hosts.port(),))
     os.utime(cached, (0, 0))
-    host.directory(spec.uuid).claim(HOST)
-    partial = [cached.with_suffix(".part"), host.directory(spec.uuid).path / "disk.part"]
+    host.get_directory(spec.uuid).claim(HOST)
+    partial = [cached.with_suffix(".part"), host.get_directory(spec.uuid).path / "disk.part"]
     for path in partial:
         path.touch()
     interfaces.plug(host, spec, spec.vifs[0])
     for report_only in (True, False):
         cleaner = with_settings(host, report_only=report_only, image_cache_interval=-1)
         orphans.sweep(cleaner)
-        image_cache.keep_clean(cleaner, threading.Event())
+        image_cache.run_cleanup_loop(cleaner, threading.Event())
         image_cache.remove_unused(cleaner)
-        assert [*(path.exists() for path in (cached, *partial)), bool(interfaces.plugged(host))] == [report_only] * 4
+        assert [*(path.exists() for path in (cached, *partial)), bool(interfaces.list_taps(host))] == [report_only] * 4
     assert caplog.text.count("report_only") == 4
 
 
@@ -156,7 +156,7 @@ def test_a_tap_in_use_stays_although_libvirt_does_not_list_its_domain(hosts, dri
     with monkeypatch.context() as patch:
         patch.setattr(domains, "find", lambda *_: None)
         orphans.sweep(host)
-    assert len(interfaces.plugged(host)) == 1
+    assert len(interfaces.list_taps(host)) == 1
 
 
 @pytest.mark.parametrize("lost", ["disk", "everything"])
@@ -164,7 +164,7 @@ def test_a_missing_root_disk_is_an_error_until_a_rebuild(hosts, driver, host, lo
     spec = hosts.guest()
     driver.start(HOST, spec, paused=True)
     driver.power(HOST, spec.uuid, "shutdown", 0)
-    directory = host.directory(spec.uuid)
+    directory = host.get_directory(spec.uuid)
     if lost == "disk":
         directory.root_disk.unlink()
         with pytest.raises(GuestAborted, match="root disk is missing"):

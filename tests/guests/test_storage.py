@@ -19,20 +19,20 @@ from kilonova.bus.guest import Disk, Image
 from kilonova.disk_images import files, programs, qemu_img
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestAborted, GuestUnharmed, ImageData
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
 from kilonova.virt.libvirt.storage import disks, image_cache
-from kilonova.virt.libvirt.storage.attached_volume import changing
+from kilonova.virt.libvirt.storage.attached_volume import open_attached_volume
 from tests.guests.benches import Hosts
 
 HOST = "one"
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: Yard, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
     return Hosts(yard, libvirtd, HOST)
 
 
@@ -64,23 +64,25 @@ def test_an_image_is_loaded_once_and_kept_while_a_disk_needs_it(
     driver.start(HOST, hosts.guest(image=used), paused=True)
     assert len(loaded) == 3
     for image in (used, old):
-        os.utime(image_cache.path_of(host, image.id), (0, 0))
+        os.utime(image_cache.get_path(host, image.id), (0, 0))
     image_cache.remove_unused(host)
     assert set(driver.cached_images(HOST)) & set(loaded) == {used.id, recent.id}
 
     for name in (f"{used.id}.part", f"{recent.id}.lock"):
         (host.instances_path / "_base" / name).touch()
-    image_cache.keep_clean(replace(host, settings=replace(host.settings, image_cache_interval=-1)), threading.Event())
+    image_cache.run_cleanup_loop(
+        replace(host, settings=replace(host.settings, image_cache_interval=-1)), threading.Event()
+    )
     assert not list(host.instances_path.glob("_base/*.*"))
 
 
 def test_local_disks_are_formatted_and_follow_the_flavor(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
     host, server = driver.hypervisor(HOST), hosts.guest().uuid
-    host.directory(server).claim(HOST)
+    host.get_directory(server).claim(HOST)
     for size in (1, 2):
         blank = Disk("blank", "/dev/vdb", size=size), Disk("blank", "/dev/vdc", size=size, format="swap")
         spec = hosts.guest(uuid=server, root_gb=size, disks=blank, config_drive=True)
-        drives = disks.prepare(host, spec, host.directory(server))
+        drives = disks.prepare(host, spec, host.get_directory(server))
         disks.write_config_drive(host, spec, drives)
         sizes = [qemu_img.info(Path(drive.source), drive.format).virtual_size for drive in drives[:3]]
         assert sizes == [size * GIB, size * GIB, size * MIB]
@@ -106,7 +108,7 @@ def test_the_addresses_of_tagged_devices_are_those_that_qemu_gives_them(hosts: H
         "/dev/vdb": ("scsi", None),
         "/dev/vdc": ("pci", in_qemu["virtio-disk2"]),
     }
-    drive = driver.hypervisor(HOST).directory(spec.uuid).path / "disk.config"
+    drive = driver.hypervisor(HOST).get_directory(spec.uuid).path / "disk.config"
     assert msgspec.json.encode(tuple(found.values())) in drive.read_bytes()
 
 
@@ -114,7 +116,9 @@ def test_an_iso_image_is_a_cdrom(hosts: Hosts, driver: LibvirtDriver) -> None:
     image = hosts.images.add(bytes(MIB), "iso")
     image.properties["disk_format"] = "iso"
     server = driver.start(HOST, hosts.guest(image=image), paused=True).server
-    assert domains.xml(domains.get(driver.hypervisor(HOST), server)).find(".//disk[@device='cdrom']/boot") is not None
+    assert (
+        domains.read_xml(domains.get(driver.hypervisor(HOST), server)).find(".//disk[@device='cdrom']/boot") is not None
+    )
 
 
 def test_what_a_user_must_not_ask_for_leaves_nothing(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
@@ -137,7 +141,7 @@ def test_a_rescue_image_gives_no_huge_disk(hosts: Hosts, driver: LibvirtDriver, 
     host, spec = driver.hypervisor(HOST), hosts.guest()
     driver.start(HOST, spec, paused=True)
     with pytest.raises(ImageRefused, match="the disk has only"):
-        disks.prepare_rescue(host, spec, empty_image(hosts, tmp_path, 1000 * GIB), host.directory(spec.uuid))
+        disks.prepare_rescue(host, spec, empty_image(hosts, tmp_path, 1000 * GIB), host.get_directory(spec.uuid))
 
 
 def test_a_kernel_must_fit_into_the_memory(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
@@ -148,7 +152,7 @@ def test_a_kernel_must_fit_into_the_memory(hosts: Hosts, driver: LibvirtDriver, 
 
 def test_the_log_of_qemu_does_not_grow_without_end(hosts: Hosts, driver: LibvirtDriver, tmp_path: Path) -> None:
     server = hosts.guest().uuid
-    files.grow(log := tmp_path / f"{domains.name(server)}.log", consoles.LONGEST_LOG + 1)
+    files.grow(log := tmp_path / f"{domains.format_name(server)}.log", consoles.MAX_LOG_BYTES + 1)
     consoles.rotate_log(replace(driver.hypervisor(HOST), log_path=tmp_path), server)
     assert log.stat().st_size == 0
 
@@ -207,9 +211,9 @@ def test_merged_snapshots_lose_no_data(hosts: Hosts, driver: LibvirtDriver, tmp_
         (folder / gone).unlink()
     for state in ("shutdown", "running", "shutdown"):
         driver.power(HOST, server, state, 0)
-    with changing(driver.hypervisor(HOST), server, volume) as attached:
+    with open_attached_volume(driver.hypervisor(HOST), server, volume) as attached:
         qemu_img.convert(Path(attached.source), attached.format, tmp_path / "raw", "raw")
-    assert next(files.pieces(tmp_path / "raw"))[:: 64 << 10].rstrip(b"\0") == b"abcde"
+    assert next(files.read_chunks(tmp_path / "raw"))[:: 64 << 10].rstrip(b"\0") == b"abcde"
 
 
 def test_libvirt_accepts_a_ceph_volume(hosts: Hosts, driver: LibvirtDriver) -> None:
@@ -221,5 +225,5 @@ def test_libvirt_accepts_a_ceph_volume(hosts: Hosts, driver: LibvirtDriver) -> N
         "secret_uuid": hosts.image.id,
     }
     disk = Disk(volume_id="v", connection={"driver_volume_type": "rbd", **data})
-    defined = domains.xml(lifecycle.define(driver.hypervisor(HOST), hosts.guest(disks=(disk,))))
+    defined = domains.read_xml(lifecycle.define(driver.hypervisor(HOST), hosts.guest(disks=(disk,))))
     assert defined.find(".//disk/source[@name='pool/v']/host[@port='6789']/../auth[@username='u']") is not None

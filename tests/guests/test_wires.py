@@ -13,7 +13,7 @@ import pytest
 
 from kilonova.embedded.network.dataplane import names, port_forwards_file
 from kilonova.rootless import uplink
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 from tests.guests.outside import MACHINE, OTHER_METADATA
 from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn
 from tests.http.network.conftest import Client
@@ -21,7 +21,7 @@ from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")
-def site(yard: Yard) -> Iterator[Site]:
+def site(yard: RootlessNamespace) -> Iterator[Site]:
     made = Site(yard)
     yield made
     made.close()
@@ -351,7 +351,7 @@ def test_damage_is_mended(site: Site, peer: StandIn) -> None:
 def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Site, peer: StandIn) -> None:
     def everything() -> set[str]:
         listed = site.outer.sh("ip -brief link | cut -d ' ' -f 1; ls /run/netns; nft list tables | cut -d . -f 1")
-        return {*listed.splitlines(), *site.yard.daemons()}
+        return {*listed.splitlines(), *site.yard.list_daemons()}
 
     before = everything()
     subnet = site.subnet("ff05::/64")  # the kernel refuses such an address

@@ -8,10 +8,10 @@ import sys
 from pathlib import Path
 
 from kilonova.rootless import uplink
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 
-def _visit(yard: Yard, resolver: Path, address: str) -> None:
+def _visit(yard: RootlessNamespace, resolver: Path, address: str) -> None:
     subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
     resolver.write_text(f"nameserver {address}\n")
     with socket.create_server((address, 80)), socket.socket(type=socket.SOCK_DGRAM) as name_server:
@@ -23,13 +23,13 @@ def _visit(yard: Yard, resolver: Path, address: str) -> None:
 
 
 def main(directory: Path) -> None:
-    resolver, yard = directory / "resolv.conf", Yard(directory / "yard")
+    resolver, yard = directory / "resolv.conf", RootlessNamespace(directory / "yard")
     resolver.touch()
     subprocess.run(["mount", "-n", "--bind", resolver, "/etc/resolv.conf"], check=True)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     try:
         asking = f"while sleep 0.1; do echo question >/dev/udp/{uplink.NAME_SERVER}/53; done"
-        yard.open().ensure("asker", ["bash", "-c", asking])
+        yard.open().ensure_daemon("asker", ["bash", "-c", asking])
         for address in ("192.0.2.1", "203.0.113.1"):
             _visit(yard, resolver, address)
     finally:

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from kilonova.rootless import libvirtd as daemons
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 
 @pytest.fixture(scope="module")
-def yard(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Yard]:
-    made = Yard(tmp_path_factory.mktemp("state") / "yard")
+def yard(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RootlessNamespace]:
+    made = RootlessNamespace(tmp_path_factory.mktemp("state") / "yard")
     try:
         yield made.open()
     finally:
@@ -20,7 +20,7 @@ def yard(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Yard]:
 
 
 @pytest.fixture(scope="module")
-def libvirtd(yard: Yard) -> Callable[[str], daemons.Libvirtd]:
+def libvirtd(yard: RootlessNamespace) -> Callable[[str], daemons.Libvirtd]:
     """Starts the daemon of a host. Hosts are numbered from 1, in the order of their first use."""
     numbers: dict[str, int] = {}
 

@@ -102,8 +102,8 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in vars(reconcilers).values():
         if hasattr(module, "GRACE_S"):  # some define it, others import it from their neighbour
             monkeypatch.setattr(module, "GRACE_S", 0.0)
-    monkeypatch.setattr(reconciler_loop, "due", lambda _memory, findings: list(findings))
-    monkeypatch.setattr(reconciler_loop, "FIRST_AFTER_S", 10_000.0)
+    monkeypatch.setattr(reconciler_loop, "select_due", lambda _memory, findings: list(findings))
+    monkeypatch.setattr(reconciler_loop, "INITIAL_DELAY_S", 10_000.0)
 
 
 def contradictions(here: Stage) -> dict[str, Any]:

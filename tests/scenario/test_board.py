@@ -109,15 +109,15 @@ def test_unknown_names_are_refused(here: Stage) -> None:
 
 
 def test_a_slow_board_is_cut_short_and_stops_only_other_boards(here: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    started, go_on, real = threading.Event(), threading.Event(), eligibility.rejected_hosts
+    started, go_on, real = threading.Event(), threading.Event(), eligibility.find_rejected_hosts
 
     def slow(*arguments: Any) -> Any:
         started.set()
         go_on.wait(60)
         return real(*arguments)
 
-    monkeypatch.setattr(eligibility, "rejected_hosts", slow)
-    monkeypatch.setattr(eligibility, "SECONDS", 0)
+    monkeypatch.setattr(eligibility, "find_rejected_hosts", slow)
+    monkeypatch.setattr(eligibility, "TIME_LIMIT", 0)
     with ThreadPoolExecutor() as pool:
         first = pool.submit(board, here, flavors=["gpu", "huge"], images=[], projects=["demo"])
         assert started.wait(60)

@@ -111,4 +111,4 @@ def test_a_delete_does_not_wait_for_a_guest_that_is_still_being_made(here, demo,
         release.set()
     until(spawned.is_set)
     with closing(GuestStore(str(here.directory / "guests.db"))) as store:
-        until(lambda: store.hosts_of(server) == [])
+        until(lambda: store.find_hosts(server) == [])

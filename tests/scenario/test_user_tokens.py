@@ -16,7 +16,7 @@ CONFIG = "[oslo_messaging_notifications]\ndriver = log\n[notifications]\nnotific
 
 def test_tokens_that_expire_in_a_workflow_do_their_work_and_are_in_no_file_or_log(tmp_path, caplog, monkeypatch):
     caplog.set_level(logging.DEBUG)
-    opened, open_token, assemble = set(), user_token.of, tokens.find
+    opened, open_token, assemble = set(), user_token.get, tokens.find
 
     def noted(api, run):
         if token := open_token(api, run):
@@ -28,7 +28,7 @@ def test_tokens_that_expire_in_a_workflow_do_their_work_and_are_in_no_file_or_lo
             identity.cache.put(replace(valid, expires_at=clock.after(-60)), identity.cache.generation)
         return assemble(identity, secret, allow_expired=allow_expired)
 
-    monkeypatch.setattr(user_token, "of", noted)
+    monkeypatch.setattr(user_token, "get", noted)
     monkeypatch.setattr(tokens, "find", expired_once_opened)
     with stage(tmp_path / "state", config=CONFIG) as here:
         first, second = (login(here.transport, "demo", "demo") for _ in range(2))

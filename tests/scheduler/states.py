@@ -8,7 +8,7 @@ from typing import Any
 
 from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, ImageSpec, RequestSpec
 from kilonova.db.queries.host_states import AggregateRow, HostRow
-from kilonova.scheduler.host_state import Aggregates, HostState, Snapshot
+from kilonova.scheduler.host_state import Aggregates, HostSnapshot, HostState
 from kilonova.scheduler.request import Request, SchedulingContext, group_of
 from kilonova.scheduler.settings import SchedulerSettings
 
@@ -74,7 +74,7 @@ def request(
         group=group,
         **spec,
     )
-    snapshot = Snapshot({row.uuid: row for row in hosts}, {"agent": WHEN}, Aggregates(aggregates))
+    snapshot = HostSnapshot({row.uuid: row for row in hosts}, {"agent": WHEN}, Aggregates(aggregates))
     group_state = group_of(asked, (placed or {}).items())
     return Request(
         asked,

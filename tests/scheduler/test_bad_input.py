@@ -168,7 +168,7 @@ def test_with_all_cells_down_there_is_no_host_and_each_is_warned_of_once(
 
 
 def test_ratios_that_are_no_ratios_are_left_out_and_named(caplog: pytest.LogCaptureFixture) -> None:
-    found = settings.ratios("[metrics] weight_setting", ["load=-1.5", "heat", "noise=loud", " x = 2 "])
+    found = settings.parse_ratios("[metrics] weight_setting", ["load=-1.5", "heat", "noise=loud", " x = 2 "])
     assert found == (("load", -1.5), ("x", 2.0))
     ignored = [line.getMessage().split(" in ")[0] for line in caplog.records]
     assert ignored == ["Ignoring 'heat'", "Ignoring 'noise=loud'"]

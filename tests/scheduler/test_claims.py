@@ -19,7 +19,7 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.scheduler import pipeline, registry
 from kilonova.scheduler.in_flight_claims import InFlightClaims
-from kilonova.scheduler.placing import Placing
+from kilonova.scheduler.placing import HostSelector
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
@@ -82,7 +82,7 @@ def test_several_servers_in_each_of_several_decisions_spread_as_well(cloud: Clou
 def test_a_choice_that_was_refused_is_left_to_others(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b")
     in_flight = InFlightClaims()
-    with in_flight.decision() as one, in_flight.decision() as other:
+    with in_flight.track_decision() as one, in_flight.track_decision() as other:
         with one.exclusive():
             one.add("a", SMALL)
         with other.exclusive() as changes:
@@ -93,7 +93,7 @@ def test_a_choice_that_was_refused_is_left_to_others(cloud: Cloud) -> None:
 
 
 def _fails_halfway(in_flight: InFlightClaims) -> None:
-    with in_flight.decision() as one:
+    with in_flight.track_decision() as one:
         with one.exclusive():
             one.add("a", SMALL)
         one.confirm()
@@ -104,7 +104,7 @@ def _fails_halfway(in_flight: InFlightClaims) -> None:
 
 def test_what_a_failed_decision_had_chosen_and_claimed_is_left_to_others() -> None:
     in_flight = InFlightClaims()
-    with in_flight.decision() as other:
+    with in_flight.track_decision() as other:
         with pytest.raises(RuntimeError):
             _fails_halfway(in_flight)
         with other.exclusive() as changes:
@@ -115,13 +115,13 @@ def test_what_a_failed_decision_had_chosen_and_claimed_is_left_to_others() -> No
 
 def test_a_decision_that_begins_later_learns_of_what_is_not_claimed_yet_and_no_more() -> None:
     in_flight = InFlightClaims()
-    with in_flight.decision() as one:
+    with in_flight.track_decision() as one:
         with one.exclusive():
             one.add("claimed", SMALL)
         one.confirm()
         with one.exclusive():
             one.add("open", SMALL)
-        with in_flight.decision() as other, other.exclusive() as changes:
+        with in_flight.track_decision() as other, other.exclusive() as changes:
             assert changes == [("open", SMALL, 1)]
 
 
@@ -137,7 +137,7 @@ def test_servers_of_one_request_are_claimed_by_one_post(cloud: Cloud) -> None:
 
 
 def test_more_servers_than_one_post_takes_are_claimed_by_several(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pipeline, "CLAIM_BATCH", 4)
+    monkeypatch.setattr(pipeline, "CLAIM_BATCH_SIZE", 4)
     cloud.add_hosts("tight", memory_mb=6 * SMALL.memory_mb)
     cloud.add_hosts("wide", memory_mb=10**6, local_gb=10**4)
     mine = several(10)
@@ -171,8 +171,8 @@ def test_a_refused_post_is_followed_by_single_claims_that_pass_over_the_full_hos
     assert Counter(winners(found)) == {"a": 2, "c": 2}
     assert cloud.placement.posts == 1
     assert set(cloud.placement.consumers) == set(mine)
-    assert len(recent_traces(made).newest()[0].attempts) >= 4
-    assert list(recent_traces(made).newest()[0].winners) == list(mine)
+    assert len(recent_traces(made).list_newest_first()[0].attempts) >= 4
+    assert list(recent_traces(made).list_newest_first()[0].winners) == list(mine)
 
 
 def test_what_others_chose_during_a_refused_post_counts_once(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -189,7 +189,7 @@ def test_what_others_chose_during_a_refused_post_counts_once(cloud: Cloud, monke
 
     def meanwhile(_request: object) -> None:
         if not refused and not news:
-            with made._in_flight.decision() as other, other.exclusive():
+            with made._in_flight.track_decision() as other, other.exclusive():
                 other.add(cloud.uuid_of("a"), large)
                 news.append("told")
 
@@ -254,7 +254,7 @@ def test_a_failed_move_leaves_the_server_what_it_held_before(cloud: Cloud, monke
     made, server = scheduler(cloud), ids.new_uuid()
     ask(made, spec_of(ignore_hosts=("other",)), server)
     held = dict(cloud.placement.consumers[server]["allocations"])
-    monkeypatch.setattr(Placing, "selections", lambda *_, **__: 1 / 0)
+    monkeypatch.setattr(HostSelector, "build_selections", lambda *_, **__: 1 / 0)
     with pytest.raises(ZeroDivisionError):
         ask(made, spec_of(ignore_hosts=("source",)), server, operation="move")
     assert cloud.placement.consumers[server]["allocations"] == held
@@ -364,7 +364,7 @@ def test_a_host_that_another_scheduler_gives_to_a_member_meanwhile_is_left_for_t
     (winner,) = winners(ask(made, spec_of(group=of)))
     assert {winner, *rivals} == {"a", "b"}
     assert len(cloud.placement.consumers) == 1
-    assert [trace.outcome.value for trace in recent_traces(made).newest()] == ["placed", "outdated"]
+    assert [trace.outcome.value for trace in recent_traces(made).list_newest_first()] == ["placed", "outdated"]
 
 
 # -- pinned CPUs -----------------------------------------------------------------------------------------------------

@@ -15,7 +15,7 @@ from kilonova.core.context import Context
 from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, GroupSpec, ImageSpec, RequestSpec
-from kilonova.scheduler.notifications import DecisionNotifications, payload, unversioned_payload
+from kilonova.scheduler.notifications import DecisionNotifications, build_unversioned_payload, build_versioned_payload
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.world import CELL, SMALL, Cloud, spec_of
@@ -118,7 +118,7 @@ def names(found: Any) -> set[tuple[str, str]]:
 
 
 def test_the_versioned_payload_has_the_request_in_novas_fields() -> None:
-    made = payload(whole(), "s")
+    made = build_versioned_payload(whole(), "s")
     assert json.loads(json.dumps(made)) == made, "nothing in it but what JSON has"
     assert names(made) == {
         ("RequestSpecPayload", "1.1"),
@@ -162,7 +162,7 @@ def test_the_versioned_payload_has_the_request_in_novas_fields() -> None:
 
 def test_a_guest_with_numa_cells_is_told_with_them() -> None:
     spec = spec_of(replace(SMALL, extra_specs={"hw:numa_nodes": "1", "hw:cpu_policy": "dedicated"}))
-    found = payload(spec, "s")["nova_object.data"]["numa_topology"]
+    found = build_versioned_payload(spec, "s")["nova_object.data"]["numa_topology"]
     assert names(found) == {("InstanceNUMATopologyPayload", "1.0"), ("InstanceNUMACellPayload", "1.2")}
     (cell,) = plain(found)["cells"]
     assert (cell["pcpuset"], cell["memory"], cell["cpu_policy"]) == ([0], SMALL.memory_mb, "dedicated")
@@ -170,11 +170,11 @@ def test_a_guest_with_numa_cells_is_told_with_them() -> None:
 
 def test_a_flavor_that_contradicts_itself_is_told_without_a_topology() -> None:
     spec = spec_of(replace(SMALL, extra_specs={"hw:numa_nodes": "many"}))
-    assert payload(spec, "s")["nova_object.data"]["numa_topology"] is None
+    assert build_versioned_payload(spec, "s")["nova_object.data"]["numa_topology"] is None
 
 
 def test_the_older_payload_has_the_request_as_plain_maps() -> None:
-    found = unversioned_payload(whole(), "s")["request_spec"]
+    found = build_unversioned_payload(whole(), "s")["request_spec"]
     assert json.loads(json.dumps(found)) == found
     assert set(found) == {"num_instances", "image", "instance_type", "instance_properties"}
     own = found["instance_properties"]

@@ -47,10 +47,10 @@ def test_a_simulation_claims_nothing_and_the_decision_that_follows_is_the_same(c
     cloud.add_hosts("large", memory_mb=32768)
     made = scheduler(cloud)
     thought = simulate(made, spec_of(num_instances=3), 3)
-    assert (cloud.placement.puts, cloud.placement.consumers, recent_traces(made).newest()) == (0, {}, [])
+    assert (cloud.placement.puts, cloud.placement.consumers, recent_traces(made).list_newest_first()) == (0, {}, [])
     servers = tuple(ids.new_uuid() for _ in range(3))
     made.select_destinations(CONTEXT, SelectDestinations(spec_of(num_instances=3), servers))
-    assert list(thought.winners.values()) == list(recent_traces(made).newest()[0].winners.values())
+    assert list(thought.winners.values()) == list(recent_traces(made).list_newest_first()[0].winners.values())
     assert thought.outcome == Outcome.PLACED
 
 

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from kilonova.core import clock, ids
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import host_states as queries
-from kilonova.scheduler.host_cache import CHECK_EVERY, RELOAD_EVERY, UNREPORTED_FOR, HostCache
+from kilonova.scheduler.host_cache import CHECK_EVERY, RELOAD_EVERY, UNREPORTED_CLAIM_TTL, HostCache
 from tests.scheduler.world import CELL, SMALL, Cloud
 
 
@@ -65,23 +65,23 @@ def test_the_same_snapshot_is_handed_out_while_nothing_changes(
 ) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
-    first = store.snapshot()
+    first = store.get_snapshot()
     called = reads(monkeypatch, *LOADS, "host_mark")
-    assert store.snapshot() is first
+    assert store.get_snapshot() is first
     hands.sleep(CHECK_EVERY)
-    assert store.snapshot() is first
+    assert store.get_snapshot() is first
     assert called == ["host_mark"]
 
 
 def test_a_snapshot_is_never_changed_after_it_was_handed_out(cloud: Cloud, hands: Hands) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
-    first = store.snapshot()
+    first = store.get_snapshot()
     hands.sleep(CHECK_EVERY)
     cloud.add_hosts("b")
-    store.snapshot()
+    store.get_snapshot()
     store.invalidate(("a",))
-    store.snapshot()
+    store.get_snapshot()
     assert [row.host for row in first.hosts.values()] == ["a"]
 
 
@@ -90,13 +90,13 @@ def test_a_changed_row_is_read_alone_at_the_next_check(
 ) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     hands.sleep(30)
     called = reads(monkeypatch, *LOADS)
     table = cell_schema.compute_nodes
     with cloud.cell.write() as connection:
         connection.execute(sa.update(table).where(table.c.host == "b").values(running_vms=7))
-    rows = store.snapshot().hosts
+    rows = store.get_snapshot().hosts
     assert rows[cloud.uuid_of("b")].running_vms == 7
     assert called == ["hosts_since"]
     assert [row.host for row in queries.list_hosts_changed_since(cloud.cell, CELL, hands.utcnow())] == ["b"]
@@ -108,39 +108,39 @@ def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: 
     with cloud.cell.write() as connection:
         connection.execute(sa.update(table).where(table.c.host == "a").values(updated_at=datetime(2026, 6, 1)))
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     hands.sleep(30)
     with cloud.cell.write() as connection:
         connection.execute(sa.update(table).where(table.c.host == "b").values(running_vms=7))
         connection.execute(sa.update(table).where(table.c.host == "a").values(updated_at=datetime(2026, 6, 2)))
-    assert store.snapshot().hosts[cloud.uuid_of("b")].running_vms == 7
+    assert store.get_snapshot().hosts[cloud.uuid_of("b")].running_vms == 7
 
 
 def test_a_changed_service_is_noticed_as_well(cloud: Cloud, hands: Hands) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     hands.sleep(30)
     cloud.change_service("a", disabled=True, disabled_reason="why")
-    row = store.snapshot().hosts[cloud.uuid_of("a")]
+    row = store.get_snapshot().hosts[cloud.uuid_of("a")]
     assert (row.service_disabled, row.service_disabled_reason) == (True, "why")
 
 
 def test_a_removed_hypervisor_is_gone_at_the_next_check(cloud: Cloud, hands: Hands) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     with cloud.cell.write() as connection:
         connection.execute(sa.delete(cell_schema.compute_nodes).where(cell_schema.compute_nodes.c.host == "a"))
     hands.sleep(CHECK_EVERY)
-    assert [row.host for row in store.snapshot().hosts.values()] == ["b"]
+    assert [row.host for row in store.get_snapshot().hosts.values()] == ["b"]
 
 
 def test_a_hypervisor_without_a_compute_service_is_left_out(cloud: Cloud, hands: Hands) -> None:
     cloud.add_hosts("a", "b")
     with cloud.cell.write() as connection:
         connection.execute(sa.delete(cell_schema.services).where(cell_schema.services.c.host == "a"))
-    assert [row.host for row in HostCache(cloud).snapshot().hosts.values()] == ["b"]
+    assert [row.host for row in HostCache(cloud).get_snapshot().hosts.values()] == ["b"]
 
 
 def test_of_a_node_without_a_compute_service_is_warned_once(
@@ -151,7 +151,7 @@ def test_of_a_node_without_a_compute_service_is_warned_once(
         connection.execute(sa.delete(cell_schema.services).where(cell_schema.services.c.host == "a"))
     store = HostCache(cloud)
     for _ in range(3):
-        store.snapshot()
+        store.get_snapshot()
         hands.sleep(RELOAD_EVERY)
     said = [record.getMessage() for record in caplog.records if "No compute service" in record.getMessage()]
     assert said == ["No compute service record found for host a: its node a.example gets no servers"]
@@ -162,7 +162,7 @@ def test_more_disk_space_than_the_rows_expect_is_warned_of(
 ) -> None:
     cloud.add_hosts("a", local_gb=100, disk_available_least=120)
     cloud.add_hosts("b", local_gb=100, disk_available_least=100)
-    HostCache(cloud).snapshot()
+    HostCache(cloud).get_snapshot()
     said = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
     assert said == ["Host a has more disk space than its database expected (120 GB > 100 GB)"]
 
@@ -170,10 +170,10 @@ def test_more_disk_space_than_the_rows_expect_is_warned_of(
 def test_what_is_reloaded_is_read_as_at_the_start(cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     called = reads(monkeypatch, *LOADS)
     store.invalidate(())
-    store.snapshot()
+    store.get_snapshot()
     assert "all_hosts" in called
 
 
@@ -182,13 +182,13 @@ def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
 ) -> None:
     cloud.add_hosts("a", "b", "c")
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     cloud.change_service("a", disabled=True)
     with cloud.cell.write() as connection:
         connection.execute(sa.delete(cell_schema.compute_nodes).where(cell_schema.compute_nodes.c.host == "b"))
     called = reads(monkeypatch, *LOADS)
     store.invalidate(("a", "b"))
-    rows = store.snapshot().hosts.values()
+    rows = store.get_snapshot().hosts.values()
     assert {row.host: row.service_disabled for row in rows} == {"a": True, "c": False}
     assert called == ["hosts_named"]
 
@@ -198,10 +198,10 @@ def test_all_hosts_are_read_again_when_none_is_named(
 ) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     called = reads(monkeypatch, *LOADS)
     store.invalidate(())
-    store.snapshot()
+    store.get_snapshot()
     assert called == ["all_hosts"]
 
 
@@ -210,15 +210,15 @@ def test_everything_is_read_again_now_and_then_whatever_the_marks_say(
 ) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     table = cell_schema.compute_nodes
     with cloud.cell.write() as connection:  # a writer whose clock is wrong
         connection.execute(sa.update(table).values(running_vms=7, updated_at=datetime(2020, 1, 1)))
     hands.sleep(CHECK_EVERY)
-    store.snapshot()
+    store.get_snapshot()
     called = reads(monkeypatch, *LOADS)
     hands.sleep(RELOAD_EVERY)
-    assert store.snapshot().hosts[cloud.uuid_of("a")].running_vms == 7
+    assert store.get_snapshot().hosts[cloud.uuid_of("a")].running_vms == 7
     assert called == ["all_hosts"]
 
 
@@ -226,24 +226,24 @@ def test_a_host_with_a_new_node_has_only_that(cloud: Cloud, hands: Hands) -> Non
     """The old and the new row are deleted and added between two checks, so that their number stays the same."""
     cloud.add_hosts("a", "b")
     store, new = HostCache(cloud), ids.new_uuid()
-    assert len(store.snapshot().hosts) == 2
+    assert len(store.get_snapshot().hosts) == 2
     hands.sleep(CHECK_EVERY)
     with cloud.cell.write() as connection:
         table = cell_schema.compute_nodes
         connection.execute(sa.update(table).where(table.c.host == "a").values(uuid=new, updated_at=hands.utcnow()))
-    assert {row.host: uuid for uuid, row in store.snapshot().hosts.items()} == {"a": new, "b": cloud.uuid_of("b")}
+    assert {row.host: uuid for uuid, row in store.get_snapshot().hosts.items()} == {"a": new, "b": cloud.uuid_of("b")}
     hands.sleep(RELOAD_EVERY)
-    assert len(store.snapshot().hosts) == 2
+    assert len(store.get_snapshot().hosts) == 2
 
 
 def test_beats_are_read_with_the_check(cloud: Cloud, hands: Hands) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
-    assert store.snapshot().seen == {"agent": hands.utcnow()}
+    assert store.get_snapshot().seen == {"agent": hands.utcnow()}
     hands.sleep(20)
     with cloud.cell.write() as connection:
         connection.execute(sa.update(cell_schema.agents).values(last_seen_up=hands.utcnow()))
-    assert store.snapshot().seen == {"agent": hands.utcnow()}
+    assert store.get_snapshot().seen == {"agent": hands.utcnow()}
 
 
 @pytest.mark.parametrize("change", ["add", "metadata", "host", "remove"])
@@ -251,7 +251,7 @@ def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, h
     cloud.add_hosts("a", "b")
     cloud.add_aggregate("one", ("a",), availability_zone="x")
     store = HostCache(cloud)
-    before = [(row.name, row.hosts, row.metadata) for row in store.snapshot().aggregates.rows]
+    before = [(row.name, row.hosts, row.metadata) for row in store.get_snapshot().aggregates.rows]
     assert before == [("one", frozenset({"a"}), {"availability_zone": "x"})]
     hands.sleep(0.1)
     tables = api_schema
@@ -265,7 +265,7 @@ def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, h
         }[change]
         with cloud.api.write() as connection:
             connection.execute(statement)
-    after = [(row.name, row.hosts, row.metadata) for row in store.snapshot().aggregates.rows]
+    after = [(row.name, row.hosts, row.metadata) for row in store.get_snapshot().aggregates.rows]
     assert after != before
 
 
@@ -279,30 +279,30 @@ def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, hands: Hands) -> N
             )
         )
     assert queries.list_enabled_cells(cloud.api) == (CELL,)
-    assert len(store.snapshot().hosts) == 1
+    assert len(store.get_snapshot().hosts) == 1
     with cloud.api.write() as connection:
         connection.execute(sa.update(api_schema.cell_mappings).values(disabled=True))
     hands.sleep(CHECK_EVERY)
-    assert store.snapshot().hosts == {}
+    assert store.get_snapshot().hosts == {}
 
 
 def test_claims_are_remembered_until_the_row_is_newer_or_they_are_old(cloud: Cloud, hands: Hands) -> None:
     cloud.add_hosts("a")
     uuid = cloud.uuid_of("a")
     store = HostCache(cloud)
-    store.snapshot()
+    store.get_snapshot()
     store.add_claims([uuid, uuid], SMALL)
-    assert store.unreported()[uuid].servers == 2
+    assert store.get_unreported_claims()[uuid].servers == 2
     hands.sleep(5)
     with cloud.cell.write() as connection:
         connection.execute(sa.update(cell_schema.compute_nodes).values(running_vms=2))
-    store.snapshot()
+    store.get_snapshot()
     hands.sleep(5)
     store.add_claims([uuid], SMALL)
-    assert store.unreported()[uuid].servers == 1
-    hands.sleep(UNREPORTED_FOR.total_seconds() + 1)
-    store.snapshot()
-    assert store.unreported() == {}
+    assert store.get_unreported_claims()[uuid].servers == 1
+    hands.sleep(UNREPORTED_CLAIM_TTL.total_seconds() + 1)
+    store.get_snapshot()
+    assert store.get_unreported_claims() == {}
 
 
 @pytest.mark.parametrize("on_demand", [False, True])
@@ -310,11 +310,11 @@ def test_a_host_that_was_read_before_a_refresh_failed_is_in_the_next_snapshot(
     cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch, on_demand: bool
 ) -> None:
     store = HostCache(cloud)
-    first = store.snapshot()
+    first = store.get_snapshot()
     cloud.add_hosts("a")
     hands.sleep(CHECK_EVERY)
     with monkeypatch.context() as patch:
         patch.setattr(store, "_build_snapshot", Mock(side_effect=MemoryError))
         with pytest.raises(MemoryError):
-            store.find_hosts(first, ()) if on_demand else store.snapshot()
-    assert [row.host for row in store.snapshot().hosts.values()] == ["a"]
+            store.find_hosts(first, ()) if on_demand else store.get_snapshot()
+    assert [row.host for row in store.get_snapshot().hosts.values()] == ["a"]

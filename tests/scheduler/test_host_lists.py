@@ -23,7 +23,7 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.db import api_schema, cell_schema
 from kilonova.scheduler import host_cache, host_list, host_lists, registry
-from kilonova.scheduler.host_list import PresentState
+from kilonova.scheduler.host_list import HostRechecker
 from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
@@ -85,14 +85,14 @@ class Region:
         mine = tuple(ids.new_uuid() for _ in range(servers))
         self.scheduler.select_destinations(CONTEXT, SelectDestinations(spec, mine))
         self.servers += mine
-        trace = recent_traces(self.scheduler).of(mine[0])
+        trace = recent_traces(self.scheduler).find_for_server(mine[0])
         assert trace is not None
         return trace
 
     def fresh_decision(self, spec: RequestSpec) -> Decision:
         """The decision of a scheduler that has just started, and knows only the other's unreported claims."""
         fresh = Scheduler(self.cloud, self.client, self.settings)
-        fresh._hosts._unreported = dict(self.scheduler._hosts.unreported())
+        fresh._hosts._unreported = dict(self.scheduler._hosts.get_unreported_claims())
         return fresh.simulate(CONTEXT, Simulate(spec, 1)).decision
 
     # -- what can happen between two requests; `number` selects a host or server
@@ -315,8 +315,8 @@ def test_a_cut_answer_of_placement_is_asked_for_again_when_its_hosts_fill_up(tmp
 
 
 def test_lists_are_few_and_have_a_limited_number_of_hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host_lists, "MOST_LISTS", 3)
-    monkeypatch.setattr(host_lists, "MOST_HOSTS", 8)
+    monkeypatch.setattr(host_lists, "MAX_LISTS", 3)
+    monkeypatch.setattr(host_lists, "MAX_HOSTS", 8)
     with region(tmp_path, 4) as made:
         for size in range(1, 5):
             made.place(spec_of(FlavorSpec(size, str(size), str(size), 64 * size, 1, 1)))
@@ -333,14 +333,14 @@ def test_only_a_look_at_all_hosts_says_that_there_is_none(tmp_path: Path) -> Non
         with pytest.raises(NoValidHost) as refused:
             made.place(spec_of(UNIT))
         assert "ComputeFilter left none of 2 hosts" in refused.value.details["explanation"]
-        assert recent_traces(made.scheduler).newest()[0].listed_at is None
+        assert recent_traces(made.scheduler).list_newest_first()[0].listed_at is None
 
 
 def test_a_host_that_went_down_after_the_list_was_compared_is_not_chosen() -> None:
     hosts, trace = [state("a"), state("b")], Trace(None, (), None, hosts=("a", "b"), dropped_by=bytearray(2))
     asked = request(hosts=[host.row for host in hosts])
     activity = HostActivity({}, lambda _last: False)
-    present = PresentState(registry.enabled_filters(SchedulerSettings()), asked, activity, trace)
+    present = HostRechecker(registry.load_enabled_filters(SchedulerSettings()), asked, activity, trace)
     assert not present.passes(1, hosts[1])
     assert [(row.name, row.before, row.after) for row in trace.filters] == [("ComputeFilter", 2, 1)]
     assert list(trace.dropped_by) == [0, 1]
@@ -362,5 +362,5 @@ def test_requests_with_conditions_of_their_own_look_at_all_hosts(tmp_path: Path,
             try:
                 trace = made.place(spec)
             except NoValidHost:
-                trace = recent_traces(made.scheduler).newest()[0]
+                trace = recent_traces(made.scheduler).list_newest_first()[0]
             assert trace.listed_at is None

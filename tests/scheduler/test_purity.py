@@ -51,9 +51,9 @@ def test_filters_and_weighers_read_nothing_by_which_equal_requests_differ() -> N
         for path in (ROOM / folder).glob("*.py"):
             for name in re.findall(r"spec\.(image\.\w+|\w+)", path.read_text()):
                 readers.setdefault(name, set()).add(path.stem)
-    assert not readers.keys() & host_lists.UNREAD.keys()
-    assert readers["project_id"] == {_module(name) for name in host_lists.BY_PROJECT}
-    assert readers["image.id"] == {_module(name) for name in host_lists.BY_IMAGE}
+    assert not readers.keys() & host_lists.IGNORED_FIELDS.keys()
+    assert readers["project_id"] == {_module(name) for name in host_lists.PROJECT_FILTERS}
+    assert readers["image.id"] == {_module(name) for name in host_lists.IMAGE_ID_FILTERS}
     assert {name for name in readers if name.startswith("image.")} == {"image.id", "image.properties"}
 
 
@@ -125,8 +125,8 @@ def test_asking_twice_gives_the_same_and_changes_nothing(rows: list[dict[str, ob
     copies = list(states)
     weighers = list(WEIGHERS.values())
     everyone = range(len(states))
-    first = survivors(sorted(FILTERS), states), Ranking(weighers, asked(), states).scores(everyone)[0].tolist()
-    second = survivors(sorted(FILTERS), states), Ranking(weighers, asked(), states).scores(everyone)[0].tolist()
+    first = survivors(sorted(FILTERS), states), Ranking(weighers, asked(), states).compute_scores(everyone)[0].tolist()
+    second = survivors(sorted(FILTERS), states), Ranking(weighers, asked(), states).compute_scores(everyone)[0].tolist()
     assert first == second
     assert states == copies
 

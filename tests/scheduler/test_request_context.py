@@ -94,7 +94,7 @@ def test_a_segment_that_placement_does_not_know_or_that_has_no_aggregate_is_no_v
 def test_the_lowest_version_is_asked_for_until_it_is_high_enough(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.add_hosts("a", "b")
     cloud.change_service("b", version=72)
-    monkeypatch.setattr(request_context, "VERSIONS_FOR", 0.0)
+    monkeypatch.setattr(request_context, "VERSION_CACHE_TTL", 0.0)
     loader = ContextLoader(cloud, ExternalServices(), SchedulerSettings(), ())
 
     def lowest() -> int | None:

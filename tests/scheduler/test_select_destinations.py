@@ -127,7 +127,7 @@ def test_a_host_taken_in_the_meantime_is_passed_over_for_the_next(cloud: Cloud) 
     cloud.placement.before_claim = somebody_is_faster
     made = scheduler(cloud)
     assert hosts(ask(made, spec_of())) == [["second", "first"]]
-    (trace,) = recent_traces(made).newest()
+    (trace,) = recent_traces(made).list_newest_first()
     assert [(row.host, row.taken) for row in trace.attempts] == [("first", False), ("second", True)]
 
 
@@ -186,7 +186,7 @@ def test_a_host_disabled_a_moment_ago_is_left_out_once_the_scheduler_is_told(clo
     made.hosts_changed(CONTEXT, HostsChanged())
     with no_valid_host("^Filters: ComputeFilter left none of 2 hosts. .*fire"):
         ask(made, spec_of())
-    assert recent_traces(made).newest()[0].failure.startswith("No valid host was found.")
+    assert recent_traces(made).list_newest_first()[0].failure.startswith("No valid host was found.")
 
 
 @pytest.mark.parametrize("wanted", [{"force_hosts": ("B",)}, {"force_nodes": ("b.example",)}])
@@ -319,7 +319,7 @@ def test_the_trace_tells_what_was_decided_and_why(cloud: Cloud) -> None:
     made = scheduler(cloud)
     server = ids.new_uuid()
     ask(made, spec_of(), server)
-    trace = recent_traces(made).of(server)
+    trace = recent_traces(made).find_for_server(server)
     assert trace is not None
     assert trace.hosts == ("off", "a", "b")
     assert list(trace.dropped_by) == [1, 0, 0]
@@ -422,8 +422,8 @@ def test_a_failure_after_the_claims_gives_them_back(cloud: Cloud, monkeypatch: p
     def broken(*_: object, **__: object) -> None:
         raise RuntimeError("broken")
 
-    monkeypatch.setattr(placing.Placing, "selections", broken)
+    monkeypatch.setattr(placing.HostSelector, "build_selections", broken)
     with pytest.raises(RuntimeError, match="broken"):
         ask(made, spec_of(num_instances=2), ids.new_uuid(), ids.new_uuid())
     assert cloud.placement.consumers == {}
-    assert recent_traces(made).newest()[0].failure == "broken"
+    assert recent_traces(made).list_newest_first()[0].failure == "broken"

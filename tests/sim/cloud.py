@@ -35,7 +35,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import external_events
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.reports import AgentReports, NewHosts
+from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.core.context import Context
@@ -45,7 +45,7 @@ from kilonova.embedded.network import app as network
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement import app as placement
-from kilonova.scheduler.resource_request import resource_amounts
+from kilonova.scheduler.resource_request import sum_resources
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.sql.connection import Connection
@@ -279,7 +279,7 @@ class SimulatedCloud(Cloud):
             api, WORKFLOWS, ServerRecorder(), me=name, pool=pool, on_events=cache.handle_events, settings=settings
         )
         reports = AgentReports(
-            api.cells.database(self.cell1), api.cells.api, self.cell1, self.bus, NewHosts(), conductor.agent_seen
+            api.cells.database(self.cell1), api.cells.api, self.cell1, self.bus, NewHostPolicy(), conductor.on_heartbeat
         )
         conductor.start(self.bus, reports.handlers())
         self.loops.append(ReconcilerLoop(api))
@@ -301,7 +301,7 @@ class SimulatedCloud(Cloud):
             baremetal=HttpBareMetal(None),  # type: ignore[arg-type]
             shares=self.shares,
             agent_of=directory.find_agent,
-            resources_of=resource_amounts,
+            resources_of=sum_resources,
         )
 
     # -- services ------------------------------------------------------------------------------------------------------

@@ -76,7 +76,7 @@ class Hypervisors(TroubledDriver):
 
     def disks(self, host: str, server: str) -> tuple[Disk, ...]:
         """What a guest has."""
-        return self._guest(host, server).spec.disks
+        return self._get_guest(host, server).spec.disks
 
     def _before(self, command: str, host: str) -> None:
         turns, troubles = self.cloud.turns, self.cloud.troubles

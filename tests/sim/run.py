@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from kilonova.compute.servers.actions import ROWS
 from kilonova.conductor.reconciler_loop import RECONCILERS, reconcile
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import states
 from kilonova.core.context import preserved, service_context
 from kilonova.core.server import Server
@@ -108,7 +108,7 @@ def _reconcile(cloud: SimulatedCloud) -> None:
     """Run every reconciler until none repairs or suspects anything."""
     for loop in cloud.loops:
         loop.stop()
-    memories = {row.name: Memory() for row in RECONCILERS}
+    memories = {row.name: ReconcilerState() for row in RECONCILERS}
     for _ in range(_ROUNDS):
         with preserved():
             service_context()

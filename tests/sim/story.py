@@ -15,7 +15,7 @@ from kilonova.compute.servers.lookup import find
 from kilonova.core import ids
 from kilonova.core.context import Context, from_message, preserved, service_context
 from kilonova.core.errors import KilonovaError, Unavailable
-from kilonova.workflows.moves.live_guest import STEERINGS
+from kilonova.workflows.moves.live_guest import CONTROL_EVENTS
 from tests.sim.cloud import COMMIT, CONDUCTORS, SimulatedCloud, Troubles
 from tests.sim.hypervisors import EFFECT
 from tests.sim.turns import Process, Worker
@@ -189,7 +189,7 @@ class Users:
             "image": lambda: create_image(self._cloud, server),
             "backup": lambda: create_backup(self._cloud, server),
             "live": lambda: migrate_live(self._cloud, server),
-            "steer": lambda: steer(self._cloud, server, self._chance.choice(STEERINGS)),
+            "steer": lambda: steer(self._cloud, server, self._chance.choice(CONTROL_EVENTS)),
             "move": lambda: self._move(server),
             "plug": lambda: attach_interface(self._cloud, server),
             "unplug": lambda: detach_interface(self._cloud, server),

@@ -130,7 +130,7 @@ def passing(row):
 
 
 def test_each_filter_passes_the_hosts_that_todays_passes(settings):
-    rows = registry.enabled_filters(replace(SETTINGS, **settings))
+    rows = registry.load_enabled_filters(replace(SETTINGS, **settings))
     assert len(rows) >= 25
     for row in rows:
         assert row.prepare is not registry.FILTERS[row.name].prepare
@@ -139,7 +139,7 @@ def test_each_filter_passes_the_hosts_that_todays_passes(settings):
 
 
 def test_each_weigher_gives_todays_weights(settings):
-    rows = registry.enabled_weighers(replace(SETTINGS, **settings))
+    rows = registry.load_enabled_weighers(replace(SETTINGS, **settings))
     assert len(rows) >= 13
     for row in rows:
         old, new = (
@@ -150,7 +150,7 @@ def test_each_weigher_gives_todays_weights(settings):
 
 
 def test_each_request_filter_adds_what_todays_adds(settings):
-    rows = registry.enabled_request_filters(replace(SETTINGS, **settings))[len(registry.REQUEST_FILTERS) :]
+    rows = registry.load_enabled_request_filters(replace(SETTINGS, **settings))[len(registry.REQUEST_FILTERS) :]
     todays = {row.name: row for row in registry.REQUEST_FILTERS}
     assert len(rows) >= 14
     for row in rows:

@@ -318,7 +318,7 @@ def _assert_shares(cloud: Cloud, alive: Iterable[Server], failed: frozenset[str]
     found = [(server, share) for server in alive for share in shares.list_for_server(cloud.files["cell1"], server.uuid)]
     for server, share in found:
         if server.uuid not in failed:
-            mounted = share.share_id in cloud.driver._store.mounted(str(server.host), server.uuid)
+            mounted = share.share_id in cloud.driver._store.list_mounted_shares(str(server.host), server.uuid)
             assert share.status in ("active" if mounted else "inactive", "error")
             assert mounted == (server.power_state == states.RUNNING)
     needed = {(share.share_id, share.access_to) for _, share in found if share.status != "error"}

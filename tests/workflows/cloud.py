@@ -37,7 +37,7 @@ from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.reports import AgentReports, NewHosts
+from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock, ids
 from kilonova.core.context import Context, preserved, service_context
@@ -53,7 +53,7 @@ from kilonova.embedded.volumes import server_events
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement import app as placement
 from kilonova.placement.store.prepare import prepare as prepare_placement
-from kilonova.scheduler.resource_request import resource_amounts
+from kilonova.scheduler.resource_request import sum_resources
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.sql.engine import Database
@@ -237,7 +237,7 @@ class Cloud:
             baremetal=HttpBareMetal(None),  # type: ignore[arg-type]
             shares=self.shares,
             agent_of=directory.find_agent,
-            resources_of=resource_amounts,
+            resources_of=sum_resources,
             passwords=PasswordCipher(self.password_keys),
         )
         scheduler = Scheduler(cells, self.placement, SchedulerSettings(max_attempts=self.max_attempts))
@@ -262,7 +262,7 @@ class Cloud:
         self.driver = driver
         settings = AgentSettings(periodic_enable=False)
         agent = Agent("agent-1", self.process.bus, driver, self.placement, settings, self.folder)
-        agent._state.keep_result = mortal(self, agent._state.keep_result)  # type: ignore[method-assign]
+        agent._state.store_result = mortal(self, agent._state.store_result)  # type: ignore[method-assign]
         agent._stop_serving = self.process.bus.serve("agent", agent.handlers(), address="agent-1")
         self.process.agent = agent
 
@@ -270,7 +270,7 @@ class Cloud:
         """The agent process dies; guests stay."""
         agent, self.process.agent = self.process.agent, None
         if agent is not None:
-            agent._retire()
+            agent._stop_accepting()
             agent._state.close()
             self.driver.close()
 
@@ -303,8 +303,8 @@ class Cloud:
             p.api.cells.api,
             self.cell1,
             p.bus,
-            NewHosts(),
-            p.conductor.agent_seen,
+            NewHostPolicy(),
+            p.conductor.on_heartbeat,
             p.directory,
         )
         p.conductor._stop_serving = p.bus.serve(
@@ -334,7 +334,7 @@ class Cloud:
         self.process.pool.tasks.clear()
         for name in self.process.api.databases():
             expire_leases(*self.process.api.database(name))
-        if agent_in_it and self.process.agent is not None and self.process.agent._dispatch.in_hand():
+        if agent_in_it and self.process.agent is not None and self.process.agent._dispatcher.list_in_flight():
             self.stop_agent()  # it was killed in the middle of a command
             self.start_agent()
         self.number += 1
@@ -408,7 +408,7 @@ class Cloud:
     def beat(self) -> None:
         """What the agent does by the clock."""
         if self.process.agent is not None:
-            self.process.agent._timetable.run_due()
+            self.process.agent._periodic.run_due()
 
     def pump(self) -> bool:
         """The other services tell compute, unless they are made to hold their tongues."""
@@ -474,7 +474,7 @@ def template() -> Path:
     client = HttpPlacement(RestClient("placement", "http://placement", way, FixedToken("token")))
     bus = LocalBus()
     directory = AgentDirectory(lambda: [files["cell1"]], 60)
-    reports = AgentReports(files["cell1"], files["api"], cell1, bus, NewHosts(), lambda *_: None, directory)
+    reports = AgentReports(files["cell1"], files["api"], cell1, bus, NewHostPolicy(), lambda *_: None, directory)
     bus.serve("conductor", reports.handlers())
     driver = SimulatedDriver(str(folder / "guests.db"), hosts=HOSTS)
     agent = Agent("agent-1", bus, driver, client, AgentSettings(periodic_enable=False), folder)

@@ -33,11 +33,11 @@ from kilonova.core.context import preserved
 from kilonova.db.queries import journal as sql
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
-from kilonova.workflows.engine.context import Recorder, SilentRecorder
+from kilonova.workflows.engine.context import NullRecorder, Recorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import Alternates, Done, Step, Workflow
-from kilonova.workflows.engine.timers import Heap, Timer
+from kilonova.workflows.engine.timers import Timer, TimerHeap
 
 When = Literal["before", "after", "effect"]
 
@@ -165,7 +165,7 @@ class ManualTimers:
     """Timers that fire when the clock is made to jump."""
 
     def __init__(self, jumping: JumpingClock) -> None:
-        self._heap, self._clock = Heap(), jumping
+        self._heap, self._clock = TimerHeap(), jumping
 
     def after(self, seconds: float, function: Callable[..., object], *arguments: Any) -> Timer:
         return self._heap.push(self._clock.monotonic() + seconds, function, arguments)[0]
@@ -201,7 +201,7 @@ class Stage:
     pool: ManualPool
     bus: Bus
     pump: Callable[[Engine], bool] = lambda _engine: False
-    recorder: Recorder = field(default_factory=SilentRecorder)
+    recorder: Recorder = field(default_factory=NullRecorder)
     restarted: Callable[[], None] = lambda: None
     settings: EngineSettings = field(default_factory=EngineSettings)
 
@@ -280,7 +280,7 @@ class _Holder:
         self.engine = engine
         self._wake_workflow = lambda ctx, request: Conductor._wake_workflow(self, ctx, request)  # type: ignore[arg-type]
         self._deliver_events = lambda ctx, r: Conductor._deliver_events(self, ctx, r)  # type: ignore[arg-type]
-        self._command_report = lambda ctx, r: Conductor._command_report(self, ctx, r)  # type: ignore[arg-type]
+        self._command_report = lambda ctx, r: Conductor._deliver_report(self, ctx, r)  # type: ignore[arg-type]
 
 
 def live_rows(api: Any) -> list[tuple[str, str]]:

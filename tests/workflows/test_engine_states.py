@@ -16,7 +16,7 @@ from kilonova.bus import calls
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.db.queries import journal as sql
-from kilonova.workflows.engine.context import SilentRecorder
+from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from tests.workflows.harness import (
     Crash,
@@ -43,7 +43,7 @@ class Process:
 
     def __init__(self, api: Any, me: str, jumping: JumpingClock) -> None:
         self.me, self.pool, self.timers = me, ManualPool(), ManualTimers(jumping)
-        self.engine = Engine(api, [toy()], SilentRecorder(), me=me, pool=self.pool, timers=self.timers)
+        self.engine = Engine(api, [toy()], NullRecorder(), me=me, pool=self.pool, timers=self.timers)
         handlers = Conductor.handlers(_Holder(self.engine))  # type: ignore[arg-type]
         self.stop = api.bus.serve("conductor", handlers, address=me)
 
@@ -184,7 +184,7 @@ class Interleavings(RuleBasedStateMachine):
     @rule(restart=st.booleans())
     def the_agent_beats(self, restart: bool) -> None:
         self.api.agent.epoch += restart
-        self.processes[-1].engine.agent_seen("agent-1", self.api.agent.epoch, [])
+        self.processes[-1].engine.on_heartbeat("agent-1", self.api.agent.epoch, [])
 
     @precondition(lambda self: self.processes)
     @rule(which=st.integers(0, 2), subject=st.sampled_from(sorted(SUBJECTS.values())), port=st.integers(0, 9))

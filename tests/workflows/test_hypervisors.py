@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
-from kilonova.agent.guest_changes import GuestChanges
+from kilonova.agent.guest_changes import PowerStateReporter
 from kilonova.bus.calls import CHANGED_UNSEEN, GuestChanged
 from kilonova.bus.guest import GuestSpec
-from kilonova.conductor.guest_states import follow
+from kilonova.conductor.guest_states import sync_power_state
 from kilonova.core import states
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.embedded.volumes.tables import ATTACHMENTS
-from kilonova.virt.driver import GuestState, GuestUnharmed, HypervisorSilent
+from kilonova.virt.driver import GuestState, GuestUnharmed, HypervisorUnreachable
 from tests.workflows.census import assert_stable, attachments, living
 from tests.workflows.cloud import Cloud
 from tests.workflows.stories import attach, booted, order, volume
@@ -107,10 +107,10 @@ def test_a_hard_reboot_that_reaches_no_agent_leaves_the_server_as_it_is(cloud: C
     assert assert_stable(cloud)[uuid].vm_state == states.ACTIVE
 
 
-def changes_of(cloud: Cloud, uuid: str) -> GuestChanges:
+def changes_of(cloud: Cloud, uuid: str) -> PowerStateReporter:
     """An agent's reports, with the news that a guest is off."""
-    host, changes = str(server_of(cloud, uuid).host), GuestChanges(cloud.api.bus, cloud.driver, lambda: None)
-    changes.changed(host, GuestState(uuid, "", states.SHUTDOWN), "shut down by the guest")
+    host, changes = str(server_of(cloud, uuid).host), PowerStateReporter(cloud.api.bus, cloud.driver, lambda: None)
+    changes.on_change(host, GuestState(uuid, "", states.SHUTDOWN), "shut down by the guest")
     return changes
 
 
@@ -128,7 +128,7 @@ def test_a_server_follows_its_guest_as_soon_as_nothing_is_being_done_to_it(cloud
 
 def test_a_change_is_told_when_the_hypervisor_answers_again(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     def silent(*_: object) -> None:
-        raise HypervisorSilent
+        raise HypervisorUnreachable
 
     (uuid,) = booted(cloud)
     cloud.driver.power(str(server_of(cloud, uuid).host), uuid, "shutdown", 0)
@@ -145,7 +145,9 @@ def test_a_late_report_does_not_overwrite_a_newer_state(cloud: Cloud) -> None:
     before, changes = server_of(cloud, uuid), changes_of(cloud, uuid)
     order(cloud, uuid, "reboot-hard")
     cloud.run()
-    follow(cloud.files["cell1"], GuestChanged(uuid, str(before.host), states.SHUTDOWN, version=before.version))
+    sync_power_state(
+        cloud.files["cell1"], GuestChanged(uuid, str(before.host), states.SHUTDOWN, version=before.version)
+    )
     assert changes.send() is None
     assert server_of(cloud, uuid).vm_state == states.ACTIVE
 
@@ -155,5 +157,5 @@ def test_a_server_follows_neither_a_guest_elsewhere_nor_one_that_is_to_be_resume
     server = server_of(cloud, uuid)
     for host, reason in (("elsewhere", "crashed"), (str(server.host), CHANGED_UNSEEN)):
         told = GuestChanged(uuid, host, states.SHUTDOWN, reason, server.version)
-        assert follow(cloud.files["cell1"], told, resume=True).settled
+        assert sync_power_state(cloud.files["cell1"], told, resume=True).settled
     assert server_of(cloud, uuid).vm_state == states.ACTIVE

@@ -369,7 +369,7 @@ def test_an_operator_applies_more_than_the_limit_only_by_ids_or_without_the_limi
     with pytest.raises(reconciler_loop.TooManyServersAffected):
         by_hand(cloud, "guests", apply_all=True)
     chosen = tuple(one.id for one in pending(cloud, "guests")[:2])
-    with pytest.raises(reconciler_loop.NoSuchFinding):
+    with pytest.raises(reconciler_loop.FindingNotFound):
         by_hand(cloud, "guests", apply=(*chosen, "unknown"))
     assert len(by_hand(cloud, "guests", apply=chosen, dry_run=True).left) == 2
     assert running(cloud) == 4

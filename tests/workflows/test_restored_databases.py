@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 import pytest
 
 from kilonova.compute.servers.port_binding import unbind
-from kilonova.conductor.reconciler_loop import FIRST_AFTER_S, RECONCILERS
+from kilonova.conductor.reconciler_loop import INITIAL_DELAY_S, RECONCILERS
 from kilonova.core.server import Server
 from tests.workflows.census import assert_stable, guests, living, volumes
 from tests.workflows.cloud import DATABASES, Cloud
@@ -51,7 +51,7 @@ def _open(cloud: Cloud) -> None:
 def five_minutes(cloud: Cloud) -> None:
     """As the conductor's own thread has it, at the longest intervals."""
     begun = cloud.clock.seconds
-    due = {row.name: begun + FIRST_AFTER_S + number for number, row in enumerate(RECONCILERS)}
+    due = {row.name: begun + INITIAL_DELAY_S + number for number, row in enumerate(RECONCILERS)}
     while (first := min(due.values())) < begun + 300:
         cloud.clock.seconds = max(cloud.clock.seconds, first)
         cloud.work()

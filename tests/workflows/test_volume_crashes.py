@@ -110,7 +110,7 @@ def test_what_the_guest_has_done_is_not_taken_back_because_an_answer_is_lost(
         cloud.rounds.run("volumes")
         cloud.clock.seconds += GRACE_S + 1
     assert len(assert_stable(cloud, kept_volumes=cloud.own_volumes)[server].attachments) == (ask is attach)
-    (guest,) = [one for host in cloud.driver.hosts() for one in cloud.driver._store.on(host)]
+    (guest,) = [one for host in cloud.driver.hosts() for one in cloud.driver._store.list_guests(host)]
     assert [one.volume_id for one in guest.spec.disks if one.volume_id] == ([disk] if ask is attach else [])
 
 

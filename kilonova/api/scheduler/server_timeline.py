@@ -18,7 +18,7 @@ from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.workflows.engine.state_machine import CANCELLED
 from kilonova.workflows.engine.step import COMMAND, ENDED
 from kilonova.workflows.engine.timeline import POLLING, Activity, Period
-from kilonova.workflows.server_timeline import RUNNING, ActionStory, milliseconds
+from kilonova.workflows.server_timeline import RUNNING, ActionTimeline, to_milliseconds
 
 _AWAITED: Final = {
     COMMAND: "the host",
@@ -53,7 +53,7 @@ class Entry:
     decision: int | None = None
 
 
-def document(story: ActionStory, server: str, *, internals: bool) -> dict[str, Any]:
+def document(story: ActionTimeline, server: str, *, internals: bool) -> dict[str, Any]:
     """Return the document of one action on the server with this uuid."""
     decisions = [_decision(story, number, server, internals) for number in story.decisions]
     entries = list(_steps(story, internals))
@@ -70,7 +70,7 @@ def document(story: ActionStory, server: str, *, internals: bool) -> dict[str, A
     }
 
 
-def _steps(story: ActionStory, internals: bool) -> Iterator[Entry]:
+def _steps(story: ActionTimeline, internals: bool) -> Iterator[Entry]:
     """Yield the steps with their parts, and the pauses between them."""
     end, reason = story.start, "queued"
     for period in story.periods:
@@ -115,14 +115,14 @@ def _error(period: Period, internals: bool) -> str | None:
     return f"{culprit} could not do it ({failure.code})."
 
 
-def _decision(story: ActionStory, number: int, server: str, internals: bool) -> Entry:
+def _decision(story: ActionTimeline, number: int, server: str, internals: bool) -> Entry:
     decision = story.decisions[number]
     spent = int(sum(decision.milliseconds.values()))
     results: dict[str, str] = {Outcome.PLACED: "done", Outcome.OUTDATED: "retried"}
     return Entry(
         kind="decision",
         name="decision",
-        start=max(0, milliseconds(decision.at) - spent - story.start) / 1000,
+        start=max(0, to_milliseconds(decision.at) - spent - story.start) / 1000,
         seconds=spent / 1000,
         result=results.get(decision.outcome, "failed"),
         host=decision.winners.get(server) if internals else None,
@@ -145,7 +145,7 @@ def _place_of(decision: Entry, entries: list[Entry]) -> int:
     return max(asking, default=len(entries))
 
 
-def _failures(story: ActionStory, entries: list[Entry], internals: bool) -> Iterator[str]:
+def _failures(story: ActionTimeline, entries: list[Entry], internals: bool) -> Iterator[str]:
     """Sentences on the last failure, and on the attempt that succeeded after it."""
     failed = [entry for entry in entries if entry.text]
     if story.result == "cancelled":

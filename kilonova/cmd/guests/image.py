@@ -116,7 +116,7 @@ def _register(images: HttpImages, path: Path, name: str, fields: Mapping[str, ob
         return
     image = images.create({"container_format": "bare", "visibility": "public", **fields})["id"]
     try:
-        images.upload(image, files.pieces(path))
+        images.upload(image, files.read_chunks(path))
         images.update(image, {"name": name})
     except BaseException:
         with suppress(KilonovaError):

@@ -52,7 +52,7 @@ def run(arguments: argparse.Namespace) -> int:
         namespace.repair()
         scratch = namespace.runtime_dir / "inside"
         scratch.mkdir(exist_ok=True)
-        enter = ["nsenter", f"--target={namespace.pids()['keeper']}", "--user", "--net", "--preserve-credentials"]
+        enter = ["nsenter", f"--target={namespace.get_pids()['keeper']}", "--user", "--net", "--preserve-credentials"]
         mount = ["unshare", "--mount", "--propagation=slave", "sh", "-ec", _MOUNTS, str(scratch)]
         as_user = ["unshare", "--user", f"--map-user={os.getuid()}", f"--map-group={os.getgid()}", "--"]
         become([*enter, *mount, *as_user, *program])

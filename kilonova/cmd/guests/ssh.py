@@ -25,7 +25,7 @@ from kilonova.conf.all_in_one import KEY_PAIR, SSH_KEY
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.embedded.network.dataplane.names import format_network_namespace
-from kilonova.rootless.client import Yard, YardError
+from kilonova.rootless.client import NamespaceError, RootlessNamespace
 
 _USERS: Final = ("ubuntu", "debian", "cirros", "fedora", "rocky", "almalinux", "alpine", "freebsd", "arch")
 """Distributions whose cloud images have a user of the same name."""
@@ -112,14 +112,16 @@ def user_of(image: Mapping[str, Any]) -> str:
     return next((word for word in words if word in _USERS), "root")
 
 
-def _wait_for_guest(arguments: argparse.Namespace, namespace: Yard, uuid: str) -> tuple[dict[str, Any], str, str]:
+def _wait_for_guest(
+    arguments: argparse.Namespace, namespace: RootlessNamespace, uuid: str
+) -> tuple[dict[str, Any], str, str]:
     """Wait until the guest accepts SSH connections; return the server, network namespace and address."""
     compute, deadline = scheduler_api.compute(arguments), clock.monotonic() + arguments.timeout
     announced = False
     while True:
         server = compute.call("GET", f"/servers/{uuid}")["server"]
         for netns, address in _addresses(compute, server):
-            with suppress(YardError), namespace.connect((address, arguments.port), netns=netns, timeout=2):
+            with suppress(NamespaceError), namespace.connect((address, arguments.port), netns=netns, timeout=2):
                 return server, netns, address
         if clock.monotonic() >= deadline:
             reason = f"nothing answers at port {arguments.port}; see `openstack console log show {uuid}`"

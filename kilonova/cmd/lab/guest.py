@@ -43,9 +43,9 @@ def run(arguments: argparse.Namespace) -> int:
         raise NoSuchGuest(server=arguments.server, path=path)
     store = GuestStore(str(path))
     try:
-        if not store.hosts_of(arguments.server):
+        if not store.find_hosts(arguments.server):
             raise NoSuchGuest(server=arguments.server, path=path)
-        store.order(Incident(arguments.server, *INCIDENTS[arguments.incident]))
+        store.add_incident(Incident(arguments.server, *INCIDENTS[arguments.incident]))
     finally:
         store.close()
     return 0

@@ -55,8 +55,8 @@ def _guests(settings: AllInOne) -> list[str]:
 
     with qemu_guests.yard_of(settings.state_dir) as yard:
         kvm = machine.has_kvm(yard)
-    why = machine.kvm_obstacle() or "it has not booted a test guest, or [libvirt] virt_type turns it off"
-    memory = machine.guest_memory_mb() / 1024
+    why = machine.get_kvm_unavailable_reason() or "it has not booted a test guest, or [libvirt] virt_type turns it off"
+    memory = machine.get_guest_memory_mb() / 1024
     each = f", {memory / settings.hosts:.1f} GiB on each host" if settings.hosts > 1 else ""
     return [
         "Guests run with KVM." if kvm else f"Guests are emulated, which is slower. KVM is not used: {why}.",

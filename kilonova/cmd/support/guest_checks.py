@@ -16,7 +16,7 @@ from typing import Final
 
 from kilonova.core.errors import Unavailable
 from kilonova.rootless.client import NEW_NAMESPACES
-from kilonova.rootless.layout import search_path
+from kilonova.rootless.layout import get_search_path
 from kilonova.rootless.libvirtd import AS_USER, EMULATOR
 from kilonova.virt.libvirt.host import binding
 
@@ -76,7 +76,7 @@ def _problem(sentence: str, solution: str) -> str:
 
 
 def _has(program: str) -> bool:
-    return shutil.which(program, path=search_path()) is not None
+    return shutil.which(program, path=get_search_path()) is not None
 
 
 def _install(rows: list[tuple[str, ...]]) -> str:
@@ -85,7 +85,7 @@ def _install(rows: list[tuple[str, ...]]) -> str:
 
 
 def _packages() -> Iterator[str]:
-    missing = [name for name in _PACKAGES if (binding.missing() if name == _BINDING else not _has(name))]
+    missing = [name for name in _PACKAGES if (binding.get_import_error() if name == _BINDING else not _has(name))]
     ours = f"python{sys.version_info.major}.{sys.version_info.minor}"
     if _BINDING in missing and _SYSTEM_PYTHON.resolve().name != ours:
         missing.remove(_BINDING)
@@ -121,7 +121,7 @@ def _namespaces() -> Iterator[str]:
 
 def _fails(*argv: str) -> str | None:
     """Return the complaint of a program that runs in new namespaces, if it fails."""
-    done = subprocess.run([*NEW_NAMESPACES, *argv], env={"PATH": search_path()}, capture_output=True, text=True)
+    done = subprocess.run([*NEW_NAMESPACES, *argv], env={"PATH": get_search_path()}, capture_output=True, text=True)
     return (done.stderr.strip() or f"exit code {done.returncode}") if done.returncode else None
 
 

@@ -13,7 +13,7 @@ from kilonova.core.errors import Conflict, Unavailable
 from kilonova.core.wording import counted
 
 if TYPE_CHECKING:
-    from kilonova.rootless.client import Yard
+    from kilonova.rootless.client import RootlessNamespace
 
 
 class GuestsAreSimulated(Conflict):
@@ -31,14 +31,14 @@ def are_in(path: Path) -> bool:
 
 
 @contextmanager
-def yard_of(path: Path) -> Iterator[Yard]:
+def yard_of(path: Path) -> Iterator[RootlessNamespace]:
     """The namespace of the guests. Raises GuestsAreSimulated, and GuestsUnreachable in the place of an OSError."""
     if not are_in(path):
         raise GuestsAreSimulated(path=str(path))
-    from kilonova.rootless.client import Yard
+    from kilonova.rootless.client import RootlessNamespace
 
     try:
-        yield Yard(path / YARD_DIR)
+        yield RootlessNamespace(path / YARD_DIR)
     except OSError as error:
         raise GuestsUnreachable(path=str(path), reason=str(error).rstrip(".")) from error
 
@@ -48,7 +48,7 @@ def running(path: Path) -> int:
     from kilonova.rootless import libvirtd
 
     with yard_of(path) as yard:
-        return libvirtd.guests(yard)
+        return libvirtd.count_guests(yard)
 
 
 def leave(path: Path) -> list[str]:

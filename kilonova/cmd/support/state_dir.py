@@ -100,9 +100,9 @@ class StateDir:
     def clear(self) -> None:
         """End the cloud's real guests, and delete all its files."""
         if (self.path / YARD_DIR).exists():
-            from kilonova.rootless.client import Yard
+            from kilonova.rootless.client import RootlessNamespace
 
-            Yard(self.path / YARD_DIR).destroy()
+            RootlessNamespace(self.path / YARD_DIR).destroy()
         _empty(self.path)
 
     def __enter__(self) -> StateDir:

@@ -24,8 +24,8 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import idle_servers
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import reconciliation, repair_evidence, requests
 
@@ -34,11 +34,11 @@ LOG = logging.getLogger(__name__)
 _PAUSE_S = 0.005  # between calls, so that ten thousand of them do not slow down Placement
 _SERVER_CLASSES = ("VCPU", "MEMORY_MB")
 
-Held = dict[str, dict[str, Any]]
+ProviderAllocations = dict[str, dict[str, Any]]
 """Resources by provider and consumer."""
 
 
-def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield findings for allocations without a server, and for servers without allocations."""
     for cell in api.cells:
         after = 0
@@ -48,8 +48,8 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
             if not batch:
                 break
             after = batch[-1].id
-            held = _allocations(api, state, [node.uuid for node in batch])
-            yield from _orphans(api, _servers_in(held))
+            held = _fetch_allocations(api, state, [node.uuid for node in batch])
+            yield from _find_orphans(api, _get_server_consumers(held))
             with cell.database.read() as connection:
                 hosted = reconciliation.list_idle_on_hosts(connection, [node.host for node in batch])
             for server in hosted:
@@ -60,8 +60,8 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
                 return
 
 
-def _allocations(api: ApiContext, state: Memory, providers: Iterable[str]) -> Held:
-    allocations: Held = {}
+def _fetch_allocations(api: ApiContext, state: ReconcilerState, providers: Iterable[str]) -> ProviderAllocations:
+    allocations: ProviderAllocations = {}
     for provider in providers:
         if state.pause(_PAUSE_S):
             break
@@ -72,7 +72,7 @@ def _allocations(api: ApiContext, state: Memory, providers: Iterable[str]) -> He
     return allocations
 
 
-def _servers_in(held: Held) -> set[str]:
+def _get_server_consumers(held: ProviderAllocations) -> set[str]:
     return {
         consumer
         for consumers in held.values()
@@ -81,9 +81,9 @@ def _servers_in(held: Held) -> set[str]:
     }
 
 
-def _orphans(api: ApiContext, consumers: set[str]) -> Iterator[Finding]:
-    orphans = _without_server(api, consumers)
-    unknown = _unknown(api, orphans) if orphans else set()
+def _find_orphans(api: ApiContext, consumers: set[str]) -> Iterator[Finding]:
+    orphans = _filter_orphaned(api, consumers)
+    unknown = _find_unknown(api, orphans) if orphans else set()
     for consumer_id in orphans:
         release = partial(_release, api, consumer_id)
         if consumer_id in unknown:
@@ -97,12 +97,12 @@ def _orphans(api: ApiContext, consumers: set[str]) -> Iterator[Finding]:
             )
 
 
-def _unknown(api: ApiContext, consumers: list[str]) -> set[str]:
+def _find_unknown(api: ApiContext, consumers: list[str]) -> set[str]:
     """Return the consumers that are neither a server nor a migration in any cell.
 
     Servers that were deleted before they had a cell are not returned.
     """
-    unknown = {uuid for uuid, row in idle_servers(api, consumers).items() if row is None}
+    unknown = {uuid for uuid, row in find_idle_servers(api, consumers).items() if row is None}
     for cell in api.cells.list_all():
         with cell.database.read() as connection:
             unknown -= repair_evidence.find_migrations(connection, sorted(unknown))
@@ -110,11 +110,13 @@ def _unknown(api: ApiContext, consumers: list[str]) -> set[str]:
         return unknown
     with api.cells.api.read() as connection:
         requested = repair_evidence.find_in_failed_boots(connection, unknown)
-    return unknown - (requested - evidence.mapped(api, requested))
+    return unknown - (requested - evidence.filter_mapped(api, requested))
 
 
-def _without_server(api: ApiContext, consumers: set[str]) -> list[str]:
-    orphans = [uuid for uuid, row in idle_servers(api, consumers).items() if row is None or row.deleted or not row.host]
+def _filter_orphaned(api: ApiContext, consumers: set[str]) -> list[str]:
+    orphans = [
+        uuid for uuid, row in find_idle_servers(api, consumers).items() if row is None or row.deleted or not row.host
+    ]
     for cell in api.cells.list_all():
         with cell.database.read() as connection:
             moves = reconciliation.find_active_migrations(connection, orphans)
@@ -123,14 +125,14 @@ def _without_server(api: ApiContext, consumers: set[str]) -> list[str]:
 
 
 def _release(api: ApiContext, consumer: str) -> bool:
-    return bool(_without_server(api, {consumer})) and api.placement.delete_allocations(consumer)
+    return bool(_filter_orphaned(api, {consumer})) and api.placement.delete_allocations(consumer)
 
 
 def _claim(api: ApiContext, uuid: str) -> bool:
     """Have the scheduler claim a server's resources on the host that it is already on."""
     spec = requests.get_specs(api.cells.api, [uuid]).get(uuid)
     placed = [server for server in lookup.load_from_cells(api, [uuid]) if server.host and server.node]
-    if spec is None or not placed or uuid not in idle_servers(api, [uuid]):
+    if spec is None or not placed or uuid not in find_idle_servers(api, [uuid]):
         return False
     (server,) = placed
     pinned_spec = replace(

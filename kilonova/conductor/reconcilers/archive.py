@@ -9,15 +9,15 @@ from typing import Final
 from kilonova.compute import archive
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import clock
 
 _DAY_S: Final = 86400
 _PAUSE_S: Final = 0.1  # between transactions, so that requests do not wait
-_MOST: Final = 2000  # servers in one run
+_MAX_SERVERS: Final = 2000  # servers in one run
 
 
-def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield a routine finding for archiving and another for purging, each only if it is enabled."""
     after, purge_after = api.settings.archive_after_days, api.settings.purge_after_days
     if after:
@@ -28,10 +28,10 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
         yield Finding("purge", text, partial(_purge, api, state, purge_after), grace=0, routine=True)
 
 
-def _archive(api: ApiContext, state: Memory, days: int) -> bool:
+def _archive(api: ApiContext, state: ReconcilerState, days: int) -> bool:
     before = clock.after(-_DAY_S * days)
-    return archive.archive(api.cells, before, _MOST, lambda: state.pause(_PAUSE_S)) > 0
+    return archive.archive(api.cells, before, _MAX_SERVERS, lambda: state.pause(_PAUSE_S)) > 0
 
 
-def _purge(api: ApiContext, state: Memory, days: int) -> bool:
+def _purge(api: ApiContext, state: ReconcilerState, days: int) -> bool:
     return archive.purge(api.cells, clock.after(-_DAY_S * days), lambda: state.pause(_PAUSE_S)) > 0

@@ -8,10 +8,10 @@ from functools import partial
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import remote_consoles
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 
 
-def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield a single routine finding that deletes all expired console tokens, if there are any."""
     if remote_consoles.has_expired_tokens(api):
         text = "Console tokens that have expired are deleted"

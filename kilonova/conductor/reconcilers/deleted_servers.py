@@ -8,12 +8,12 @@ from functools import partial
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import clock
 from kilonova.db.queries import reconciliation, servers
 
 
-def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield a finding for each soft-deleted server that is due to be reclaimed."""
     interval = api.settings.reclaim_instance_interval
     for cell in api.cells if interval > 0 else ():

@@ -15,7 +15,7 @@ from kilonova.db.queries.repair_evidence import JournalEntry
 from kilonova.workflows.steps import unreleased
 
 
-def workflows_of(api: ApiContext, server: str) -> list[JournalEntry]:
+def list_workflows(api: ApiContext, server: str) -> list[JournalEntry]:
     """Return the server's workflows that the journals of the cells still have, oldest first."""
     workflows: list[JournalEntry] = []
     for cell in api.cells:
@@ -26,7 +26,7 @@ def workflows_of(api: ApiContext, server: str) -> list[JournalEntry]:
 
 def is_in_journal(api: ApiContext, server: str, value: str) -> bool:
     """Return whether a step of one of the server's workflows has recorded this id or host name."""
-    return any(f'"{value}"' in workflow.log for workflow in workflows_of(api, server))
+    return any(f'"{value}"' in workflow.log for workflow in list_workflows(api, server))
 
 
 def was_never_built(api: ApiContext, server: str) -> bool:
@@ -49,7 +49,7 @@ def forget_unreleased(api: ApiContext, server: str, resource: str) -> None:
             unreleased.forget(connection, server, resource)
 
 
-def last_move_involved(api: ApiContext, server: str, host: str) -> bool:
+def was_in_last_migration(api: ApiContext, server: str, host: str) -> bool:
     """Return whether the host was the source or destination of the server's last migration, whatever its result."""
     for cell in api.cells:
         with cell.database.read() as connection:
@@ -58,7 +58,7 @@ def last_move_involved(api: ApiContext, server: str, host: str) -> bool:
     return False
 
 
-def mapped(api: ApiContext, servers: Collection[str]) -> set[str]:
+def filter_mapped(api: ApiContext, servers: Collection[str]) -> set[str]:
     """Return the given servers that have an instance mapping in the API database."""
     if not servers:
         return set()

@@ -48,11 +48,12 @@ class Finding:
         return hashlib.sha256(self.key.encode()).hexdigest()[:12]
 
 
-def held_back(findings: Collection[Finding], settings: ComputeSettings) -> dict[str, str]:
+def get_hold_reasons(findings: Collection[Finding], settings: ComputeSettings) -> dict[str, str]:
     """Return, by finding key, the reason why each finding is not repaired automatically. Others are omitted."""
     too_many = exceeds_limit([finding for finding in findings if not finding.unproven], settings)
     reasons = {
-        finding.key: _reason(finding, report_only=settings.report_only, too_many=too_many) for finding in findings
+        finding.key: _get_hold_reason(finding, report_only=settings.report_only, too_many=too_many)
+        for finding in findings
     }
     return {key: reason for key, reason in reasons.items() if reason}
 
@@ -66,7 +67,7 @@ def exceeds_limit(findings: Collection[Finding], settings: ComputeSettings) -> b
     )
 
 
-def _reason(finding: Finding, *, report_only: bool, too_many: bool) -> str:
+def _get_hold_reason(finding: Finding, *, report_only: bool, too_many: bool) -> str:
     if finding.repair is None:
         return NO_REPAIR
     if finding.unproven:

@@ -14,10 +14,10 @@ from functools import partial
 from kilonova.cells import group_hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 
 
-def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield a finding for each server group member whose recorded hosts are wrong."""
     for difference in group_hosts.find_differences(api.cells):
         actual_hosts = ", ".join(sorted(difference.actual)) or "no host"

@@ -28,7 +28,7 @@ _OFF: Final = (states.NOSTATE, states.SHUTDOWN, states.CRASHED)
 _STAY_OFF: Final = (states.STOPPED, states.SOFT_DELETED)
 """The vm_states in which the user has requested that the guest be off."""
 
-Stop = Callable[[Guest], bool]
+StopGuest = Callable[[Guest], bool]
 
 
 def is_on(guest: Guest) -> bool:
@@ -36,7 +36,7 @@ def is_on(guest: Guest) -> bool:
     return guest.power_state not in _OFF
 
 
-def differences(api: ApiContext, cell: Cell, response: Guests, stop: Stop) -> Iterator[Finding]:
+def find_differences(api: ApiContext, cell: Cell, response: Guests, stop: StopGuest) -> Iterator[Finding]:
     """Yield findings for servers whose state differs from the guests that an agent has listed.
 
     stop: powers a guest off.
@@ -53,35 +53,35 @@ def differences(api: ApiContext, cell: Cell, response: Guests, stop: Stop) -> It
             if server.vm_state in VM_STATES.values():
                 text = f"Server {server.uuid} is in ERROR: its guest is not on host {server.host} any more"
                 running = None if server.power_state in _OFF else server.uuid
-                yield Finding(f"lost {server.uuid}", text, partial(_fail, cell, server), affects=running)
+                yield Finding(f"lost {server.uuid}", text, partial(_mark_lost, cell, server), affects=running)
         elif server.vm_state in _STAY_OFF and is_on(guest):
             subject = f"Server {server.uuid} is {server.vm_state} and its guest runs on host {server.host}"
             text = f"{subject}; it is switched off"
             yield Finding(f"runs {server.uuid}", text, partial(_stop, cell, server, guest, stop), affects=server.uuid)
         elif guest.power_state != server.power_state:
-            yield from _changed(api, cell, server, guest.power_state)
+            yield from _find_state_change(api, cell, server, guest.power_state)
 
 
-def _changed(api: ApiContext, cell: Cell, server: IdleServerRow, power_state: int) -> Iterator[Finding]:
+def _find_state_change(api: ApiContext, cell: Cell, server: IdleServerRow, power_state: int) -> Iterator[Finding]:
     key = f"state {server.uuid} {power_state}"
     if server.vm_state not in VM_STATES.values() or power_state not in VM_STATES:
         text = f"The guest of server {server.uuid} is {states.POWER_NAMES.get(power_state, power_state)}"
-        yield Finding(key, text, partial(_adopt, cell, server, {"power_state": power_state}), routine=True)
+        yield Finding(key, text, partial(_store_state, cell, server, {"power_state": power_state}), routine=True)
     elif server.vm_state == states.ACTIVE and power_state in _OFF and api.settings.resume_guests_state_on_host_boot:
         text = f"Server {server.uuid} ran before its host {server.host} was off; it is started again"
         yield Finding(key, text, partial(_start, api, cell, server), routine=True)
     else:
         values = {"vm_state": VM_STATES[power_state], "power_state": power_state}
         text = f"Server {server.uuid} is {values['vm_state']}, for its guest is"
-        yield Finding(key, text, partial(_adopt, cell, server, values))
+        yield Finding(key, text, partial(_store_state, cell, server, values))
 
 
-def _adopt(cell: Cell, server: IdleServerRow, values: dict[str, object]) -> bool:
+def _store_state(cell: Cell, server: IdleServerRow, values: dict[str, object]) -> bool:
     with cell.database.write() as connection:
         return servers.update(connection, server.uuid, values, version=server.version)
 
 
-def _stop(cell: Cell, server: IdleServerRow, guest: Guest, stop: Stop) -> bool:
+def _stop(cell: Cell, server: IdleServerRow, guest: Guest, stop: StopGuest) -> bool:
     """Power the guest off, unless the server has changed meanwhile, for example by a start request."""
     current = servers.get(cell.database, server.uuid)
     return current is not None and current.version == server.version and stop(guest)
@@ -99,7 +99,7 @@ def _start(api: ApiContext, cell: Cell, server: IdleServerRow) -> bool:
     return True
 
 
-def _fail(cell: Cell, server: IdleServerRow) -> bool:
+def _mark_lost(cell: Cell, server: IdleServerRow) -> bool:
     text = "The hypervisor has lost the guest."
     with cell.database.write() as connection:
         values = {"vm_state": states.ERROR, "power_state": states.NOSTATE}

@@ -36,8 +36,8 @@ from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.moves import ChangeCell
 from kilonova.conductor.reconcilers import guest_power, stray_guests
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import GRACE_S, idle_servers
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.idle_servers import GRACE_S, find_idle_servers
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound
@@ -47,14 +47,14 @@ from kilonova.db.queries.reconciliation import Agent, ServerStateRow
 _BATCH = 500  # hosts in one call
 
 
-def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield findings for guests without a server, and for servers whose state differs from their guest's."""
     for cell in api.cells:
         with cell.database.read() as connection:
             agents = reconciliation.list_agents(connection)
         for agent in agents:
             up = liveness.is_up(agent.last_seen_up, clock.utcnow(), api.settings.service_down_time)
-            if up and not _due(api, state, agent):
+            if up and not _is_check_due(api, state, agent):
                 continue
             state.facts.pop(agent.id, None)
             if not up:
@@ -70,7 +70,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
                 state.facts[agent.id] = (agent.epoch, clock.monotonic())
 
 
-def _due(api: ApiContext, state: Memory, agent: Agent) -> bool:
+def _is_check_due(api: ApiContext, state: ReconcilerState, agent: Agent) -> bool:
     epoch, checked_at = state.facts.get(agent.id, (None, 0.0))
     interval = api.settings.sync_power_state_interval
     return bool(epoch != agent.epoch or (interval >= 0 and clock.monotonic() - checked_at >= interval))
@@ -78,25 +78,25 @@ def _due(api: ApiContext, state: Memory, agent: Agent) -> bool:
 
 def _compare(api: ApiContext, cell: Cell, agent: Agent) -> Iterator[Finding]:
     """Compare the guests of an agent with the servers."""
-    for hosts in _batches(cell, agent):
+    for hosts in _batch_hosts(cell, agent):
         response = api.bus.call(list_guests, GuestList(hosts), to=agent.id)
-        yield from _without_server(api, cell, agent, response)
-        yield from guest_power.differences(api, cell, response, partial(_stop, api, agent))
+        yield from _find_orphans(api, cell, agent, response)
+        yield from guest_power.find_differences(api, cell, response, partial(_stop, api, agent))
 
 
-def _batches(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
+def _batch_hosts(cell: Cell, agent: Agent) -> Iterator[tuple[str, ...]]:
     with cell.database.read() as connection:
         hosts = reconciliation.list_agent_hosts(connection, agent.id)
     for start in range(0, len(hosts), _BATCH):
         yield tuple(hosts[start : start + _BATCH])
 
 
-def _without_server(api: ApiContext, cell: Cell, agent: Agent, response: Guests) -> Iterator[Finding]:
+def _find_orphans(api: ApiContext, cell: Cell, agent: Agent, response: Guests) -> Iterator[Finding]:
     uuids = sorted({guest.server for guest in response.guests})
     with cell.database.read() as connection:
         moving = reconciliation.find_migrating_servers(connection, uuids)
         known = reconciliation.get_server_states(connection, uuids)
-    outside_cell = idle_servers(api, {guest.server for guest in response.guests if guest.server not in known})
+    outside_cell = find_idle_servers(api, {guest.server for guest in response.guests if guest.server not in known})
     for other in api.cells if outside_cell else ():  # a server that was resized to another cell has its original here
         with other.database.read() as connection:
             moving |= reconciliation.find_migrating_servers(connection, sorted(outside_cell))
@@ -106,35 +106,37 @@ def _without_server(api: ApiContext, cell: Cell, agent: Agent, response: Guests)
         if server is not None:
             if server.attended or guest.server in moving:
                 continue
-            if _arrived_unnoticed(api, cell, guest, server):
+            if _may_have_migrated(api, cell, guest, server):
                 text = f"{subject} is there since a failed live migration; it is kept while its server is in ERROR"
                 yield Finding(key, text, None, grace=0)
             else:
-                yield from _of_server(api, agent, guest, server, key, subject)
+                yield from _check_guest(api, agent, guest, server, key, subject)
         elif (row := outside_cell.get(guest.server)) and not row.deleted and row.host == guest.host:
             text = f"{subject} has its server in another cell; the server changes to cell {cell.name}"
-            yield Finding(key, text, partial(_fetch_server, api, cell, guest))
+            yield Finding(key, text, partial(_move_server_to_cell, api, cell, guest))
         elif guest.server in moving or guest.server not in outside_cell:
             continue
         elif row is not None:
-            yield from (replace(finding, grace=GRACE_S) for finding in _of_server(api, agent, guest, row, key, subject))
+            yield from (
+                replace(finding, grace=GRACE_S) for finding in _check_guest(api, agent, guest, row, key, subject)
+            )
         elif guest.made:
-            yield _unproven_removal(api, agent, guest, key, f"{subject} has no server in any cell")
+            yield _build_unproven_removal(api, agent, guest, key, f"{subject} has no server in any cell")
         else:
             yield Finding(key, f"{subject} is of no server in cell {cell.name}", None, grace=0)
 
 
-def _arrived_unnoticed(api: ApiContext, cell: Cell, guest: Guest, server: ServerStateRow) -> bool:
+def _may_have_migrated(api: ApiContext, cell: Cell, guest: Guest, server: ServerStateRow) -> bool:
     """Return whether the hypervisors may have completed a live migration while their agents were unreachable."""
     if server.deleted or server.vm_state != states.ERROR or server.host == guest.host:
         return False
     with cell.database.read() as connection:
         if not reconciliation.was_live_migrated_to(connection, guest.server, guest.host):
             return False
-    return guest.power_state == states.RUNNING or not stray_guests.runs_on(api, server.host, guest.server)
+    return guest.power_state == states.RUNNING or not stray_guests.is_running_on(api, server.host, guest.server)
 
 
-def _of_server(
+def _check_guest(
     api: ApiContext, agent: Agent, guest: Guest, server: ServerStateRow, key: str, subject: str
 ) -> Iterable[Finding]:
     """Yield the finding, if any, for a guest whose server is deleted or recorded on another host."""
@@ -142,11 +144,11 @@ def _of_server(
     if not server.deleted:
         if server.host == guest.host:
             return
-        if stray_guests.is_leftover(api, guest):
+        if stray_guests.is_safe_to_remove(api, guest):
             yield Finding(key, f"{subject} has no server there and is removed", remove, grace=0)
         else:
             subject += f" may have the newest data of its server, whose recorded host is {server.host or 'none'}"
-            yield _unproven_removal(api, agent, guest, key, subject)
+            yield _build_unproven_removal(api, agent, guest, key, subject)
         return
     action, timeout = api.settings.running_deleted_instance_action, api.settings.running_deleted_instance_timeout
     if action == "noop" or (server.deleted_at is not None and clock.age(server.deleted_at) < timeout):
@@ -159,12 +161,12 @@ def _of_server(
         yield Finding(key, f"{subject} has no server there and is switched off", partial(_stop, api, agent, guest), 0)
 
 
-def _unproven_removal(api: ApiContext, agent: Agent, guest: Guest, key: str, subject: str) -> Finding:
+def _build_unproven_removal(api: ApiContext, agent: Agent, guest: Guest, key: str, subject: str) -> Finding:
     text, running = f"{subject}. Repair: remove it with its disks", guest.server if guest_power.is_on(guest) else None
     return Finding(key, text, partial(_remove, api, agent, guest), unproven=True, affects=running)
 
 
-def _fetch_server(api: ApiContext, cell: Cell, guest: Guest) -> bool:
+def _move_server_to_cell(api: ApiContext, cell: Cell, guest: Guest) -> bool:
     ctx = service_context(overwrite=False)
     try:
         found = lookup.find(api, ctx, guest.server)

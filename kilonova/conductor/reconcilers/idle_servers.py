@@ -21,7 +21,7 @@ At one run per minute, this is two runs. All repairs finish within five minutes,
 """
 
 
-def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, ServerStateRow | None]:
+def find_idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, ServerStateRow | None]:
     """Return the state rows, by uuid, of the given servers on which no request or workflow is working.
 
     A server that is in no cell counts as deleted if an archive or its mapping says so; otherwise its value is None.
@@ -37,12 +37,12 @@ def idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, ServerSta
                 del idle[uuid]
             elif (previous := idle[uuid]) is None or previous.deleted:
                 idle[uuid] = row
-    for uuid in _recorded_as_deleted(api, sorted(uuid for uuid, row in idle.items() if row is None)):
+    for uuid in _find_deleted(api, sorted(uuid for uuid, row in idle.items() if row is None)):
         idle[uuid] = ServerStateRow(uuid, None, True, states.DELETED, False)
     return idle
 
 
-def _recorded_as_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
+def _find_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
     if not uuids:
         return set()
     with api.cells.api.read() as connection:
@@ -58,6 +58,6 @@ def is_gone(row: ServerStateRow | None) -> bool:
     return row is None or row.deleted
 
 
-def has_ended(row: ServerStateRow) -> bool:
+def is_deleted_or_failed(row: ServerStateRow) -> bool:
     """Return whether the server is deleted or its build has failed, so that no guest will use its ports and volumes."""
     return row.deleted or (row.host is None and row.vm_state == states.ERROR)

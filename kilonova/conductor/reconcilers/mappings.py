@@ -18,23 +18,23 @@ from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import idle_servers
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import states
 from kilonova.db.queries import actions, block_devices, reconciliation, requests, servers
 from kilonova.workflows.moves.change_cell import delete_unmapped
 
-_BRING_BACK: Final = ("restore", "resetState")
+_RESTORING_ACTIONS: Final = ("restore", "resetState")
 
 
-def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield findings for instance mappings that differ from the servers in the cells."""
-    yield from _without_row(api, state)
+    yield from _find_without_server(api, state)
     for cell in api.cells.list_all():
-        yield from _wrong_mappings(api, state, cell)
+        yield from _find_wrong_mappings(api, state, cell)
 
 
-def _without_row(api: ApiContext, state: Memory) -> Iterator[Finding]:
+def _find_without_server(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     after = 0
     while not state.pause(0):
         with api.cells.api.read() as connection:
@@ -42,22 +42,24 @@ def _without_row(api: ApiContext, state: Memory) -> Iterator[Finding]:
         if not batch:
             return
         after = batch[-1][0]
-        for uuid, row in idle_servers(api, [uuid for _, uuid, _ in batch]).items():
+        for uuid, row in find_idle_servers(api, [uuid for _, uuid, _ in batch]).items():
             if row is None:
                 text = f"Server {uuid} is in no cell. Repair: record it as deleted, which frees its guest and devices"
-                yield Finding(f"missing {uuid}", text, partial(_forget, api, uuid), unproven=True, affects=uuid)
+                yield Finding(
+                    f"missing {uuid}", text, partial(_queue_for_delete, api, uuid), unproven=True, affects=uuid
+                )
             elif row.deleted:
                 text = f"Server {uuid} is deleted; it is no longer counted"
-                yield Finding(f"gone {uuid}", text, partial(_forget, api, uuid))
+                yield Finding(f"gone {uuid}", text, partial(_queue_for_delete, api, uuid))
 
 
-def _forget(api: ApiContext, uuid: str) -> bool:
+def _queue_for_delete(api: ApiContext, uuid: str) -> bool:
     with api.cells.api.write() as connection:
         requests.queue_delete(connection, uuid)
     return True
 
 
-def _wrong_mappings(api: ApiContext, state: Memory, cell: Cell) -> Iterator[Finding]:
+def _find_wrong_mappings(api: ApiContext, state: ReconcilerState, cell: Cell) -> Iterator[Finding]:
     after: reconciliation.ServerUsageRow | None = None
     while not state.pause(0):
         with cell.database.read() as connection:
@@ -71,18 +73,18 @@ def _wrong_mappings(api: ApiContext, state: Memory, cell: Cell) -> Iterator[Find
             uuid, mapping = server.uuid, mappings.get(server.uuid)
             if mapping is None:
                 text = f"No mapping knew server {uuid} of cell {cell.name}; it has one again"
-                yield Finding(f"unmapped {uuid}", text, partial(_map, api, cell, uuid))
+                yield Finding(f"unmapped {uuid}", text, partial(_restore_mapping, api, cell, uuid))
             elif mapping.cell_uuid not in (None, cell.uuid):
                 text = f"Server {uuid} is in cell {cell.name}, and its mapping names another; one of the two is kept"
-                yield Finding(f"elsewhere {uuid}", text, partial(_keep_one, api, cell, mapping))
+                yield Finding(f"elsewhere {uuid}", text, partial(_resolve_cell_conflict, api, cell, mapping))
             elif server.vm_state == states.SOFT_DELETED:
                 if not mapping.queued_for_delete:
                     text = f"Server {uuid} is soft-deleted; it is no longer counted"
-                    yield Finding(f"kept {uuid}", text, partial(_forget, api, uuid))
+                    yield Finding(f"kept {uuid}", text, partial(_queue_for_delete, api, uuid))
             elif mapping.queued_for_delete:
-                if _was_brought_back(cell, uuid):
+                if _was_restored(cell, uuid):
                     text = f"Server {uuid} was restored after its deletion; it is counted again"
-                    yield Finding(f"back {uuid}", text, partial(_count, api, uuid))
+                    yield Finding(f"back {uuid}", text, partial(_unqueue_for_delete, api, uuid))
                     continue
                 text = f"Server {uuid} of cell {cell.name} was deleted before; it is deleted again"
                 yield Finding(f"undead {uuid}", text, partial(_delete, api, cell, uuid))
@@ -92,7 +94,7 @@ def _wrong_mappings(api: ApiContext, state: Memory, cell: Cell) -> Iterator[Find
                 yield Finding(f"resized {uuid}", text, partial(_copy_size, api, cell, uuid))
 
 
-def _keep_one(api: ApiContext, cell: Cell, mapping: requests.Mapping) -> bool:
+def _resolve_cell_conflict(api: ApiContext, cell: Cell, mapping: requests.Mapping) -> bool:
     """Delete a stale copy left by a move between cells, or correct the mapping if the mapped cell lacks the server."""
     if servers.get(api.cells.database(mapping.cell_uuid or ""), mapping.uuid, deleted=True) is not None:
         return delete_unmapped(api, cell.uuid, mapping.uuid)
@@ -100,19 +102,19 @@ def _keep_one(api: ApiContext, cell: Cell, mapping: requests.Mapping) -> bool:
         return requests.change_cell(connection, mapping, cell.uuid)
 
 
-def _was_brought_back(cell: Cell, uuid: str) -> bool:
+def _was_restored(cell: Cell, uuid: str) -> bool:
     """Return whether a user or an administrator has undone the server's deletion, and not deleted it again since."""
     with cell.database.read() as connection:
-        return actions.find_newest(connection, uuid, ("delete", *_BRING_BACK)) in _BRING_BACK
+        return actions.find_newest(connection, uuid, ("delete", *_RESTORING_ACTIONS)) in _RESTORING_ACTIONS
 
 
-def _count(api: ApiContext, uuid: str) -> bool:
+def _unqueue_for_delete(api: ApiContext, uuid: str) -> bool:
     with api.cells.api.write() as connection:
         requests.queue_delete(connection, uuid, queued=False)
     return True
 
 
-def _map(api: ApiContext, cell: Cell, uuid: str) -> bool:
+def _restore_mapping(api: ApiContext, cell: Cell, uuid: str) -> bool:
     server = servers.get(cell.database, uuid)
     if server is None or requests.get_mapping(api.cells.api, uuid) is not None:
         return False

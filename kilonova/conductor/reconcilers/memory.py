@@ -12,7 +12,7 @@ from kilonova.core import clock
 MAX_DELAY_S: Final = 3600.0
 
 
-class Suspect(NamedTuple):
+class RepairSchedule(NamedTuple):
     """The schedule of a finding that is in its grace period.
 
     due: the monotonic time from which it may be repaired. wait: the length of the current waiting period in seconds.
@@ -23,7 +23,7 @@ class Suspect(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Memory:
+class ReconcilerState:
     """The state that one reconciler retains between its runs.
 
     facts: values that the reconciler stores for itself. pause(seconds): sleeps, and returns True if the process is
@@ -33,11 +33,11 @@ class Memory:
 
     pause: Callable[[float], bool] = lambda _seconds: False
     facts: dict[str, Any] = field(default_factory=dict)
-    suspects: dict[str, Suspect] = field(default_factory=dict)
+    suspects: dict[str, RepairSchedule] = field(default_factory=dict)
     reported: set[str] = field(default_factory=set)
 
 
-def due(state: Memory, findings: Iterable[Finding]) -> list[Finding]:
+def select_due(state: ReconcilerState, findings: Iterable[Finding]) -> list[Finding]:
     """Return the findings whose grace period is over or that have none, and update the stored schedules.
 
     If a finding persists because its repair fails, it is returned again with exponential back-off, up to MAX_DELAY_S.
@@ -45,21 +45,22 @@ def due(state: Memory, findings: Iterable[Finding]) -> list[Finding]:
     now = clock.monotonic()
     by_key = {finding.key: finding for finding in findings}
     schedules = {
-        key: state.suspects.get(key, Suspect(now + finding.grace, finding.grace)) for key, finding in by_key.items()
+        key: state.suspects.get(key, RepairSchedule(now + finding.grace, finding.grace))
+        for key, finding in by_key.items()
     }
     overdue = [by_key[key] for key, schedule in schedules.items() if schedule.due <= now]
     for finding in overdue:
         if finding.grace:
             wait = min(2 * schedules[finding.key].wait, MAX_DELAY_S)
-            schedules[finding.key] = Suspect(now + wait, wait)
+            schedules[finding.key] = RepairSchedule(now + wait, wait)
     state.suspects.clear()
     state.suspects.update({key: schedule for key, schedule in schedules.items() if by_key[key].grace})
     return overdue
 
 
-def seconds_left(state: Memory, finding: Finding) -> float:
+def get_remaining_grace(state: ReconcilerState, finding: Finding) -> float:
     """Return the seconds until a finding may be repaired, provided that every run reports it until then."""
     if not finding.grace or finding.key in state.reported:
         return 0.0
     now = clock.monotonic()
-    return max(0.0, state.suspects.get(finding.key, Suspect(now + finding.grace, 0.0)).due - now)
+    return max(0.0, state.suspects.get(finding.key, RepairSchedule(now + finding.grace, 0.0)).due - now)

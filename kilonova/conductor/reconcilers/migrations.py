@@ -20,9 +20,9 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import resize
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
-from kilonova.conductor.reconcilers.memory import Memory
-from kilonova.conductor.reconcilers.timeouts import owner_of
+from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_gone
+from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.timeouts import get_owner_context
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.db.queries import migrations, servers
@@ -32,13 +32,13 @@ from kilonova.db.queries.reconciliation import ServerStateRow
 LOG = logging.getLogger(__name__)
 
 
-def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _memory: ReconcilerState) -> Iterator[Finding]:
     """Yield findings for migrations that are due for confirmation or completion, or have lost their workflow."""
     find_agent = cache(partial(hosts.get_agent_uncached, api))
     for cell in api.cells:
         with cell.database.read() as connection:
             unfinished = migrations.list_unfinished(connection)
-        idle = idle_servers(api, {row.instance_uuid for row in unfinished if row.status != "done"})
+        idle = find_idle_servers(api, {row.instance_uuid for row in unfinished if row.status != "done"})
         for row in unfinished:
             if row.status == "done":
                 agent = find_agent(row.source_compute or "")
@@ -46,10 +46,10 @@ def find(api: ApiContext, _memory: Memory) -> Iterator[Finding]:
                     text = f"Host {row.source_compute} is back; it deletes its guest of server {row.instance_uuid}"
                     yield Finding(row.uuid, text, partial(_complete, api, cell, row, agent.agent), 0, routine=True)
             elif row.instance_uuid in idle:
-                yield from _of_idle_server(api, cell, row, idle[row.instance_uuid])
+                yield from _check_migration(api, cell, row, idle[row.instance_uuid])
 
 
-def _of_idle_server(
+def _check_migration(
     api: ApiContext, cell: Cell, migration: Migration, server: ServerStateRow | None
 ) -> Iterator[Finding]:
     key, subject = (
@@ -59,11 +59,13 @@ def _of_idle_server(
     window = api.settings.resize_confirm_window
     if server is None or is_gone(server) or migration.status not in migrations.UNCONFIRMED:
         yield Finding(
-            key, f"{subject} is {migration.status} without a workflow; it ends", partial(_set, cell, migration, "error")
+            key,
+            f"{subject} is {migration.status} without a workflow; it ends",
+            partial(_set_status, cell, migration, "error"),
         )
     elif migration.status != "finished":
         text = f"{subject} is {migration.status} without a workflow; it waits for a confirmation again"
-        yield Finding(key, text, partial(_set, cell, migration, "finished"))
+        yield Finding(key, text, partial(_set_status, cell, migration, "finished"))
     elif server.vm_state not in (states.RESIZED, states.ERROR):
         text = f"{subject} cannot be reverted any more; it is confirmed"
         yield Finding(key, text, partial(_confirm, api, cell, migration, "confirm-after-reset"), 0, routine=True)
@@ -72,7 +74,7 @@ def _of_idle_server(
         yield Finding(key, text, partial(_confirm, api, cell, migration, "confirmResize"), 0, routine=True)
 
 
-def _set(cell: Cell, migration: Migration, status: str) -> bool:
+def _set_status(cell: Cell, migration: Migration, status: str) -> bool:
     with cell.database.write() as connection:
         return migrations.update(connection, migration.uuid, {"status": status}, statuses=(migration.status,))
 
@@ -83,7 +85,7 @@ def _confirm(api: ApiContext, cell: Cell, migration: Migration, action: str) -> 
         if server is None or migrations.find_unconfirmed(connection, server.uuid) != migration:
             return False
     try:
-        resize.confirm_if_healthy(api, owner_of(server), FoundServer(server, cell.uuid), action)
+        resize.confirm_if_healthy(api, get_owner_context(server), FoundServer(server, cell.uuid), action)
     except (Conflict, Invalid):  # its user was faster, or one of the two hosts is down
         return False
     return True
@@ -105,7 +107,7 @@ def _complete(api: ApiContext, cell: Cell, migration: Migration, agent: str) -> 
             if migrations.get(connection, migration.uuid) != migration:  # another conductor was faster
                 return False
         api.bus.call(remove_evacuated, request, to=agent)
-        return not list_remaining().guests and _set(cell, migration, "completed")
+        return not list_remaining().guests and _set_status(cell, migration, "completed")
     except KilonovaError as error:
         LOG.warning(
             "Host %s could not delete its guest of server %s: %s",

@@ -23,39 +23,41 @@ from kilonova.compute.servers.port_binding import MIGRATING_TO, sync_bindings, u
 from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY, Port
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import ids
 from kilonova.db.queries import reconciliation, servers
 from kilonova.db.queries.reconciliation import IdleServerRow, ServerStateRow
 from kilonova.workflows.moves.sync_services import bind_ports
 
-_HOSTS = 100  # hosts whose ports are compared in one batch
+_HOST_BATCH = 100  # hosts whose ports are compared in one batch
 _FIELDS = ["id", "device_id", "device_owner", "binding:host_id", "binding:profile", "dns_name"]
 
 
-def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield findings for ports without their server, and for server interfaces without their port."""
     for cell in api.cells:
-        for hosts in _hosts(cell):
+        for hosts in _batch_hosts(cell):
             if state.pause(0):
                 return
             ports = api.network.list_ports(**{"binding:host_id": hosts}, fields=_FIELDS)
             with cell.database.read() as connection:
                 idle = reconciliation.list_idle_on_hosts(connection, hosts)
             used = {(vif["id"], server.uuid) for server in idle for vif in server.network_info}
-            yield from _unused_ports(api, [port for port in ports if (port["id"], _server_of(port)) not in used])
-            settled = (port for port in ports if MIGRATING_TO not in _profile(port))
+            yield from _find_unused_ports(
+                api, [port for port in ports if (port["id"], _get_server_uuid(port)) not in used]
+            )
+            settled = (port for port in ports if MIGRATING_TO not in _get_profile(port))
             bound = {(port["id"], port["device_id"], port["binding:host_id"]) for port in settled}
             for server in idle:
                 missing = [
                     vif["id"] for vif in server.network_info if (vif["id"], server.uuid, server.host) not in bound
                 ]
                 if missing and not state.pause(0):
-                    yield from _missing_ports(api, cell, server, missing)
+                    yield from _find_missing_ports(api, cell, server, missing)
 
 
-def _hosts(cell: Cell) -> Iterator[list[str]]:
+def _batch_hosts(cell: Cell) -> Iterator[list[str]]:
     after = 0
     while True:
         with cell.database.read() as connection:
@@ -64,13 +66,13 @@ def _hosts(cell: Cell) -> Iterator[list[str]]:
             return
         after = batch[-1].id
         names = [node.host for node in batch]
-        yield from (names[start : start + _HOSTS] for start in range(0, len(names), _HOSTS))
+        yield from (names[start : start + _HOST_BATCH] for start in range(0, len(names), _HOST_BATCH))
 
 
 # -- interfaces without their port -------------------------------------------------------------------------------------
 
 
-def _missing_ports(api: ApiContext, cell: Cell, server: IdleServerRow, missing: list[str]) -> Iterator[Finding]:
+def _find_missing_ports(api: ApiContext, cell: Cell, server: IdleServerRow, missing: list[str]) -> Iterator[Finding]:
     """Yield findings for a server's interfaces whose ports are missing, on another host, or still set to migrate."""
     listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
     for port in missing:
@@ -81,25 +83,25 @@ def _missing_ports(api: ApiContext, cell: Cell, server: IdleServerRow, missing: 
             repair = partial(_remove_interface, api, cell, server.uuid, port)
             yield Finding(f"interface {server.uuid} {port}", text, repair, unproven=True, affects=server.uuid)
         elif (host := listed[port]["binding:host_id"]) != server.host:
-            proven = not host or evidence.last_move_involved(api, server.uuid, host)
+            proven = not host or evidence.was_in_last_migration(api, server.uuid, host)
             text = (
                 f"Port {port} of server {server.uuid} is bound to {host or 'no host'}. Repair: bind it to {server.host}"
             )
             repair = partial(_rebind, api, cell, server.uuid, port)
             affects = None if proven else server.uuid
             yield Finding(f"binding {port} {server.host}", text, repair, unproven=not proven, affects=affects)
-        elif destination := _profile(listed[port]).get(MIGRATING_TO):
+        elif destination := _get_profile(listed[port]).get(MIGRATING_TO):
             text = f"Port {port} of server {server.uuid} is still prepared on {destination}. Repair: remove it there"
             yield Finding(f"migration {port} {destination}", text, partial(_rebind, api, cell, server.uuid, port))
 
 
 def _remove_interface(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
-    return uuid in idle_servers(api, [uuid]) and network_info.remove_interfaces(api, cell.uuid, uuid, [port])
+    return uuid in find_idle_servers(api, [uuid]) and network_info.remove_interfaces(api, cell.uuid, uuid, [port])
 
 
 def _rebind(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
     server = servers.get(cell.database, uuid)
-    if server is None or uuid not in idle_servers(api, [uuid]):
+    if server is None or uuid not in find_idle_servers(api, [uuid]):
         return False
     sync_bindings(api, server, port)
     bind_ports(api, server, [vif for vif in server.network_info if vif["id"] == port])
@@ -110,35 +112,37 @@ def _rebind(api: ApiContext, cell: Cell, uuid: str, port: str) -> bool:
 # -- ports without their interface -------------------------------------------------------------------------------------
 
 
-def _profile(port: Port) -> dict[str, Any]:
+def _get_profile(port: Port) -> dict[str, Any]:
     return port.get("binding:profile") or {}
 
 
-def _server_of(port: Port) -> str:
+def _get_server_uuid(port: Port) -> str:
     """Return the uuid of the server that the port was created for, else its `device_id`, which users can change."""
-    return str(_profile(port).get(SERVER_PROFILE_KEY) or port["device_id"])
+    return str(_get_profile(port).get(SERVER_PROFILE_KEY) or port["device_id"])
 
 
-def _unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
+def _find_unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
     """Yield findings for the ports whose server is idle and has no interface for them."""
-    idle = idle_servers(api, {_server_of(port) for port in ports if ids.is_uuid_like(_server_of(port))})
+    idle = find_idle_servers(
+        api, {_get_server_uuid(port) for port in ports if ids.is_uuid_like(_get_server_uuid(port))}
+    )
     rows = [server for cell in api.cells for server in servers.get_many(cell.database, sorted(idle))]
     used = {vif["id"] for server in rows if not server.deleted for vif in server.network_info}
     created = {vif["id"] for server in rows for vif in server.network_info if vif["ours"]}  # release 0.1.0 set no mark
-    mapped = evidence.mapped(api, [uuid for uuid, row in idle.items() if row is None])
+    mapped = evidence.filter_mapped(api, [uuid for uuid, row in idle.items() if row is None])
     for port in ports:
-        if (uuid := _server_of(port)) in idle and port["id"] not in used:
-            ours = SERVER_PROFILE_KEY in _profile(port) or port["id"] in created
+        if (uuid := _get_server_uuid(port)) in idle and port["id"] not in used:
+            ours = SERVER_PROFILE_KEY in _get_profile(port) or port["id"] in created
             if ours or idle[uuid] is not None or uuid in mapped:
-                yield _removal(api, port, idle[uuid], ours=ours)
+                yield _build_removal(api, port, idle[uuid], ours=ours)
             elif port["device_owner"].startswith("compute:"):  # routers and trunks have ports on compute hosts too
                 text = f"Port {port['id']} is bound to host {port['binding:host_id']} for the unknown server {uuid}"
                 yield Finding(f"foreign {port['id']}", text, None)
 
 
-def _removal(api: ApiContext, port: Port, server: ServerStateRow | None, *, ours: bool) -> Finding:
-    uuid = _server_of(port)
-    proven = server is not None and (has_ended(server) or _is_leftover(api, port, uuid))
+def _build_removal(api: ApiContext, port: Port, server: ServerStateRow | None, *, ours: bool) -> Finding:
+    uuid = _get_server_uuid(port)
+    proven = server is not None and (is_deleted_or_failed(server) or _is_leaked(api, port, uuid))
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
     relation, remedy = ("was made", "delete") if ours else ("is bound", "unbind")
     text = f"Port {port['id']} {relation} for server {uuid}, which {why}. Repair: {remedy} the port"
@@ -146,24 +150,26 @@ def _removal(api: ApiContext, port: Port, server: ServerStateRow | None, *, ours
     return Finding(f"port {port['id']} {uuid}", text, repair, unproven=not proven, affects=None if proven else uuid)
 
 
-def _is_leftover(api: ApiContext, port: Port, server: str) -> bool:
+def _is_leaked(api: ApiContext, port: Port, server: str) -> bool:
     """Return whether the port was leaked by a workflow of a server that still exists."""
-    profile = _profile(port)
+    profile = _get_profile(port)
     if evidence.is_unreleased(api, server, port["id"]):
         return True
     if ATTACHMENT_PROFILE_KEY in profile:  # created by a request to attach an interface
-        attaching = [workflow for workflow in evidence.workflows_of(api, server) if workflow.name == "attach_interface"]
+        attaching = [
+            workflow for workflow in evidence.list_workflows(api, server) if workflow.name == "attach_interface"
+        ]
         return bool(attaching) and attaching[-1].state != "done"
     return SERVER_PROFILE_KEY in profile  # created by the server's build, whose ports are all in the server's row
 
 
 def _remove(api: ApiContext, port: Port, *, ours: bool) -> bool:
     current = api.network.list_ports(id=port["id"], fields=_FIELDS)
-    if current != [port] or not any(_unused_ports(api, current)):
+    if current != [port] or not any(_find_unused_ports(api, current)):
         return False
     if ours:
         api.network.delete_port(port["id"])
     else:
         unbind(api, port)
-    evidence.forget_unreleased(api, _server_of(port), port["id"])
+    evidence.forget_unreleased(api, _get_server_uuid(port), port["id"])
     return True

@@ -12,11 +12,11 @@ from functools import partial
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.db.queries import quota_usage
 
 
-def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield a finding for each project whose recorded quota usage is wrong."""
     with api.cells.api.read() as connection:
         projects = {row.project_id for row in quota_usage.find_drift(connection)}

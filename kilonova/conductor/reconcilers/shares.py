@@ -7,14 +7,14 @@ from functools import partial
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core.server import ServerShare
 from kilonova.db.queries import shares as rows
 from kilonova.sql.engine import Database
 from kilonova.workflows.steps import share_access
 
 
-def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield a routine finding for each share of a deleted server. Server deletion always leaves this cleanup here."""
     for cell in api.cells:
         for share in rows.list_for_deleted_servers(cell.database):

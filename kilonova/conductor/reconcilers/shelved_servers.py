@@ -10,14 +10,14 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shelve
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
-from kilonova.conductor.reconcilers.timeouts import owner_of
+from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.timeouts import get_owner_context
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import reconciliation, servers
 
 
-def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield a finding for each shelved server that is due for offloading. Checks every `shelved_poll_interval` s."""
     offload_time, interval, now = (
         api.settings.shelved_offload_time,
@@ -41,7 +41,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
 
 def _offload(api: ApiContext, found: FoundServer) -> bool:
     try:
-        shelve.offload(api, owner_of(found.server), found)
+        shelve.offload(api, get_owner_context(found.server), found)
     except Conflict:
         return False
     return True

@@ -13,7 +13,7 @@ from kilonova.core.server import Server
 from kilonova.db.queries import servers
 
 
-def is_leftover(api: ApiContext, guest: Guest) -> bool:
+def is_safe_to_remove(api: ApiContext, guest: Guest) -> bool:
     """Return whether a guest on the wrong host can be removed without an operator's approval.
 
     The server must have its data elsewhere, or never have been launched. For a running guest, a migration or a workflow
@@ -26,7 +26,7 @@ def is_leftover(api: ApiContext, guest: Guest) -> bool:
         return True
     explained = (
         guest.power_state != states.RUNNING
-        or evidence.last_move_involved(api, guest.server, guest.host)
+        or evidence.was_in_last_migration(api, guest.server, guest.host)
         or evidence.is_in_journal(api, guest.server, guest.host)
     )
     try:
@@ -40,18 +40,18 @@ def _has_data_elsewhere(api: ApiContext, server: Server) -> bool:
     if server.vm_state == states.SHELVED_OFFLOADED:
         image = server.system_metadata.get(SHELVED_IMAGE)
         return not image or api.images.show(image)["status"] == "active"
-    return _power_state(api, server.host, server.uuid) != states.NOSTATE
+    return _get_power_state(api, server.host, server.uuid) != states.NOSTATE
 
 
-def runs_on(api: ApiContext, host: str | None, server: str) -> bool:
+def is_running_on(api: ApiContext, host: str | None, server: str) -> bool:
     """Return whether the agent of a host confirms that the server's guest runs there."""
     try:
-        return _power_state(api, host, server) == states.RUNNING
+        return _get_power_state(api, host, server) == states.RUNNING
     except KilonovaError:
         return False
 
 
-def _power_state(api: ApiContext, host: str | None, server: str) -> int:
+def _get_power_state(api: ApiContext, host: str | None, server: str) -> int:
     """Return the power state of a server's guest on a host, or NOSTATE if it has none there or the agent is down."""
     if host is None or (agent := hosts.get_agent_uncached(api, host)) is None or not agent.alive:
         return states.NOSTATE

@@ -22,7 +22,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.create import BootParams
 from kilonova.compute.workflow_wakeup import wake
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.db.queries import block_devices, journal, reconciliation, requests, servers
@@ -32,7 +32,7 @@ GRACE_S = 60.0
 _FAULT = "The request was lost before a host was found for it."
 
 
-def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield findings for builds on hold and for build requests that no `boot` workflow is handling.
 
     Old builds and requests are read before the `boot` workflows, so that none can have lost its workflow in between.

@@ -13,7 +13,7 @@ from functools import partial
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import clock, states
 from kilonova.core.server import Server
 from kilonova.db.queries import reconciliation, servers
@@ -23,7 +23,7 @@ GRACE_S = 60.0
 _FAULT = "The operation {task} was interrupted and could not be taken up again."
 
 
-def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield a finding for each server that has a task_state but no workflow."""
     for cell in api.cells:
         with cell.database.read() as connection:

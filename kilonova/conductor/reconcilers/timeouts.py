@@ -14,7 +14,7 @@ from kilonova.compute.servers.action_start import cancel_workflows, start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.workflow_wakeup import wake
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
@@ -22,24 +22,24 @@ from kilonova.core.server import Server
 from kilonova.db.queries import reconciliation, servers
 
 
-def find(api: ApiContext, _state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield a finding for each server whose build, reboot or rescue has timed out."""
     settings = api.settings
     for cell in api.cells:
-        yield from _late(
-            api, cell, settings.instance_build_timeout, reconciliation.list_building_since, "was not built", _fail
+        yield from _find_timed_out(
+            api, cell, settings.instance_build_timeout, reconciliation.list_building_since, "was not built", _fail_build
         )
-        reboot = partial(_act, "reboot-hard")
-        yield from _late(
+        reboot = partial(_start_action, "reboot-hard")
+        yield from _find_timed_out(
             api, cell, settings.reboot_timeout, reconciliation.list_rebooting_since, "did not reboot", reboot
         )
-        unrescue = partial(_act, "unrescue")
-        yield from _late(
+        unrescue = partial(_start_action, "unrescue")
+        yield from _find_timed_out(
             api, cell, settings.rescue_timeout, reconciliation.list_rescued_since, "was in rescue", unrescue
         )
 
 
-def _late(
+def _find_timed_out(
     api: ApiContext,
     cell: Cell,
     seconds: int,
@@ -58,7 +58,7 @@ def _late(
         )
 
 
-def _fail(api: ApiContext, cell: Cell, server: Server, seconds: int) -> bool:
+def _fail_build(api: ApiContext, cell: Cell, server: Server, seconds: int) -> bool:
     """Set the server to ERROR and cancel its build, which then releases everything that it has created."""
     database, tables = api.database(cell.uuid)
     values = {"vm_state": states.ERROR, "task_state": None, "power_state": states.NOSTATE}
@@ -69,19 +69,19 @@ def _fail(api: ApiContext, cell: Cell, server: Server, seconds: int) -> bool:
         servers.add_fault(connection, server.uuid, 500, text, "", server.host)
         cancelled = cancel_workflows(connection, tables, server.uuid, None)
     for workflow in cancelled:
-        wake(api, cell.uuid, workflow, owner_of(server))
+        wake(api, cell.uuid, workflow, get_owner_context(server))
     return True
 
 
-def _act(action: str, api: ApiContext, cell: Cell, server: Server, _seconds: int) -> bool:
+def _start_action(action: str, api: ApiContext, cell: Cell, server: Server, _seconds: int) -> bool:
     """Begin an action on the server, unless it has changed meanwhile."""
     try:
-        start_action(api, owner_of(server), FoundServer(server, cell.uuid), action)
+        start_action(api, get_owner_context(server), FoundServer(server, cell.uuid), action)
     except Conflict:
         return False
     return True
 
 
-def owner_of(server: Server) -> Context:
+def get_owner_context(server: Server) -> Context:
     """Return an admin context with the server owner's ids, with which a reconciler can act even on a locked server."""
     return Context(user_id=server.user_id, project_id=server.project_id, is_admin=True, overwrite=False)

@@ -13,7 +13,7 @@ from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.volume_attachments import VolumeParams
 from kilonova.conductor.reconcilers import evidence
-from kilonova.conductor.reconcilers.idle_servers import idle_servers, is_gone
+from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_gone
 from kilonova.core import states
 from kilonova.core.context import Context, service_context
 from kilonova.core.errors import Conflict
@@ -27,10 +27,10 @@ LOG = logging.getLogger(__name__)
 _FAULT = "Its root volume {volume} is gone, or another server's."
 
 
-def free(api: ApiContext, attachment: Doc) -> bool:
+def delete_attachment(api: ApiContext, attachment: Doc) -> bool:
     """Delete a volume attachment that none of its server's block devices refers to."""
     uuid = attachment["instance"]
-    idle = idle_servers(api, [uuid])
+    idle = find_idle_servers(api, [uuid])
     if uuid not in idle:
         return False
     for cell in () if is_gone(idle[uuid]) else api.cells:
@@ -53,9 +53,9 @@ def complete(api: ApiContext, attachment: Doc) -> bool:
     devices = [
         candidate for candidate in lookup.list_block_devices(api, found) if candidate.attachment_id == attachment["id"]
     ]
-    if not devices or uuid not in idle_servers(api, [uuid]):
+    if not devices or uuid not in find_idle_servers(api, [uuid]):
         return False
-    disks.connect(api, _owner(found.server), found.server, attachment["id"], devices[0].device_name)
+    disks.connect(api, _get_owner_context(found.server), found.server, attachment["id"], devices[0].device_name)
     api.volumes.complete_attachment(None, attachment["id"])
     return True
 
@@ -64,7 +64,7 @@ def can_roll_back(api: ApiContext, volume: str) -> bool:
     """Return whether all servers that the volume is attached to exist in a cell and are idle."""
     attached = api.volumes.list_attachments(None, all_tenants=True, volume_id=volume)
     uuids = {row["instance"] for row in attached if row.get("instance")}
-    return bool(uuids) and {uuid for uuid, row in idle_servers(api, uuids).items() if row is not None} == uuids
+    return bool(uuids) and {uuid for uuid, row in find_idle_servers(api, uuids).items() if row is not None} == uuids
 
 
 def roll_back(api: ApiContext, volume: str) -> bool:
@@ -77,7 +77,7 @@ def roll_back(api: ApiContext, volume: str) -> bool:
 
 def restore(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:
     """Recreate the missing attachment of a volume that a server still uses."""
-    server_and_device = _idle_device(api, cell, row)
+    server_and_device = _find_idle_device(api, cell, row)
     try:
         return server_and_device is not None and _attach(api, cell, *server_and_device)
     except (VolumeNotFound, VolumeUnusable) as error:
@@ -85,10 +85,10 @@ def restore(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:
         return False
 
 
-def _idle_device(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> tuple[Server, BlockDevice] | None:
+def _find_idle_device(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> tuple[Server, BlockDevice] | None:
     """Return the server and its block device, or None if the device has changed or the server is not idle."""
     server = servers.get(cell.database, row.server)
-    if server is None or row.server not in idle_servers(api, [row.server]):
+    if server is None or row.server not in find_idle_servers(api, [row.server]):
         return None
     devices = block_devices.list_for_server(cell.database, row.server)
     return next(
@@ -102,18 +102,23 @@ def _idle_device(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> tuple
 
 
 def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) -> bool:
-    attachment = disks.attach(api, _owner(server), server, device.volume_id or "", device.device_name, may_exist=True)
+    attachment = disks.attach(
+        api, _get_owner_context(server), server, device.volume_id or "", device.device_name, may_exist=True
+    )
     api.volumes.complete_attachment(None, attachment["id"])
     with cell.database.write() as connection:
         block_devices.update(
-            connection, device.uuid, attachment_id=attachment["id"], connection_info=disks.connection_text(attachment)
+            connection,
+            device.uuid,
+            attachment_id=attachment["id"],
+            connection_info=disks.dump_connection_info(attachment),
         )
     return True
 
 
 def remove_lost(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:
     """Handle a server's lost volume: set the server to ERROR if it is the root volume, else detach the volume."""
-    if (server_and_device := _idle_device(api, cell, row)) is None:
+    if (server_and_device := _find_idle_device(api, cell, row)) is None:
         return False
     server, device = server_and_device
     if device.boot_index == 0:
@@ -123,11 +128,13 @@ def remove_lost(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:
             servers.add_fault(connection, server.uuid, 500, _FAULT.format(volume=device.volume_id), "", server.host)
         return True
     try:
-        start_action(api, _owner(server), FoundServer(server, cell.uuid), "detach-volume", VolumeParams(device))
+        start_action(
+            api, _get_owner_context(server), FoundServer(server, cell.uuid), "detach-volume", VolumeParams(device)
+        )
     except Conflict:
         return False
     return True
 
 
-def _owner(server: Server) -> Context:
+def _get_owner_context(server: Server) -> Context:
     return Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)

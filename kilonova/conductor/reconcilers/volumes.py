@@ -21,17 +21,17 @@ from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.idle_servers import has_ended, idle_servers, is_gone
-from kilonova.conductor.reconcilers.memory import Memory
+from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed, is_gone
+from kilonova.conductor.reconcilers.memory import ReconcilerState
 from kilonova.core import states
 from kilonova.db.queries import block_devices, hosts, reconciliation, repair_evidence
 from kilonova.db.queries.reconciliation import ServerStateRow, VolumeAttachmentRow
 
-_HALF_DONE = ("reserved", "attaching")
+_INCOMPLETE_STATUSES = ("reserved", "attaching")
 _HINT = "Does the service user have the admin role, and is this the right endpoint?"
 
 
-def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
+def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
     """Yield findings for volume attachments that differ from the servers' block devices.
 
     Yields nothing in a cloud without a volume service.
@@ -40,7 +40,7 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
     try:
         for page in api.volumes.iter_attachment_pages(None, all_tenants=True):
             listed_ids |= {row["id"] for row in page}
-            yield from _of_volume_service(api, state, page)
+            yield from _check_attachments(api, state, page)
             if state.pause(0):
                 return
         for volume in api.volumes.list_volumes(None, all_tenants=True, status="detaching"):
@@ -51,14 +51,14 @@ def find(api: ApiContext, state: Memory) -> Iterator[Finding]:
         return
     for attachment in state.facts.keys() - listed_ids:
         del state.facts[attachment]
-    yield from _of_servers(api, state, listed_ids)
+    yield from _check_block_devices(api, state, listed_ids)
 
 
-def _of_volume_service(api: ApiContext, state: Memory, page: list[Doc]) -> Iterator[Finding]:
+def _check_attachments(api: ApiContext, state: ReconcilerState, page: list[Doc]) -> Iterator[Finding]:
     """Yield findings for one page of the volume service's attachments."""
     with_server = [row for row in page if row.get("instance")]
-    idle = idle_servers(api, {row["instance"] for row in with_server})
-    mapped = evidence.mapped(api, [uuid for uuid, row in idle.items() if row is None])
+    idle = find_idle_servers(api, {row["instance"] for row in with_server})
+    mapped = evidence.filter_mapped(api, [uuid for uuid, row in idle.items() if row is None])
     known: set[tuple[str, str]] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
@@ -72,10 +72,15 @@ def _of_volume_service(api: ApiContext, state: Memory, page: list[Doc]) -> Itera
         if server is None and row["status"] == "reserved" and evidence.was_never_built(api, row["instance"]):
             server = ServerStateRow(row["instance"], None, True, states.DELETED, False)
         if server is None and row["instance"] not in mapped and not api.settings.only_compute_service:
-            yield from _of_unknown_server(api, state, row)
+            yield from _check_unknown_server(api, state, row)
         elif (row["instance"], row["id"]) not in known:
-            yield _removal(api, row, server)
-        elif row["status"] in _HALF_DONE and server is not None and server.host is not None and _is_usable(api, row):
+            yield _build_removal(api, row, server)
+        elif (
+            row["status"] in _INCOMPLETE_STATUSES
+            and server is not None
+            and server.host is not None
+            and _is_usable(api, row)
+        ):
             text = (
                 f"Server {row['instance']} has volume {row['volume_id']}, whose attachment was not completed; it is now"
             )
@@ -90,29 +95,29 @@ def _is_usable(api: ApiContext, attachment: Doc) -> bool:
         return False
 
 
-def _removal(api: ApiContext, attachment: Doc, server: ServerStateRow | None) -> Finding:
+def _build_removal(api: ApiContext, attachment: Doc, server: ServerStateRow | None) -> Finding:
     uuid = attachment["instance"]
     proven = server is not None and (
-        has_ended(server) or _is_leftover(api, attachment) or _is_replaced(api, attachment)
+        is_deleted_or_failed(server) or _is_leaked(api, attachment) or _is_replaced(api, attachment)
     )
     why = "is in no cell" if server is None else "is deleted" if server.deleted else "does not have it"
     subject = f"Volume {attachment['volume_id']} is attached to server {uuid}, which {why}"
     text = f"{subject}. Repair: delete attachment {attachment['id']}"
-    repair = partial(repairs.free, api, attachment)
+    repair = partial(repairs.delete_attachment, api, attachment)
     return Finding(f"stray {attachment['id']}", text, repair, unproven=not proven, affects=None if proven else uuid)
 
 
-def _is_leftover(api: ApiContext, attachment: Doc) -> bool:
+def _is_leaked(api: ApiContext, attachment: Doc) -> bool:
     """Return whether the attachment was leaked by a workflow of a server that still exists.
 
     A workflow that was interrupted before it could record the id has not completed the attachment either.
     """
     server = attachment["instance"]
-    if attachment["status"] in _HALF_DONE and any(
-        entry.state != "done" for entry in evidence.workflows_of(api, server)
+    if attachment["status"] in _INCOMPLETE_STATUSES and any(
+        entry.state != "done" for entry in evidence.list_workflows(api, server)
     ):
         return True
-    named = attachment["volume_id"] if attachment["status"] in _HALF_DONE else attachment["id"]
+    named = attachment["volume_id"] if attachment["status"] in _INCOMPLETE_STATUSES else attachment["id"]
     return evidence.is_unreleased(api, server, attachment["id"]) or evidence.is_in_journal(api, server, named)
 
 
@@ -130,7 +135,7 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
     return any((server, entry["id"]) in own and entry["status"] == "attached" for entry in listed)
 
 
-def _of_unknown_server(api: ApiContext, state: Memory, attachment: Doc) -> Iterator[Finding]:
+def _check_unknown_server(api: ApiContext, state: ReconcilerState, attachment: Doc) -> Iterator[Finding]:
     """Yield the finding, if any, for an attachment whose server is in no database.
 
     Another compute service may share the volume service. So the attachment is reported only if it is connected to one
@@ -148,13 +153,13 @@ def _of_unknown_server(api: ApiContext, state: Memory, attachment: Doc) -> Itera
     if not ours:
         state.facts[attachment["id"]] = attachment["status"]
     elif DEVICE_METADATA_KEY in (volume.get("metadata") or {}):
-        yield _removal(api, attachment, None)
+        yield _build_removal(api, attachment, None)
     else:
         text = f"Volume {volume['id']} is attached on host {min(ours)} to the unknown server {attachment['instance']}"
         yield Finding(f"foreign {attachment['id']}", text, None)
 
 
-def _of_servers(api: ApiContext, state: Memory, listed_ids: set[str]) -> Iterator[Finding]:
+def _check_block_devices(api: ApiContext, state: ReconcilerState, listed_ids: set[str]) -> Iterator[Finding]:
     """Yield findings for block devices whose attachments the volume service does not list."""
     for cell in api.cells:
         after = 0
@@ -166,15 +171,15 @@ def _of_servers(api: ApiContext, state: Memory, listed_ids: set[str]) -> Iterato
             after = batch[-1].id
             for row in batch:
                 if row.attachment not in listed_ids and not state.pause(0):
-                    yield from _without_attachment(api, cell, row)
+                    yield from _check_missing_attachment(api, cell, row)
 
 
-def _without_attachment(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> Iterator[Finding]:
+def _check_missing_attachment(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> Iterator[Finding]:
     subject = f"Server {row.server} has volume {row.volume}"
     try:
         volume = api.volumes.show(None, row.volume)
     except (VolumeNotFound, RemoteForbidden):
-        yield _loss(api, cell, row, f"{subject}, which the volume service does not show")
+        yield _build_loss(api, cell, row, f"{subject}, which the volume service does not show")
         return
     listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=row.volume)
     if any(entry["id"] == row.attachment for entry in listed):  # it was created after the full listing
@@ -187,10 +192,10 @@ def _without_attachment(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -
         text = f"{subject} without an attachment; it gets one"
         yield Finding(f"unattached {row.device} {row.attachment}", text, partial(repairs.restore, api, cell, row))
     else:
-        yield _loss(api, cell, row, f"{subject}, which is {volume['status']} and not attached to it")
+        yield _build_loss(api, cell, row, f"{subject}, which is {volume['status']} and not attached to it")
 
 
-def _loss(api: ApiContext, cell: Cell, row: VolumeAttachmentRow, subject: str) -> Finding:
+def _build_loss(api: ApiContext, cell: Cell, row: VolumeAttachmentRow, subject: str) -> Finding:
     is_root = any(
         entry.uuid == row.device and entry.boot_index == 0
         for entry in block_devices.list_for_server(cell.database, row.server)

@@ -98,13 +98,13 @@ class FileBackend:
         record, path = self.images.show(image), self._directory / source
         if record["status"] == "active":
             return
-        format = checks.qemu_format(record["disk_format"])
+        format = checks.get_qemu_format(record["disk_format"])
         try:
-            with files.temporary(path, ".copy") as copy, files.temporary(path, ".image") as converted:
+            with files.temporary_path(path, ".copy") as copy, files.temporary_path(path, ".image") as converted:
                 _copy_consistently(path, copy)
                 qemu_img.convert(copy, "raw", converted, format)
                 copy.unlink()
-                self.images.upload(image, files.pieces(converted))
+                self.images.upload(image, files.read_chunks(converted))
         except Exception:
             if not self.closed:
                 self.images.delete(image)
@@ -116,7 +116,7 @@ class FileBackend:
 
     @contextmanager
     def _replacing(self, name: str, size: int) -> Iterator[Path]:
-        with files.locked(self._directory / name), files.created(self._directory / name) as partial:
+        with files.locked(self._directory / name), files.create_atomically(self._directory / name) as partial:
             yield partial
             os.truncate(partial, size * GIB)
             if self.closed:
@@ -125,7 +125,7 @@ class FileBackend:
 
 def _copy_consistently(source: Path, target: Path) -> None:
     """Make a point-in-time copy of a file that a guest may be writing to, retrying if it changes."""
-    if files.share_blocks(source, target):
+    if files.reflink(source, target):
         return
     for attempt in range(_COPY_ATTEMPTS):
         target.unlink(missing_ok=True)

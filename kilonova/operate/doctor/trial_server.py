@@ -133,7 +133,7 @@ class _Trial:
         for cell in self._cells:
             for row in journal_history.list_latest(cell, journal.get_tables(cell_schema.metadata), self._server, 5):
                 log = state_machine.decode(row.log)
-                for period in (*log.timeline, state_machine.period(log, "", "", now_ms())):
+                for period in (*log.timeline, state_machine.build_period(log, "", "", now_ms())):
                     waits = period.activity.waits if period.activity else ()
                     end = period.start + period.milliseconds
                     yield from ((end - since) / 1000 for event, since in waits if event == _PLUGGED)

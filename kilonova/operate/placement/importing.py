@@ -122,7 +122,7 @@ def _import(
     transaction: Transaction, origin: Source, record: ImportRecord, options: ImportOptions, progress: Progress
 ) -> Outcome:
     target = ImportTarget(transaction)
-    total = changes.total(transaction.connection)
+    total = changes.read_total(transaction.connection)
     source_providers = source.read_providers(origin)
     kept = _providers_to_keep(target, source_providers, record, total, options)
     mirror_names(target, origin)

@@ -18,7 +18,7 @@ from kilonova.placement.store import project_usages
 from kilonova.placement.store.changes import ChangeKind
 from kilonova.placement.store.inventories import MAX_INT, Inventory
 from kilonova.placement.store.schema import allocations, consumers, inventories, resource_classes, resource_providers
-from kilonova.placement.store.transactions import Transaction, Writer, matched
+from kilonova.placement.store.transactions import Transaction, Writer, execute_and_count
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -120,7 +120,7 @@ def audit(database: Database) -> Iterator[Finding]:
             yield Finding(OVER, subject(row), f"used is {row.used} of {row.capacity}", warning=True)
         for row in connection.execute(_IDLE):
             yield Finding(IDLE, f"consumer {row.uuid}", "it has no allocations", key=row.id)
-        for row in project_usages.differences(connection):
+        for row in project_usages.find_differences(connection):
             what = classes.get(row.class_id, "consumers")
             text = f"the stored sum differs from the allocations by {-int(row.missing)}"
             yield Finding(PROJECT, f"{what} of project {row.project_id}, user {row.user_id}", text, key=1)
@@ -182,7 +182,7 @@ def _repair_provider(transaction: Transaction, provider_id: int) -> None:
     missing = connection.execute(_MISSING_OF, of).all()
     if missing:
         connection.execute(_INSERT_INVENTORY, [_inventory_without_capacity(row) for row in missing])
-        matched(_INCREMENT_GENERATION, connection, of)
+        execute_and_count(_INCREMENT_GENERATION, connection, of)
         transaction.touch(provider_id)
     for row in connection.execute(_DRIFTED_OF, of).all():
         connection.execute(_SET_USED, {**of, "c": row.class_id, "n": int(row.total)})

@@ -88,7 +88,7 @@ def _revision(database: Database) -> str:
 
 def _names(connection: Connection, _nobody: str) -> list[Check]:
     missing = []
-    for table, wanted in ((resource_classes, names.standard_classes()), (traits, names.standard_traits())):
+    for table, wanted in ((resource_classes, names.list_standard_classes()), (traits, names.list_standard_traits())):
         present = set(connection.execute(sa.select(table.c.name)).scalars())
         missing += [name for name in wanted if name not in present]
     if not missing:

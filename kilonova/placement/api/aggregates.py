@@ -8,7 +8,7 @@ from kilonova.http.fields import UUID, Arr, Field, Obj, Type
 from kilonova.http.op import Op
 from kilonova.http.versions import Since
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import GENERATION, DatedAnswer, find_provider, provider_uuid
+from kilonova.placement.api.responses import GENERATION, DatedResponse, find_provider, get_provider_uuid
 from kilonova.placement.store import aggregates, providers
 
 _LIST = Arr(UUID, unique=True)
@@ -24,29 +24,29 @@ REPLACE: Since[Type | None] = Since(
 FLAGS = {"generations": "1.19"}
 
 
-def _view(req: PlacementRequest, uuids: list[str], generation: int) -> dict[str, Any]:
+def _build_view(req: PlacementRequest, uuids: list[str], generation: int) -> dict[str, Any]:
     body: dict[str, Any] = {"aggregates": uuids}
     return body | {"resource_provider_generation": generation} if req.flag("generations") else body
 
 
-def list_aggregates(req: PlacementRequest) -> DatedAnswer:
+def list_aggregates(req: PlacementRequest) -> DatedResponse:
     """List the aggregates of a resource provider."""
     with req.api.database.read() as connection:
-        provider = providers.show(connection, provider_uuid(req))
-        uuids = aggregates.of(connection, provider.id)
-    return DatedAnswer(_view(req, uuids, provider.generation))
+        provider = providers.get_by_uuid(connection, get_provider_uuid(req))
+        uuids = aggregates.list_for_provider(connection, provider.id)
+    return DatedResponse(_build_view(req, uuids, provider.generation))
 
 
-def replace_aggregates(req: PlacementRequest) -> DatedAnswer:
+def replace_aggregates(req: PlacementRequest) -> DatedResponse:
     """Set the aggregates of a resource provider."""
     compare = req.flag("generations")
     given = req.body["aggregates"] if compare else req.body
-    requested = list(dict.fromkeys(aggregates.identity(uuid) for uuid in given))
+    requested = list(dict.fromkeys(aggregates.to_stored_uuid(uuid) for uuid in given))
     expected = req.body["resource_provider_generation"] if compare else None
     generation = req.api.writer.run(
-        lambda tx: aggregates.replace(tx, provider_uuid(req), requested, compare=compare, generation=expected)
+        lambda tx: aggregates.replace(tx, get_provider_uuid(req), requested, compare=compare, generation=expected)
     )
-    return DatedAnswer(_view(req, requested, generation))
+    return DatedResponse(_build_view(req, requested, generation))
 
 
 _PATH = "/resource_providers/{uuid}/aggregates"

@@ -18,17 +18,17 @@ from kilonova.http.op import Op
 from kilonova.http.versions import Since
 from kilonova.placement.api import candidate_query, candidate_view, filters
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import DatedAnswer
+from kilonova.placement.api.responses import DatedResponse
 from kilonova.placement.candidates import excerpt, search
 from kilonova.placement.candidates.request import Candidates
 from kilonova.placement.candidates.request import Query as CandidatesQuery
-from kilonova.placement.metrics import FOUND, SEARCH, TRUNCATED
+from kilonova.placement.metrics import CANDIDATES_FOUND, SEARCH, TRUNCATED
 from kilonova.placement.placement_context import PlacementSettings
 from kilonova.placement.store.snapshot_cache import PlacementView, SnapshotCache
 
 LOG = logging.getLogger(__name__)
 
-SHARING = "MISC_SHARES_VIA_AGGREGATE"
+SHARING_TRAIT = "MISC_SHARES_VIA_AGGREGATE"
 CHANGES_SINCE = "Kilonova-Changes-Since"
 _POSITION = re.compile(r"\A[0-9]{1,18}\Z")
 
@@ -38,7 +38,7 @@ serves. {suffix} With more than one such group group_policy is compulsory.{bare}
 """
 
 
-def _group_rules(names: str, suffix: str, bare: str = "") -> str:
+def _format_group_rules(names: str, suffix: str, bare: str = "") -> str:
     return _GROUP_RULES.format(names=names, suffix=suffix, bare=bare).strip().replace("\n", " ")
 
 
@@ -66,25 +66,25 @@ QUERY = Query(
     open=True,  # suffixed parameters are not listed; `candidate_query` refuses unknown ones
     words=Since(
         "",
-        ("1.25", _group_rules("resources, required and member_of", _NUMBER_SUFFIX)),
-        ("1.31", _group_rules("resources, required, member_of and in_tree", _NUMBER_SUFFIX)),
-        ("1.33", _group_rules("resources, required, member_of and in_tree", _TEXT_SUFFIX)),
-        ("1.36", _group_rules("resources, required, member_of and in_tree", _TEXT_SUFFIX, _WITHOUT_RESOURCES)),
+        ("1.25", _format_group_rules("resources, required and member_of", _NUMBER_SUFFIX)),
+        ("1.31", _format_group_rules("resources, required, member_of and in_tree", _NUMBER_SUFFIX)),
+        ("1.33", _format_group_rules("resources, required, member_of and in_tree", _TEXT_SUFFIX)),
+        ("1.36", _format_group_rules("resources, required, member_of and in_tree", _TEXT_SUFFIX, _WITHOUT_RESOURCES)),
     ),
 )  # fmt: skip
 FLAGS = candidate_query.FLAGS
 
 
-def list_candidates(req: PlacementRequest) -> DatedAnswer:
+def list_candidates(req: PlacementRequest) -> DatedResponse:
     """List allocation candidates, with summaries of the resource providers in them."""
     snapshots: SnapshotCache = req.api.snapshots
-    return snapshots.run(partial(_listed, req))
+    return snapshots.run(partial(_list_from_view, req))
 
 
-def _listed(req: PlacementRequest, view: PlacementView) -> DatedAnswer:
-    query = replace(candidate_query.read(req, view.names), breadth=req.api.settings.breadth)
+def _list_from_view(req: PlacementRequest, view: PlacementView) -> DatedResponse:
+    query = replace(candidate_query.parse(req, view.names), breadth=req.api.settings.breadth)
     if req.flag("mappings"):
-        candidates, view, members = _with_position(req, view, query)
+        candidates, view, members = _find_changes(req, view, query)
         body = candidate_view.encode(candidates, view.snapshot, view.names, members)
     else:
         candidates = _find(req, view, query)
@@ -98,10 +98,10 @@ def _listed(req: PlacementRequest, view: PlacementView) -> DatedAnswer:
             all_classes=req.flag("all_classes"),
         )
     req.say(candidates=len(candidates.rows), cut=candidates.truncated, revision=view.total)
-    return DatedAnswer(body)
+    return DatedResponse(body)
 
 
-def _with_position(
+def _find_changes(
     req: PlacementRequest, view: PlacementView, query: CandidatesQuery
 ) -> tuple[Candidates, PlacementView, dict[str, Any]]:
     """Search for candidates, limited to changed provider trees if the client sent `Kilonova-Changes-Since`.
@@ -113,21 +113,21 @@ def _with_position(
     if since is None or req.api.settings.randomize or _has_sharing(view):  # a sharing provider affects other trees
         return _find(req, view, query), view, {}
     position = {"position": view.total}
-    changed = view.recent.after(int(since)) if _POSITION.match(since) else None
+    changed = view.recent.find_changed_after(int(since)) if _POSITION.match(since) else None
     if changed is not None:
-        part = replace(view, snapshot=excerpt.of_trees(view.snapshot, changed))
+        part = replace(view, snapshot=excerpt.extract_trees(view.snapshot, changed))
         candidates = _find(req, part, query)
-        if not candidates.truncated and len(candidates.rows) != _limit(req.api.settings, query.limit):
+        if not candidates.truncated and len(candidates.rows) != _get_limit(req.api.settings, query.limit):
             return candidates, part, position | {"changed": sorted(changed)}
     candidates = _find(req, view, query)
     return candidates, view, {} if candidates.truncated else position
 
 
 def _has_sharing(view: PlacementView) -> bool:
-    return len(search.sharing_rows(view.snapshot, view.names.trait_ids.get(SHARING))) > 0
+    return len(search.find_sharing_rows(view.snapshot, view.names.trait_ids.get(SHARING_TRAIT))) > 0
 
 
-def _limit(settings: PlacementSettings, requested: int | None) -> int | None:
+def _get_limit(settings: PlacementSettings, requested: int | None) -> int | None:
     """Return the lower of the requested and the configured limit on candidates; None if neither is set."""
     return min(
         (limit for limit in (requested, settings.max_candidates) if limit is not None and limit >= 0), default=None
@@ -136,11 +136,11 @@ def _limit(settings: PlacementSettings, requested: int | None) -> int | None:
 
 def _find(req: PlacementRequest, view: PlacementView, query: CandidatesQuery) -> Candidates:
     settings, requested = req.api.settings, query.limit
-    query = replace(query, limit=_limit(settings, None if settings.randomize else requested))
+    query = replace(query, limit=_get_limit(settings, None if settings.randomize else requested))
     meters, started = req.api.meters, clock.monotonic()
-    candidates = search.find(view.snapshot, query, sharing=view.names.trait_ids.get(SHARING))
+    candidates = search.find(view.snapshot, query, sharing=view.names.trait_ids.get(SHARING_TRAIT))
     meters.record(SEARCH, clock.monotonic() - started)
-    meters.record(FOUND, len(candidates.rows))
+    meters.record(CANDIDATES_FOUND, len(candidates.rows))
     if candidates.truncated:
         meters.record(TRUNCATED)
         LOG.warning(

@@ -16,10 +16,10 @@ from kilonova.placement.api.responses import (
     GENERATION,
     NAME,
     UUID_PATTERN,
-    DatedAnswer,
-    by_uuid,
-    latest,
-    provider_uuid,
+    DatedResponse,
+    find_latest,
+    get_provider_uuid,
+    lower_uuid_keys,
     text,
 )
 from kilonova.placement.errors import BadRequest
@@ -27,7 +27,7 @@ from kilonova.placement.store import allocation_queries, claims, providers
 from kilonova.placement.store.allocation_queries import Consumer
 from kilonova.placement.store.claims import Claim
 from kilonova.placement.store.inventories import MAX_INT
-from kilonova.placement.store.names import Names
+from kilonova.placement.store.names import NameTables
 from kilonova.placement.store.snapshot_cache import PlacementView, SnapshotCache
 
 _RESOURCES = Map(CLASS_NAME_PATTERN, Int(1, MAX_INT, strict=True), min=1)
@@ -37,14 +37,14 @@ _CONSUMER_GENERATION = Raw({"type": ["integer", "null"]})
 _MAPPINGS = Map("^([a-zA-Z0-9_-]{1,64})?" + END, Arr(_UUID, 1), min=1)
 
 
-def _by_provider(min_size: int | None) -> Type:
+def _build_by_provider_schema(min_size: int | None) -> Type:
     """Return the schema of allocations keyed by provider (since 1.12). `generation` is accepted and ignored."""
     return Map(
         UUID_PATTERN, Obj(Field("resources", _RESOURCES, required=True), Field("generation", GENERATION)), min_size
     )
 
 
-def _body(allocations: Type) -> Obj:
+def _build_body_schema(allocations: Type) -> Obj:
     return Obj(
         Field("allocations", allocations, required=True),
         Field("project_id", _OWNER, required=True, since="1.8"),
@@ -63,22 +63,22 @@ _LIST_FORM = Arr(
     1,
 )
 REPLACE: Since[Type | None] = Since(
-    _body(_LIST_FORM),
-    ("1.12", _body(_by_provider(1))),
-    ("1.28", _body(_by_provider(None))),
+    _build_body_schema(_LIST_FORM),
+    ("1.12", _build_body_schema(_build_by_provider_schema(1))),
+    ("1.28", _build_body_schema(_build_by_provider_schema(None))),
 )
-CONSUMER = _body(_by_provider(None))
+CONSUMER = _build_body_schema(_build_by_provider_schema(None))
 REPLACE_MANY = Map(UUID_PATTERN, CONSUMER, min=1)
 FLAGS = {"by_provider": "1.12", "owners": "1.12", "generations": "1.28", "types": "1.38"}
 
 
-def claim(req: PlacementRequest, consumer: str, body: dict[str, Any]) -> Claim:
+def parse_claim(req: PlacementRequest, consumer: str, body: dict[str, Any]) -> Claim:
     """Parse one consumer's allocations from a request body that matches the schema CONSUMER or REPLACE."""
     given = body["allocations"]
     if isinstance(given, list):
         amounts = {entry["resource_provider"]["uuid"].lower(): entry["resources"] for entry in given}
     else:
-        amounts = {uuid: entry["resources"] for uuid, entry in by_uuid(given).items()}
+        amounts = {uuid: entry["resources"] for uuid, entry in lower_uuid_keys(given).items()}
     return Claim(
         consumer,
         amounts,
@@ -92,11 +92,11 @@ def claim(req: PlacementRequest, consumer: str, body: dict[str, Any]) -> Claim:
 
 def _write(req: PlacementRequest, requested: list[Claim]) -> None:
     snapshots: SnapshotCache = req.api.snapshots
-    names, known = snapshots.run(partial(_known, requested), latest=True)
+    names, known = snapshots.run(partial(_look_up_ids, requested), latest=True)
     claims.write(req.api.writer, names, requested, known=known, incomplete=req.api.settings.incomplete)
 
 
-def _known(requested: list[Claim], view: PlacementView) -> tuple[Names, dict[str, int]]:
+def _look_up_ids(requested: list[Claim], view: PlacementView) -> tuple[NameTables, dict[str, int]]:
     """Return the name tables, and the database ids of the claims' providers that are in the snapshot."""
     snapshot = view.snapshot
     return view.names, {
@@ -112,31 +112,31 @@ def replace_allocations(req: PlacementRequest) -> None:
     consumer = req.path["consumer"]
     if not ids.is_uuid_like(consumer):
         raise BadRequest(f"Malformed consumer_uuid: {consumer}")
-    _write(req, [claim(req, ids.canonical_uuid(consumer), req.body)])
+    _write(req, [parse_claim(req, ids.canonical_uuid(consumer), req.body)])
 
 
 def replace_many(req: PlacementRequest) -> None:
     """Replace the allocations of several consumers atomically."""
-    _write(req, [claim(req, consumer, body) for consumer, body in by_uuid(req.body).items()])
+    _write(req, [parse_claim(req, consumer, body) for consumer, body in lower_uuid_keys(req.body).items()])
 
 
-def _consumer(req: PlacementRequest) -> str:
+def _get_consumer_uuid(req: PlacementRequest) -> str:
     """Return the consumer id from the URL path, canonicalised if it is a UUID; other text matches no consumer."""
     consumer = req.path["consumer"]
     return ids.canonical_uuid(consumer) if ids.is_uuid_like(consumer) else consumer
 
 
-def show_allocations(req: PlacementRequest) -> DatedAnswer:
+def show_allocations(req: PlacementRequest) -> DatedResponse:
     """Show the allocations of a consumer; they are empty for an unknown one."""
-    uuid = _consumer(req)
+    uuid = _get_consumer_uuid(req)
     with req.api.database.read() as connection:
-        consumer = allocation_queries.of_consumer(connection, uuid)
+        consumer = allocation_queries.get_consumer(connection, uuid)
     if consumer is None:
-        return DatedAnswer({"allocations": {}})
-    return DatedAnswer(_view(consumer, req), consumer.updated_at)
+        return DatedResponse({"allocations": {}})
+    return DatedResponse(_build_view(consumer, req), consumer.updated_at)
 
 
-def _view(consumer: Consumer, req: PlacementRequest) -> dict[str, Any]:
+def _build_view(consumer: Consumer, req: PlacementRequest) -> dict[str, Any]:
     body: dict[str, Any] = {
         "allocations": {
             allocation.uuid: {"resources": allocation.resources, "generation": allocation.generation}
@@ -154,14 +154,14 @@ def _view(consumer: Consumer, req: PlacementRequest) -> dict[str, Any]:
 
 def delete_allocations(req: PlacementRequest) -> None:
     """Delete the allocations of a consumer."""
-    claims.release(req.api.writer, _consumer(req))
+    claims.release(req.api.writer, _get_consumer_uuid(req))
 
 
-def provider_allocations(req: PlacementRequest) -> DatedAnswer:
+def provider_allocations(req: PlacementRequest) -> DatedResponse:
     """List the allocations from a resource provider, by consumer."""
     with req.api.database.read() as connection:
-        provider = providers.show(connection, provider_uuid(req))
-        by_consumer = allocation_queries.of_provider(connection, provider.id)
+        provider = providers.get_by_uuid(connection, get_provider_uuid(req))
+        by_consumer = allocation_queries.list_for_provider(connection, provider.id)
     with_generation = req.flag("generations")
     allocations = {
         allocation.consumer: {"resources": allocation.resources}
@@ -169,7 +169,7 @@ def provider_allocations(req: PlacementRequest) -> DatedAnswer:
         for allocation in by_consumer
     }
     body = {"allocations": allocations, "resource_provider_generation": provider.generation}
-    return DatedAnswer(body, latest(allocation.updated_at for allocation in by_consumer))
+    return DatedResponse(body, find_latest(allocation.updated_at for allocation in by_consumer))
 
 
 _ONE = "/allocations/{consumer}"

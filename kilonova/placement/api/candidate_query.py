@@ -16,7 +16,7 @@ from kilonova.placement.errors import (
     DuplicateQueryKey,
     MissingQueryValue,
 )
-from kilonova.placement.store.names import Names
+from kilonova.placement.store.names import NameTables
 
 FLAGS = {
     "traits": "1.17",
@@ -41,26 +41,26 @@ _NUMBERED = re.compile(r"\A(resources|required|member_of|in_tree)([1-9][0-9]*)\Z
 _NAMED = re.compile(r"\A(resources|required|member_of|in_tree)([a-zA-Z0-9_-]{1,64})\Z")
 
 
-def read(req: PlacementRequest, names: Names) -> Query:
+def parse(req: PlacementRequest, names: NameTables) -> Query:
     """Parse the query string. Raises the errors that OpenStack's Placement defines for invalid combinations."""
-    by_suffix = _by_suffix(req)
+    by_suffix = _group_by_suffix(req)
     if req.flag("placing_groups") and not any("resources" in values for values in by_suffix.values()):
         raise MissingQueryValue("There must be at least one resources or resources[$S] parameter.")
-    subtrees = _subtrees(req, by_suffix)
+    subtrees = _parse_same_subtree(req, by_suffix)
     _check_resources(req, by_suffix, subtrees)
-    groups = [_group(req, names, suffix, values) for suffix, values in sorted(by_suffix.items())]
+    groups = [_parse_group(req, names, suffix, values) for suffix, values in sorted(by_suffix.items())]
     suffixed = [group for group in groups if group.suffix]
     policy = req.query["group_policy"][0] if "group_policy" in req.query else None
     if len(suffixed) > 1 and policy is None:
         raise BadRequest(
             'The "group_policy" parameter is required when specifying more than one "resources{N}" parameter.'
         )
-    root_required, root_forbidden = _root(req, names)
+    root_required, root_forbidden = _parse_root_required(req, names)
     limit = int(req.query["limit"][0]) if req.query.get("limit") else None
     return Query(tuple(groups), policy == "isolate", subtrees, root_required, root_forbidden, limit, req.flag("nested"))
 
 
-def _by_suffix(req: PlacementRequest) -> Parameters:
+def _group_by_suffix(req: PlacementRequest) -> Parameters:
     """Group the parameters by suffix. Raises BadRequest for an unknown one."""
     by_suffix: Parameters = {}
     for key in ("resources", "required", "member_of", "in_tree"):
@@ -74,12 +74,12 @@ def _by_suffix(req: PlacementRequest) -> Parameters:
             continue
         match = pattern.match(key) if req.flag("granular") else None
         if match is None or (match.group(1) == "in_tree" and not req.flag("in_tree")):
-            raise _unknown(req, key)
+            raise _build_unknown_parameter_error(req, key)
         by_suffix.setdefault(match.group(2), {})[match.group(1)] = values
     return by_suffix
 
 
-def _unknown(req: PlacementRequest, key: str) -> BadRequest:
+def _build_unknown_parameter_error(req: PlacementRequest, key: str) -> BadRequest:
     start = "Invalid query string parameters: "
     if not req.flag("granular"):
         return BadRequest(f"{start}Additional properties are not allowed ('{key}' was unexpected)")
@@ -89,12 +89,16 @@ def _unknown(req: PlacementRequest, key: str) -> BadRequest:
     return BadRequest(f"{start}'{key}' does not match any of the regexes: {forms}")
 
 
-def _group(req: PlacementRequest, names: Names, suffix: str, values: Mapping[str, list[str]]) -> RequestGroup:
+def _parse_group(
+    req: PlacementRequest, names: NameTables, suffix: str, values: Mapping[str, list[str]]
+) -> RequestGroup:
     group = RequestGroup(suffix)
     if "resources" in values:
-        group = replace(group, resources=parameters.resources(values["resources"][-1], names, "resources" + suffix))
+        group = replace(
+            group, resources=parameters.parse_resources(values["resources"][-1], names, "resources" + suffix)
+        )
     if "required" in values:
-        required, forbidden = parameters.required(
+        required, forbidden = parameters.parse_required(
             values["required"],
             names,
             allow_forbidden=req.flag("forbidden_traits"),
@@ -103,7 +107,7 @@ def _group(req: PlacementRequest, names: Names, suffix: str, values: Mapping[str
         )
         group = replace(group, required=required, forbidden=forbidden)
     if "member_of" in values:
-        member_of, not_member_of = parameters.member_of(
+        member_of, not_member_of = parameters.parse_member_of(
             values["member_of"],
             allow_forbidden=req.flag("forbidden_aggregates"),
             allow_repeated=req.flag("repeated_aggregates"),
@@ -111,11 +115,11 @@ def _group(req: PlacementRequest, names: Names, suffix: str, values: Mapping[str
         )
         group = replace(group, member_of=member_of, not_member_of=not_member_of)
     if "in_tree" in values:
-        group = replace(group, in_tree=parameters.tree(values["in_tree"][-1], "in_tree" + suffix))
+        group = replace(group, in_tree=parameters.parse_in_tree(values["in_tree"][-1], "in_tree" + suffix))
     return group
 
 
-def _subtrees(req: PlacementRequest, by_suffix: Parameters) -> tuple[frozenset[str], ...]:
+def _parse_same_subtree(req: PlacementRequest, by_suffix: Parameters) -> tuple[frozenset[str], ...]:
     subtrees = []
     for value in req.query.get("same_subtree", ()):
         suffixes = [piece.strip() for piece in value.split(",")]
@@ -140,12 +144,12 @@ def _check_resources(req: PlacementRequest, by_suffix: Parameters, subtrees: tup
         raise BadRequest("At least one request group (`resources` or `resources{$S}`) is required.")
     elif not req.flag("placing_groups") or "" in without_resources:
         if without_resources:
-            raise _conditions_without_resources(by_suffix, without_resources)
+            raise _build_orphaned_keys_error(by_suffix, without_resources)
     elif not frozenset(without_resources) <= frozenset[str]().union(*subtrees):
         raise BadQueryValue("Resourceless suffixed group request should be specified in `same_subtree` query param.")
 
 
-def _conditions_without_resources(by_suffix: Parameters, without_resources: list[str]) -> BadRequest:
+def _build_orphaned_keys_error(by_suffix: Parameters, without_resources: list[str]) -> BadRequest:
     """Return the error for groups that have conditions but no resources."""
     for key, what in (("required", "traits"), ("member_of", "member_of")):
         keys = [key + suffix for suffix in without_resources if key in by_suffix[suffix]]
@@ -157,14 +161,16 @@ def _conditions_without_resources(by_suffix: Parameters, without_resources: list
     return BadRequest("All request groups must specify resources.")
 
 
-def _root(req: PlacementRequest, names: Names) -> tuple[frozenset[int], frozenset[int]]:
+def _parse_root_required(req: PlacementRequest, names: NameTables) -> tuple[frozenset[int], frozenset[int]]:
     values = req.query.get("root_required", ())
     if len(values) > 1:
         raise DuplicateQueryKey("Query parameter 'root_required' may be specified only once.")
     if not values:
         return frozenset(), frozenset()
     try:
-        sets, forbidden = parameters.required(values, names, allow_forbidden=True, any_of=False, key=parameters.ROOT)
+        sets, forbidden = parameters.parse_required(
+            values, names, allow_forbidden=True, any_of=False, key=parameters.ROOT_REQUIRED
+        )
     except ContradictingTraits as error:
         raise BadQueryValue(error.text) from None
     return frozenset().union(*sets) if sets else frozenset(), forbidden

@@ -16,8 +16,8 @@ import numpy as np
 
 from kilonova.core import json
 from kilonova.placement.candidates.request import Candidates, Slot
-from kilonova.placement.candidates.snapshot import Ints, ProviderInfo, Rows, Snapshot, capacity_and_used
-from kilonova.placement.store.names import Names
+from kilonova.placement.candidates.snapshot import Ints, ProviderInfo, ProviderSnapshot, Rows, get_capacity_and_used
+from kilonova.placement.store.names import NameTables
 
 Pattern = tuple[int, ...]
 """The number of each slot's provider, with a candidate's distinct providers numbered in order of first occurrence."""
@@ -26,23 +26,26 @@ _PLACEHOLDER = re.compile("<([0-9]+)>")
 _MAX_SLOTS_BY_NUMBER = 18  # a pattern of n slots has a number below n!, and 20! is below 2**63
 
 
-def encode(candidates: Candidates, snapshot: Snapshot, names: Names, members: Mapping[str, Any] | None = None) -> bytes:
+def encode(
+    candidates: Candidates, snapshot: ProviderSnapshot, names: NameTables, members: Mapping[str, Any] | None = None
+) -> bytes:
     """Encode the response body in the format of microversion 1.34 and later.
 
     members: extra top-level fields of the body.
     """
-    table = _table(candidates)
-    requests = _requests(candidates, table, snapshot, names)
-    rows = _summary_rows(table, snapshot, True)
+    table = _to_array(candidates)
+    requests = _encode_requests(candidates, table, snapshot, names)
+    rows = _select_summary_rows(table, snapshot, True)
     summaries = list(map(snapshot.encoded_summaries.__getitem__, rows))
     if None in summaries:
         summaries = [
-            cached or _encoded_summary(snapshot, row, names) for row, cached in zip(rows, summaries, strict=True)
+            cached or _encode_and_cache_summary(snapshot, row, names)
+            for row, cached in zip(rows, summaries, strict=True)
         ]
-    return _body(requests, summaries, members)  # type: ignore[arg-type]  # no element is None any more
+    return _join_body(requests, summaries, members)  # type: ignore[arg-type]  # no element is None any more
 
 
-def _body(requests: Iterable[str], summaries: Iterable[bytes], members: Mapping[str, Any] | None = None) -> bytes:
+def _join_body(requests: Iterable[str], summaries: Iterable[bytes], members: Mapping[str, Any] | None = None) -> bytes:
     return b"".join(
         (
             b'{"allocation_requests":[',
@@ -54,25 +57,27 @@ def _body(requests: Iterable[str], summaries: Iterable[bytes], members: Mapping[
     )
 
 
-def _table(candidates: Candidates) -> Rows:
+def _to_array(candidates: Candidates) -> Rows:
     """Return the candidates as an array with a row per candidate and a column per slot."""
     count, width = len(candidates.rows), len(candidates.slots)
     return np.fromiter(chain.from_iterable(candidates.rows), np.int32, count * width).reshape(count, width)
 
 
-def _requests(candidates: Candidates, table_of_all: Rows, snapshot: Snapshot, names: Names) -> list[str]:
+def _encode_requests(
+    candidates: Candidates, table_of_all: Rows, snapshot: ProviderSnapshot, names: NameTables
+) -> list[str]:
     """Encode the candidates. Those with the same pattern share a template, because they differ only in the UUIDs."""
     encoded = [""] * len(table_of_all)
-    for positions in _group_positions(_pattern_ids(table_of_all)):
+    for positions in _group_positions(_compute_pattern_ids(table_of_all)):
         table = table_of_all[positions]
-        pattern, _ = _pattern(table[0].tolist())
+        pattern, _ = _compute_pattern(table[0].tolist())
         columns: list[Iterable[str]] = []
-        for n, text in enumerate(_PLACEHOLDER.split(_template(candidates.slots, pattern, names))):
+        for n, text in enumerate(_PLACEHOLDER.split(_build_template(candidates.slots, pattern, names))):
             if n % 2 == 0:
                 columns.append(repeat(text))
             else:
                 rows = table[:, pattern.index(int(text))].tolist()
-                columns.append([_info(snapshot, row).uuid for row in rows])
+                columns.append([_get_info(snapshot, row).uuid for row in rows])
         texts = map("".join, zip(*columns, strict=False))
         if len(positions) == len(encoded):
             return list(texts)
@@ -88,11 +93,11 @@ def _group_positions(numbers: Ints) -> list[list[int]]:
     return [positions.tolist() for positions in np.split(order, starts) if len(positions)]
 
 
-def _pattern_ids(table: Rows) -> Ints:
+def _compute_pattern_ids(table: Rows) -> Ints:
     """Return a number for each candidate; candidates have the same number exactly if they have the same pattern."""
     if table.shape[1] > _MAX_SLOTS_BY_NUMBER:
         seen: dict[Pattern, int] = {}
-        return np.array([seen.setdefault(_pattern(rows)[0], len(seen)) for rows in table.tolist()], np.int64)
+        return np.array([seen.setdefault(_compute_pattern(rows)[0], len(seen)) for rows in table.tolist()], np.int64)
     numbers = np.zeros(len(table), np.int64)
     for slot in range(table.shape[1]):
         first = np.full(len(table), slot)
@@ -104,8 +109,8 @@ def _pattern_ids(table: Rows) -> Ints:
 
 def encode_before_1_34(
     candidates: Candidates,
-    snapshot: Snapshot,
-    names: Names,
+    snapshot: ProviderSnapshot,
+    names: NameTables,
     *,
     nested: bool,
     by_provider: bool,
@@ -119,38 +124,38 @@ def encode_before_1_34(
     requested = {class_id for slot in candidates.slots for class_id, _ in slot.needs}
     requests = []
     for rows in candidates.rows:
-        pattern, distinct = _pattern(rows)
-        amounts = _amounts_by_provider(candidates.slots, pattern, names)
-        entries = {_info(snapshot, row).uuid: amounts[n] for n, row in enumerate(distinct)}
-        requests.append(json.dump_str({"allocations": _allocations(entries, by_provider)}))
+        pattern, distinct = _compute_pattern(rows)
+        amounts = _sum_by_provider(candidates.slots, pattern, names)
+        entries = {_get_info(snapshot, row).uuid: amounts[n] for n, row in enumerate(distinct)}
+        requests.append(json.dump_str({"allocations": _format_allocations(entries, by_provider)}))
     summaries = []
-    for row in _summary_rows(_table(candidates), snapshot, nested):
-        info = _info(snapshot, row)
+    for row in _select_summary_rows(_to_array(candidates), snapshot, nested):
+        info = _get_info(snapshot, row)
         classes = set(info.classes) if all_classes else requested
-        summary = _summary(snapshot, row, names, classes, traits=traits, nested=nested)
+        summary = _build_summary(snapshot, row, names, classes, traits=traits, nested=nested)
         summaries.append(_encode_summary(info.uuid, summary))
-    return _body(requests, summaries)
+    return _join_body(requests, summaries)
 
 
-def _allocations(entries: dict[str, dict[str, int]], by_provider: bool) -> Any:
+def _format_allocations(entries: dict[str, dict[str, int]], by_provider: bool) -> Any:
     if by_provider:
         return {uuid: {"resources": resources} for uuid, resources in entries.items()}
     return [{"resource_provider": {"uuid": uuid}, "resources": resources} for uuid, resources in entries.items()]
 
 
-def _info(snapshot: Snapshot, row: int) -> ProviderInfo:
+def _get_info(snapshot: ProviderSnapshot, row: int) -> ProviderInfo:
     info = snapshot.info[row]
     assert info is not None
     return info
 
 
-def _pattern(rows: Sequence[int]) -> tuple[Pattern, list[int]]:
+def _compute_pattern(rows: Sequence[int]) -> tuple[Pattern, list[int]]:
     numbers: dict[int, int] = {}
     pattern = tuple(numbers.setdefault(row, len(numbers)) for row in rows)
     return pattern, list(numbers)
 
 
-def _amounts_by_provider(slots: Sequence[Slot], pattern: Pattern, names: Names) -> list[dict[str, int]]:
+def _sum_by_provider(slots: Sequence[Slot], pattern: Pattern, names: NameTables) -> list[dict[str, int]]:
     """Return the amounts by class for each provider of the pattern, added up over its slots."""
     amounts: list[dict[str, int]] = [{} for _ in set(pattern)]
     for number, slot in zip(pattern, slots, strict=True):
@@ -160,11 +165,11 @@ def _amounts_by_provider(slots: Sequence[Slot], pattern: Pattern, names: Names) 
     return amounts
 
 
-def _template(slots: Sequence[Slot], pattern: Pattern, names: Names) -> str:
+def _build_template(slots: Sequence[Slot], pattern: Pattern, names: NameTables) -> str:
     """Return an encoded candidate with the placeholder `<n>` for the UUID of the pattern's n-th provider."""
     allocations = {
         f"<{n}>": {"resources": resources}
-        for n, resources in enumerate(_amounts_by_provider(slots, pattern, names))
+        for n, resources in enumerate(_sum_by_provider(slots, pattern, names))
         if resources  # a group without resources is in the mappings only
     }
     mappings: dict[str, list[str]] = {}
@@ -175,7 +180,7 @@ def _template(slots: Sequence[Slot], pattern: Pattern, names: Names) -> str:
     return json.dump_str({"allocations": allocations, "mappings": mappings})
 
 
-def _summary_rows(table: Rows, snapshot: Snapshot, whole_trees: bool) -> list[int]:
+def _select_summary_rows(table: Rows, snapshot: ProviderSnapshot, whole_trees: bool) -> list[int]:
     """Return the rows to summarize: those in candidates, or with `whole_trees` all rows of their trees."""
     used = np.zeros(len(snapshot), np.bool_)
     used[table] = True
@@ -187,14 +192,14 @@ def _summary_rows(table: Rows, snapshot: Snapshot, whole_trees: bool) -> list[in
     return rows
 
 
-def _summary(
-    snapshot: Snapshot, row: int, names: Names, classes: set[int], *, traits: bool, nested: bool
+def _build_summary(
+    snapshot: ProviderSnapshot, row: int, names: NameTables, classes: set[int], *, traits: bool, nested: bool
 ) -> dict[str, Any]:
-    info = _info(snapshot, row)
+    info = _get_info(snapshot, row)
     resources = {}
     for class_id in info.classes:
         if class_id in classes:
-            capacity, used = capacity_and_used(snapshot, row, class_id)
+            capacity, used = get_capacity_and_used(snapshot, row, class_id)
             resources[names.class_names[class_id]] = {"capacity": capacity, "used": used}
     body: dict[str, Any] = {"resources": resources}
     if traits:
@@ -204,10 +209,10 @@ def _summary(
     return body
 
 
-def _encoded_summary(snapshot: Snapshot, row: int, names: Names) -> bytes:
+def _encode_and_cache_summary(snapshot: ProviderSnapshot, row: int, names: NameTables) -> bytes:
     """Encode a provider's summary with its key, and cache it until the provider changes."""
-    info = _info(snapshot, row)
-    body = _summary(snapshot, row, names, set(info.classes), traits=True, nested=True)
+    info = _get_info(snapshot, row)
+    body = _build_summary(snapshot, row, names, set(info.classes), traits=True, nested=True)
     encoded = _encode_summary(info.uuid, body)
     snapshot.encoded_summaries[row] = encoded
     return encoded

@@ -16,21 +16,21 @@ TRAIT_RULE = (
 
 
 @cache
-def _validator() -> Validator:
+def _get_validator() -> Validator:
     return Validator(CUSTOM_NAME.schema(None))
 
 
-def custom_trait(req: PlacementRequest) -> str:
+def parse_custom_trait(req: PlacementRequest) -> str:
     """Return the custom trait name from the URL path. Raises BadRequest if it is invalid."""
     name = req.path["name"]
-    if not _validator().fits(name):
+    if not _get_validator().fits(name):
         raise BadRequest(TRAIT_RULE)
     return name
 
 
-def custom_class(req: PlacementRequest) -> str:
+def parse_custom_class(req: PlacementRequest) -> str:
     """Return the custom resource class name from the URL path. Raises BadRequest if it is invalid."""
     name = req.path["name"]
-    if not _validator().fits(name):
-        raise BadRequest(f"JSON does not validate: {_validator().why_not(name)[3]}")
+    if not _get_validator().fits(name):
+        raise BadRequest(f"JSON does not validate: {_get_validator().why_not(name)[3]}")
     return name

@@ -12,7 +12,7 @@ from kilonova.placement.api import parameters
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.candidates import select
 from kilonova.placement.candidates.request import RequestGroup, Slot
-from kilonova.placement.candidates.snapshot import Snapshot
+from kilonova.placement.candidates.snapshot import ProviderSnapshot
 from kilonova.placement.store import providers as store
 from kilonova.placement.store.providers import Provider
 from kilonova.placement.store.snapshot_cache import PlacementView, SnapshotCache
@@ -38,63 +38,63 @@ _SUFFIX = "list"
 """A suffix makes the filters apply to each provider separately, as for a suffixed request group."""
 
 
-def providers(req: PlacementRequest) -> list[Provider]:
+def find_providers(req: PlacementRequest) -> list[Provider]:
     """Return the resource providers that match the request's query filters, in order of creation."""
     query = req.query
-    by_identity = _by_identity(req) if {"name", "uuid", "in_tree"} & query.keys() else None
+    by_identity = _find_by_identity(req) if {"name", "uuid", "in_tree"} & query.keys() else None
     if by_identity is not None and not {"resources", "required", "member_of"} & query.keys():
         return by_identity
     snapshots: SnapshotCache = req.api.snapshots
-    matches = snapshots.run(partial(_selected, req))
+    matches = snapshots.run(partial(_filter_snapshot, req))
     if by_identity is not None:
         uuids = {provider.uuid for provider in by_identity}
         matches = [provider for provider in matches if provider.uuid in uuids]
     return sorted(matches, key=lambda provider: provider.id)
 
 
-def _selected(req: PlacementRequest, view: PlacementView) -> list[Provider]:
-    rows = select.eligible(view.snapshot, Slot(0, _SUFFIX, _needs(req, view)), _mask(req, view))
-    return [_provider(view.snapshot, row) for row in rows.tolist()]
+def _filter_snapshot(req: PlacementRequest, view: PlacementView) -> list[Provider]:
+    rows = select.find_eligible(view.snapshot, Slot(0, _SUFFIX, _parse_resources(req, view)), _build_mask(req, view))
+    return [_to_provider(view.snapshot, row) for row in rows.tolist()]
 
 
-def _by_identity(req: PlacementRequest) -> list[Provider]:
+def _find_by_identity(req: PlacementRequest) -> list[Provider]:
     query: dict[str, Any] = req.query
     with req.api.database.read() as connection:
         if "uuid" in query:
-            matches = store.with_uuid(connection, ids.canonical_uuid(query["uuid"]))
+            matches = store.list_by_uuid(connection, ids.canonical_uuid(query["uuid"]))
         elif "name" in query:
-            matches = store.named(connection, query["name"])
+            matches = store.list_by_name(connection, query["name"])
         else:
-            return store.tree_of(connection, ids.canonical_uuid(query["in_tree"]))
+            return store.list_tree(connection, ids.canonical_uuid(query["in_tree"]))
         if "in_tree" in query:
-            tree = {provider.uuid for provider in store.tree_of(connection, ids.canonical_uuid(query["in_tree"]))}
+            tree = {provider.uuid for provider in store.list_tree(connection, ids.canonical_uuid(query["in_tree"]))}
             matches = [provider for provider in matches if provider.uuid in tree]
     return [provider for provider in matches if query.get("name", provider.name) == provider.name]
 
 
-def _needs(req: PlacementRequest, view: PlacementView) -> tuple[tuple[int, int], ...]:
+def _parse_resources(req: PlacementRequest, view: PlacementView) -> tuple[tuple[int, int], ...]:
     text = req.query.get("resources")
-    return () if text is None else parameters.resources(text, view.names)
+    return () if text is None else parameters.parse_resources(text, view.names)
 
 
-def _mask(req: PlacementRequest, view: PlacementView) -> np.ndarray[Any, Any] | None:
+def _build_mask(req: PlacementRequest, view: PlacementView) -> np.ndarray[Any, Any] | None:
     query = req.query
-    required, forbidden = parameters.required(
+    required, forbidden = parameters.parse_required(
         query.get("required", ()),
         view.names,
         allow_forbidden=req.flag("forbidden_traits"),
         any_of=req.flag("any_traits"),
     )
-    member_of, not_member_of = parameters.member_of(
+    member_of, not_member_of = parameters.parse_member_of(
         query.get("member_of", ()),
         allow_forbidden=req.flag("forbidden_aggregates"),
         allow_repeated=req.flag("repeated_aggregates"),
     )
     group = RequestGroup(_SUFFIX, (), required, forbidden, member_of, not_member_of)
-    return select.allowed_rows(view.snapshot, group, skip_required=False)
+    return select.mask_allowed_rows(view.snapshot, group, skip_required=False)
 
 
-def _provider(snapshot: Snapshot, row: int) -> Provider:
+def _to_provider(snapshot: ProviderSnapshot, row: int) -> Provider:
     info = snapshot.info[row]
     assert info is not None
     return Provider(

@@ -10,14 +10,14 @@ from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.api.responses import (
     CLASS_NAME_PATTERN,
     GENERATION,
-    DatedAnswer,
+    DatedResponse,
+    find_latest,
     find_provider,
-    latest,
-    provider_uuid,
+    get_provider_uuid,
 )
-from kilonova.placement.errors import BadRequest, MethodNotAllowed, NoSuch
+from kilonova.placement.errors import BadRequest, MethodNotAllowed, ObjectNotFound
 from kilonova.placement.store import inventories, providers
-from kilonova.placement.store.inventories import MAX_INT, Inventory, Stored
+from kilonova.placement.store.inventories import MAX_INT, Inventory, InventoryRecord
 
 _AMOUNT, _COUNT = Int(1, MAX_INT, strict=True), Int(0, MAX_INT, strict=True)
 _RATIO = Raw({"type": "number", "maximum": 3.40282e38})
@@ -43,7 +43,7 @@ REPLACE_ALL = Obj(
 FLAGS = {"all_reserved": "1.26"}
 
 
-def _view(inventory: Inventory) -> dict[str, Any]:
+def _build_view(inventory: Inventory) -> dict[str, Any]:
     return {
         "total": inventory.total,
         "reserved": inventory.reserved,
@@ -54,7 +54,7 @@ def _view(inventory: Inventory) -> dict[str, Any]:
     }
 
 
-def read(req: PlacementRequest, uuid: str, name: str, body: dict[str, Any]) -> Inventory:
+def parse_inventory(req: PlacementRequest, uuid: str, name: str, body: dict[str, Any]) -> Inventory:
     """Parse an inventory record from a request body.
 
     Raises BadRequest if `reserved` leaves no capacity; since 1.26, only if the capacity would be negative.
@@ -75,38 +75,40 @@ def read(req: PlacementRequest, uuid: str, name: str, body: dict[str, Any]) -> I
 RECORD_KEYS = [field.name for field in RECORD.fields]
 
 
-def _all(req: PlacementRequest) -> DatedAnswer:
+def _read_all(req: PlacementRequest) -> DatedResponse:
     with req.api.database.read() as connection:
-        provider = providers.show(connection, provider_uuid(req))
-        records = inventories.of(connection, provider.id)
+        provider = providers.get_by_uuid(connection, get_provider_uuid(req))
+        records = inventories.list_for_provider(connection, provider.id)
     body = {
-        "inventories": {stored.class_name: _view(stored.inventory) for stored in records},
+        "inventories": {stored.class_name: _build_view(stored.inventory) for stored in records},
         "resource_provider_generation": provider.generation,
     }
-    return DatedAnswer(body, latest(stored.updated_at for stored in records))
+    return DatedResponse(body, find_latest(stored.updated_at for stored in records))
 
 
-def list_inventories(req: PlacementRequest) -> DatedAnswer:
+def list_inventories(req: PlacementRequest) -> DatedResponse:
     """List the inventories of a resource provider."""
-    return _all(req)
+    return _read_all(req)
 
 
-def replace_inventories(req: PlacementRequest) -> DatedAnswer:
+def replace_inventories(req: PlacementRequest) -> DatedResponse:
     """Replace the inventories of a resource provider."""
-    requested = {name: read(req, provider_uuid(req), name, body) for name, body in req.body["inventories"].items()}
+    requested = {
+        name: parse_inventory(req, get_provider_uuid(req), name, body) for name, body in req.body["inventories"].items()
+    }
     generation = req.api.writer.run(
-        lambda tx: inventories.replace(tx, provider_uuid(req), req.body["resource_provider_generation"], requested)
+        lambda tx: inventories.replace(tx, get_provider_uuid(req), req.body["resource_provider_generation"], requested)
     )
     body = {
-        "inventories": {name: _view(inventory) for name, inventory in requested.items()},
+        "inventories": {name: _build_view(inventory) for name, inventory in requested.items()},
         "resource_provider_generation": generation,
     }
-    return DatedAnswer(body)
+    return DatedResponse(body)
 
 
 def delete_inventories(req: PlacementRequest) -> None:
     """Delete the inventories of a resource provider; none may be in use."""
-    req.api.writer.run(lambda tx: inventories.replace(tx, provider_uuid(req), None, {}))
+    req.api.writer.run(lambda tx: inventories.replace(tx, get_provider_uuid(req), None, {}))
 
 
 def no_delete_yet(req: PlacementRequest) -> None:
@@ -114,44 +116,46 @@ def no_delete_yet(req: PlacementRequest) -> None:
     raise MethodNotAllowed
 
 
-def add_inventory(req: PlacementRequest) -> DatedAnswer:
+def add_inventory(req: PlacementRequest) -> DatedResponse:
     """Add an inventory to a resource provider."""
     name = req.body["resource_class"]
-    inventory = read(req, provider_uuid(req), name, req.body)
-    generation = req.api.writer.run(lambda tx: inventories.add(tx, provider_uuid(req), name, inventory))
-    location = f"{req.base_url}/resource_providers/{provider_uuid(req)}/inventories/{name}"
-    body = _view(inventory) | {"resource_provider_generation": generation}
-    return DatedAnswer(body, headers=(("Location", location),))
+    inventory = parse_inventory(req, get_provider_uuid(req), name, req.body)
+    generation = req.api.writer.run(lambda tx: inventories.add(tx, get_provider_uuid(req), name, inventory))
+    location = f"{req.base_url}/resource_providers/{get_provider_uuid(req)}/inventories/{name}"
+    body = _build_view(inventory) | {"resource_provider_generation": generation}
+    return DatedResponse(body, headers=(("Location", location),))
 
 
-def show_inventory(req: PlacementRequest) -> DatedAnswer:
+def show_inventory(req: PlacementRequest) -> DatedResponse:
     """Show an inventory of a resource provider."""
     name = req.path["resource_class"]
     with req.api.database.read() as connection:
-        provider = providers.show(connection, provider_uuid(req))
-        records = inventories.of(connection, provider.id)
-    stored: Stored | None = next((stored for stored in records if stored.class_name == name), None)
+        provider = providers.get_by_uuid(connection, get_provider_uuid(req))
+        records = inventories.list_for_provider(connection, provider.id)
+    stored: InventoryRecord | None = next((stored for stored in records if stored.class_name == name), None)
     if stored is None:
-        raise NoSuch(f"No inventory of class {name} for {provider.uuid}")
-    return DatedAnswer(
-        _view(stored.inventory) | {"resource_provider_generation": provider.generation}, stored.updated_at
+        raise ObjectNotFound(f"No inventory of class {name} for {provider.uuid}")
+    return DatedResponse(
+        _build_view(stored.inventory) | {"resource_provider_generation": provider.generation}, stored.updated_at
     )
 
 
-def replace_inventory(req: PlacementRequest) -> DatedAnswer:
+def replace_inventory(req: PlacementRequest) -> DatedResponse:
     """Update an inventory of a resource provider."""
     name = req.path["resource_class"]
-    inventory = read(req, provider_uuid(req), name, req.body)
+    inventory = parse_inventory(req, get_provider_uuid(req), name, req.body)
     generation = req.api.writer.run(
-        lambda tx: inventories.change(tx, provider_uuid(req), req.body["resource_provider_generation"], name, inventory)
+        lambda tx: inventories.change(
+            tx, get_provider_uuid(req), req.body["resource_provider_generation"], name, inventory
+        )
     )
-    return DatedAnswer(_view(inventory) | {"resource_provider_generation": generation})
+    return DatedResponse(_build_view(inventory) | {"resource_provider_generation": generation})
 
 
 def delete_inventory(req: PlacementRequest) -> None:
     """Delete an inventory of a resource provider; it must not be in use."""
     name = req.path["resource_class"]
-    req.api.writer.run(lambda tx: inventories.remove(tx, provider_uuid(req), name))
+    req.api.writer.run(lambda tx: inventories.remove(tx, get_provider_uuid(req), name))
 
 
 _PATH = "/resource_providers/{uuid}/inventories"

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from kilonova.core import ids
 from kilonova.placement.errors import BadRequest, ContradictingTraits
 from kilonova.placement.store import aggregates
-from kilonova.placement.store.names import Names
+from kilonova.placement.store.names import NameTables
 
 _INTEGER = re.compile(r"\A-?[0-9]{1,18}\Z")
 
-ROOT = "root_required"
+ROOT_REQUIRED = "root_required"
 """This parameter supports no alternatives (`in:`) in any microversion."""
 
 Traits = tuple[tuple[frozenset[int], ...], frozenset[int]]
@@ -22,9 +22,9 @@ Aggregates = tuple[tuple[frozenset[str], ...], frozenset[str]]
 """(sets of aggregates, membership in one of each set being required; forbidden aggregates)."""
 
 
-def resources(text: str, names: Names, key: str = "resources") -> tuple[tuple[int, int], ...]:
+def parse_resources(text: str, names: NameTables, key: str = "resources") -> tuple[tuple[int, int], ...]:
     """Parse `VCPU:2,MEMORY_MB:512` to (class id, amount) pairs."""
-    hint = _parameter_hint(key, "resources")
+    hint = _format_parameter_hint(key, "resources")
     amounts: dict[int, int] = {}
     for part in text.split(","):
         name, colon, amount = (piece.strip() for piece in part.partition(":"))
@@ -43,8 +43,8 @@ def resources(text: str, names: Names, key: str = "resources") -> tuple[tuple[in
     return tuple(amounts.items())
 
 
-def required(
-    values: Sequence[str], names: Names, *, allow_forbidden: bool, any_of: bool, key: str = "required"
+def parse_required(
+    values: Sequence[str], names: NameTables, *, allow_forbidden: bool, any_of: bool, key: str = "required"
 ) -> Traits:
     """Parse the values of a `required` parameter.
 
@@ -54,15 +54,15 @@ def required(
     sets: list[frozenset[int]] = []
     forbidden: set[int] = set()
     for value in values if any_of else values[-1:]:
-        if value.startswith("in:") and not any_of and key != ROOT:
+        if value.startswith("in:") and not any_of and key != ROOT_REQUIRED:
             form = "The format 'in:HW_CPU_X86_VMX,CUSTOM_MAGIC' only supported since microversion 1.39."
             raise BadRequest(f"{form} The parameter is {key}.")
-        if value.startswith("in:") and key != ROOT:
-            sets.append(frozenset(_trait_ids(value.removeprefix("in:"), value, names, key, allow_forbidden)))
+        if value.startswith("in:") and key != ROOT_REQUIRED:
+            sets.append(frozenset(_parse_any_traits(value.removeprefix("in:"), value, names, key, allow_forbidden)))
             continue
-        trait_names, forbidden_names = _split(value, key, allow_forbidden)
-        sets.extend(frozenset((id_,)) for id_ in _ids_of(trait_names, names, key))
-        forbidden.update(_ids_of(forbidden_names, names, key))
+        trait_names, forbidden_names = _split_traits(value, key, allow_forbidden)
+        sets.extend(frozenset((id_,)) for id_ in _look_up_trait_ids(trait_names, names, key))
+        forbidden.update(_look_up_trait_ids(forbidden_names, names, key))
     contradictions = [trait_set for trait_set in sets if trait_set <= forbidden]
     if contradictions:
         shown = sorted(names.trait_names[id_] for trait_set in contradictions for id_ in trait_set)
@@ -70,45 +70,45 @@ def required(
     return tuple(dict.fromkeys(sets)), frozenset(forbidden)
 
 
-def _parameter_hint(key: str, unsuffixed: str) -> str:
+def _format_parameter_hint(key: str, unsuffixed: str) -> str:
     """Return a sentence that names a suffixed parameter, for error messages; empty if it has no suffix."""
     return "" if key == unsuffixed else f" The parameter is {key}."
 
 
-def _trait_ids(listed: str, value: str, names: Names, key: str, allow_forbidden: bool) -> list[int]:
+def _parse_any_traits(listed: str, value: str, names: NameTables, key: str, allow_forbidden: bool) -> list[int]:
     if "!" in listed:
-        raise _bad_traits(key, value, allow_forbidden)
-    trait_names, _ = _split(listed, key, allow_forbidden)
-    return _ids_of(trait_names, names, key)
+        raise _build_traits_error(key, value, allow_forbidden)
+    trait_names, _ = _split_traits(listed, key, allow_forbidden)
+    return _look_up_trait_ids(trait_names, names, key)
 
 
-def _split(value: str, key: str, allow_forbidden: bool) -> tuple[list[str], list[str]]:
+def _split_traits(value: str, key: str, allow_forbidden: bool) -> tuple[list[str], list[str]]:
     """Split `A,!B` into required and forbidden names."""
     trait_names: list[str] = []
     forbidden_names: list[str] = []
     for part in (piece.strip() for piece in value.split(",")):
         name = part.removeprefix("!") if allow_forbidden else part
         if not name or "!" in name or ":" in name:
-            raise _bad_traits(key, value, allow_forbidden)
+            raise _build_traits_error(key, value, allow_forbidden)
         (forbidden_names if name != part else trait_names).append(name)
     return trait_names, forbidden_names
 
 
-def _bad_traits(key: str, value: str, allow_forbidden: bool) -> BadRequest:
+def _build_traits_error(key: str, value: str, allow_forbidden: bool) -> BadRequest:
     form = "HW_CPU_X86_VMX,!CUSTOM_MAGIC" if allow_forbidden else "HW_CPU_X86_VMX,CUSTOM_MAGIC"
     return BadRequest(
         f"Invalid query string parameters: Expected '{key}' parameter value of the form: {form}. Got: {value}"
     )
 
 
-def _ids_of(trait_names: Sequence[str], names: Names, key: str) -> list[int]:
+def _look_up_trait_ids(trait_names: Sequence[str], names: NameTables, key: str) -> list[int]:
     unknown = sorted(name for name in trait_names if name not in names.trait_ids)
     if unknown:
-        raise BadRequest(f"No such trait(s): {', '.join(unknown)}.{_parameter_hint(key, 'required')}")
+        raise BadRequest(f"No such trait(s): {', '.join(unknown)}.{_format_parameter_hint(key, 'required')}")
     return [names.trait_ids[name] for name in trait_names]
 
 
-def member_of(
+def parse_member_of(
     values: Sequence[str], *, allow_forbidden: bool, allow_repeated: bool, key: str = "member_of"
 ) -> Aggregates:
     """Parse the values of a `member_of` parameter.
@@ -134,7 +134,7 @@ def member_of(
             raise BadRequest(
                 f"Invalid query string parameters: Expected '{key}' parameter to contain valid UUID(s). Got: {value}"
             )
-        uuids = frozenset(aggregates.identity(part) for part in parts)
+        uuids = frozenset(aggregates.to_stored_uuid(part) for part in parts)
         if negative:
             forbidden |= uuids
         else:
@@ -142,7 +142,7 @@ def member_of(
     return tuple(dict.fromkeys(sets)), frozenset(forbidden)
 
 
-def tree(value: str, key: str = "in_tree") -> str:
+def parse_in_tree(value: str, key: str = "in_tree") -> str:
     """Parse the UUID of an `in_tree` parameter."""
     if not ids.is_uuid_like(value.strip()):
         raise BadRequest(f"Expected '{key}' parameter to be a format of uuid. Got: {value}")

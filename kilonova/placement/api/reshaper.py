@@ -6,7 +6,7 @@ from kilonova.http.fields import Field, Map, Obj
 from kilonova.http.op import Op
 from kilonova.placement.api import allocations, inventories
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import CLASS_NAME_PATTERN, GENERATION, UUID_PATTERN, by_uuid
+from kilonova.placement.api.responses import CLASS_NAME_PATTERN, GENERATION, UUID_PATTERN, lower_uuid_keys
 from kilonova.placement.policy import RESHAPE
 from kilonova.placement.store import reshape
 from kilonova.placement.store.reshape import NewInventories
@@ -34,12 +34,18 @@ def reshape_providers(req: PlacementRequest) -> None:
     new_inventories = {
         uuid: NewInventories(
             body["resource_provider_generation"],
-            {name: inventories.read(req, uuid, name, record) for name, record in body["inventories"].items()},
+            {
+                name: inventories.parse_inventory(req, uuid, name, record)
+                for name, record in body["inventories"].items()
+            },
         )
-        for uuid, body in by_uuid(req.body["inventories"]).items()
+        for uuid, body in lower_uuid_keys(req.body["inventories"]).items()
     }
-    new_claims = [allocations.claim(req, consumer, body) for consumer, body in by_uuid(req.body["allocations"]).items()]
-    names = req.api.snapshots.current().names
+    new_claims = [
+        allocations.parse_claim(req, consumer, body)
+        for consumer, body in lower_uuid_keys(req.body["allocations"]).items()
+    ]
+    names = req.api.snapshots.get_current().names
     reshape.reshape(req.api.writer, names, new_inventories, new_claims, req.api.settings.incomplete)
 
 

@@ -6,58 +6,58 @@ from typing import Any
 
 from kilonova.http.fields import Field, Obj
 from kilonova.http.op import Op
-from kilonova.placement.api.custom import custom_class
+from kilonova.placement.api.custom import parse_custom_class
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import CUSTOM_NAME, DatedAnswer, latest
-from kilonova.placement.errors import NoSuch
+from kilonova.placement.api.responses import CUSTOM_NAME, DatedResponse, find_latest
+from kilonova.placement.errors import ObjectNotFound
 from kilonova.placement.store import classes
-from kilonova.placement.store.names import Names
+from kilonova.placement.store.names import NameTables
 
 BODY = Obj(Field("name", CUSTOM_NAME, required=True))
 
 
-def _view(name: str, req: PlacementRequest) -> dict[str, Any]:
+def _build_view(name: str, req: PlacementRequest) -> dict[str, Any]:
     href = f"{req.environ.get('SCRIPT_NAME', '')}/resource_classes/{name}"
     return {"name": name, "links": [{"rel": "self", "href": href}]}
 
 
-def _location(name: str, req: PlacementRequest) -> tuple[tuple[str, str], ...]:
+def _build_location_header(name: str, req: PlacementRequest) -> tuple[tuple[str, str], ...]:
     return (("Location", f"{req.base_url}/resource_classes/{name}"),)
 
 
-def list_classes(req: PlacementRequest) -> DatedAnswer:
+def list_classes(req: PlacementRequest) -> DatedResponse:
     """List the resource classes."""
-    names: Names = req.api.snapshots.current().names
-    body = {"resource_classes": [_view(name, req) for name in names.class_ids]}
-    return DatedAnswer(body, latest(names.class_updated_at.values()))
+    names: NameTables = req.api.snapshots.get_current().names
+    body = {"resource_classes": [_build_view(name, req) for name in names.class_ids]}
+    return DatedResponse(body, find_latest(names.class_updated_at.values()))
 
 
-def create_class(req: PlacementRequest) -> DatedAnswer:
+def create_class(req: PlacementRequest) -> DatedResponse:
     """Create a custom resource class."""
     req.api.writer.run(lambda tx: classes.create(tx, req.body["name"]))
-    return DatedAnswer(headers=_location(req.body["name"], req))
+    return DatedResponse(headers=_build_location_header(req.body["name"], req))
 
 
-def show_class(req: PlacementRequest) -> DatedAnswer:
+def show_class(req: PlacementRequest) -> DatedResponse:
     """Show a resource class."""
-    names: Names = req.api.snapshots.current().names
+    names: NameTables = req.api.snapshots.get_current().names
     name = req.path["name"]
     if name not in names.class_ids:
-        raise NoSuch(f"No such resource class: {name}.")
-    return DatedAnswer(_view(name, req), names.class_updated_at[name])
+        raise ObjectNotFound(f"No such resource class: {name}.")
+    return DatedResponse(_build_view(name, req), names.class_updated_at[name])
 
 
-def rename_class(req: PlacementRequest) -> DatedAnswer:
+def rename_class(req: PlacementRequest) -> DatedResponse:
     """Rename a custom resource class."""
     req.api.writer.run(lambda tx: classes.rename(tx, req.path["name"], req.body["name"]))
-    return DatedAnswer(_view(req.body["name"], req))
+    return DatedResponse(_build_view(req.body["name"], req))
 
 
-def ensure_class(req: PlacementRequest) -> DatedAnswer:
+def ensure_class(req: PlacementRequest) -> DatedResponse:
     """Create a custom resource class. Responds with 201, or with 204 if it already exists."""
-    name = custom_class(req)
+    name = parse_custom_class(req)
     created = req.api.writer.run(lambda tx: classes.ensure(tx, name))
-    return DatedAnswer(None, None, 201 if created else 204, _location(name, req))
+    return DatedResponse(None, None, 201 if created else 204, _build_location_header(name, req))
 
 
 def delete_class(req: PlacementRequest) -> None:

@@ -11,7 +11,7 @@ from kilonova.http.versions import NamesSince, Since
 from kilonova.http.views import Out, View
 from kilonova.placement.api import filters
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import DatedAnswer, find_provider, latest, provider_uuid, text
+from kilonova.placement.api.responses import DatedResponse, find_latest, find_provider, get_provider_uuid, text
 from kilonova.placement.store import providers
 from kilonova.placement.store.providers import Provider
 
@@ -35,15 +35,15 @@ LIST = Query(
 )
 FLAGS = filters.FLAGS
 
-_PARTS = NamesSince({
+_LINK_RELS = NamesSince({
     "inventories": "1.0", "usages": "1.0", "aggregates": "1.1", "traits": "1.6", "allocations": "1.11",
 })  # fmt: skip
 """The links of a provider besides `self`, with the microversion of each."""
 
 
-def _links(provider: Provider, req: PlacementRequest) -> list[dict[str, str]]:
+def _build_links(provider: Provider, req: PlacementRequest) -> list[dict[str, str]]:
     href = f"{req.environ.get('SCRIPT_NAME', '')}/resource_providers/{provider.uuid}"
-    parts = [{"rel": name, "href": f"{href}/{name}"} for name in _PARTS.at(req.version)]
+    parts = [{"rel": name, "href": f"{href}/{name}"} for name in _LINK_RELS.at(req.version)]
     return [{"rel": "self", "href": href}, *parts]
 
 
@@ -52,54 +52,54 @@ VIEW = View(
     Out("uuid", lambda provider, req: provider.uuid),
     Out("name", lambda provider, req: provider.name),
     Out("generation", lambda provider, req: provider.generation),
-    Out("links", _links),
+    Out("links", _build_links),
     Out("parent_provider_uuid", lambda provider, req: provider.parent_uuid, since="1.14"),
     Out("root_provider_uuid", lambda provider, req: provider.root_uuid, since="1.14"),
 )
 
 
-def list_providers(req: PlacementRequest) -> DatedAnswer:
+def list_providers(req: PlacementRequest) -> DatedResponse:
     """List the resource providers that match all filters."""
-    matches = filters.providers(req)
-    return DatedAnswer(
-        {"resource_providers": VIEW.many(matches, req)}, latest(provider.updated_at for provider in matches)
+    matches = filters.find_providers(req)
+    return DatedResponse(
+        {"resource_providers": VIEW.many(matches, req)}, find_latest(provider.updated_at for provider in matches)
     )
 
 
-def create_provider(req: PlacementRequest) -> DatedAnswer:
+def create_provider(req: PlacementRequest) -> DatedResponse:
     """Create a resource provider. Responds with 201 and no body before 1.20, and 200 with the provider since."""
     uuid = ids.canonical_uuid(req.body["uuid"]) if "uuid" in req.body else ids.new_uuid()
-    parent = _canonical(req.body.get("parent_provider_uuid"))
+    parent = _canonicalise_uuid(req.body.get("parent_provider_uuid"))
     provider = req.api.writer.run(lambda tx: providers.create(tx, uuid, req.body["name"], parent))
     headers = (("Location", f"{req.base_url}/resource_providers/{uuid}"),)
     body = VIEW.one(provider, req) if req.flag("answers_provider") else None
-    return DatedAnswer(body, provider.updated_at, headers=headers)
+    return DatedResponse(body, provider.updated_at, headers=headers)
 
 
-def show_provider(req: PlacementRequest) -> DatedAnswer:
+def show_provider(req: PlacementRequest) -> DatedResponse:
     """Show a resource provider."""
     with req.api.database.read() as connection:
-        provider = providers.show(connection, provider_uuid(req))
-    return DatedAnswer(VIEW.one(provider, req), provider.updated_at)
+        provider = providers.get_by_uuid(connection, get_provider_uuid(req))
+    return DatedResponse(VIEW.one(provider, req), provider.updated_at)
 
 
-def update_provider(req: PlacementRequest) -> DatedAnswer:
+def update_provider(req: PlacementRequest) -> DatedResponse:
     """Rename a resource provider, or change its parent."""
-    parent = (_canonical(req.body["parent_provider_uuid"]),) if "parent_provider_uuid" in req.body else None
+    parent = (_canonicalise_uuid(req.body["parent_provider_uuid"]),) if "parent_provider_uuid" in req.body else None
     changed = req.api.writer.run(
         lambda tx: providers.update(
-            tx, provider_uuid(req), req.body["name"], parent=parent, reparenting=req.flag("reparenting")
+            tx, get_provider_uuid(req), req.body["name"], parent=parent, reparenting=req.flag("reparenting")
         )
     )
-    return DatedAnswer(VIEW.one(changed, req), changed.updated_at)
+    return DatedResponse(VIEW.one(changed, req), changed.updated_at)
 
 
 def delete_provider(req: PlacementRequest) -> None:
     """Delete a resource provider with its inventories; it must not have allocations or children."""
-    req.api.writer.run(lambda tx: providers.delete(tx, provider_uuid(req)))
+    req.api.writer.run(lambda tx: providers.delete(tx, get_provider_uuid(req)))
 
 
-def _canonical(uuid: Any) -> str | None:
+def _canonicalise_uuid(uuid: Any) -> str | None:
     return None if uuid is None else ids.canonical_uuid(uuid)
 
 

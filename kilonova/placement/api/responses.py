@@ -53,7 +53,7 @@ class NotAcceptable(KilonovaError):
 
 
 @dataclass(frozen=True, slots=True)
-class DatedAnswer:
+class DatedResponse:
     """A response with a Last-Modified header.
 
     last_modified: None if no time is stored; the current time is then used.
@@ -65,7 +65,7 @@ class DatedAnswer:
     headers: Headers = ()
 
 
-def with_standard_headers(op: PlacementOp) -> PlacementOp:
+def add_standard_headers(op: PlacementOp) -> PlacementOp:
     """Return the operation with a handler that also checks Accept and adds Last-Modified and Cache-Control."""
     handler = op.handler
     checks_accept = op.method == "GET" and op.ok == 200
@@ -78,12 +78,12 @@ def with_standard_headers(op: PlacementOp) -> PlacementOp:
         result = handler(req)
         if isinstance(result, Answer):
             return result
-        dated = result if isinstance(result, DatedAnswer) else DatedAnswer(result, clock.utcnow())
+        dated = result if isinstance(result, DatedResponse) else DatedResponse(result, clock.utcnow())
         headers = dated.headers
         if _HAS_LAST_MODIFIED.at(req.version) and (dated.last_modified or dated.body is not None):
             headers = (
                 *headers,
-                ("Last-Modified", http_date(dated.last_modified or clock.utcnow())),
+                ("Last-Modified", format_http_date(dated.last_modified or clock.utcnow())),
                 ("Cache-Control", "no-cache"),
             )
         return Answer(dated.body, dated.status, headers, None if dated.body is not None else "")
@@ -95,7 +95,7 @@ _DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 
 
-def http_date(moment: datetime) -> str:
+def format_http_date(moment: datetime) -> str:
     """Return a naive UTC time in the format of HTTP headers, independent of the locale."""
     return (
         f"{_DAYS[moment.weekday()]}, {moment.day:02} {_MONTHS[moment.month - 1]} {moment.year} "
@@ -103,17 +103,17 @@ def http_date(moment: datetime) -> str:
     )
 
 
-def latest(times: Iterable[datetime]) -> datetime | None:
+def find_latest(times: Iterable[datetime]) -> datetime | None:
     """Return the latest of the times, or None."""
     return max(times, default=None)
 
 
-def provider_uuid(req: PlacementRequest) -> str:
+def get_provider_uuid(req: PlacementRequest) -> str:
     """Return the provider UUID from the URL path, in lower case."""
     return req.path["uuid"].lower()
 
 
-def by_uuid(given: Mapping[str, T]) -> dict[str, T]:
+def lower_uuid_keys(given: Mapping[str, T]) -> dict[str, T]:
     """Return the mapping with its UUID keys in lower case. Raises BadRequest if two keys differ only in case."""
     lowered = {uuid.lower(): value for uuid, value in given.items()}
     if len(lowered) < len(given):
@@ -128,4 +128,4 @@ def find_provider(req: PlacementRequest) -> Provider:
     This is the `target` of operations that must respond with 404 before they validate the body.
     """
     with req.api.database.read() as connection:
-        return providers.show(connection, provider_uuid(req))
+        return providers.get_by_uuid(connection, get_provider_uuid(req))

@@ -7,7 +7,7 @@ from typing import Any
 from kilonova.http.fields import Param, Query, Str
 from kilonova.http.op import Op
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import DatedAnswer, provider_uuid
+from kilonova.placement.api.responses import DatedResponse, get_provider_uuid
 from kilonova.placement.errors import BadRequest
 from kilonova.placement.policy import USAGES
 from kilonova.placement.store import allocation_queries, providers
@@ -30,40 +30,42 @@ QUERY = Query(
 )
 
 
-def provider_usages(req: PlacementRequest) -> DatedAnswer:
+def provider_usages(req: PlacementRequest) -> DatedResponse:
     """Show the usage of a resource provider, by resource class."""
     with req.api.database.read() as connection:
-        provider = providers.show(connection, provider_uuid(req))
-        usages = allocation_queries.provider_usage(connection, provider.id)
-    return DatedAnswer({"resource_provider_generation": provider.generation, "usages": usages})
+        provider = providers.get_by_uuid(connection, get_provider_uuid(req))
+        usages = allocation_queries.get_provider_usage(connection, provider.id)
+    return DatedResponse({"resource_provider_generation": provider.generation, "usages": usages})
 
 
-def project_target(req: PlacementRequest) -> dict[str, Any]:
+def get_project_target(req: PlacementRequest) -> dict[str, Any]:
     """Return the requested project as the policy target. Raises BadRequest if `project_id` is missing."""
     if "project_id" not in req.query:
         raise BadRequest("Invalid query string parameters: 'project_id' is a required property")
     return {"project_id": req.query["project_id"]}
 
 
-def project_usages(req: PlacementRequest) -> DatedAnswer:
+def project_usages(req: PlacementRequest) -> DatedResponse:
     """Show the usage of a project or of one of its users, by resource class and, since 1.38, by consumer type."""
     with req.api.database.read() as connection:
-        by_type = allocation_queries.project_usages(connection, req.query["project_id"], req.query.get("user_id"))
+        by_type = allocation_queries.get_project_usages(connection, req.query["project_id"], req.query.get("user_id"))
     if not req.flag("types"):
-        return DatedAnswer({"usages": allocation_queries.merged(list(by_type.values())).resources})
-    return DatedAnswer({"usages": {name: _view(usage) for name, usage in _by_consumer_type(by_type, req).items()}})
+        return DatedResponse({"usages": allocation_queries.sum_usages(list(by_type.values())).resources})
+    return DatedResponse(
+        {"usages": {name: _build_view(usage) for name, usage in _filter_by_consumer_type(by_type, req).items()}}
+    )
 
 
-def _by_consumer_type(by_type: dict[str, Usage], req: PlacementRequest) -> dict[str, Usage]:
+def _filter_by_consumer_type(by_type: dict[str, Usage], req: PlacementRequest) -> dict[str, Usage]:
     consumer_type = req.query.get("consumer_type")
     if consumer_type == ALL:
-        return {ALL: allocation_queries.merged(list(by_type.values()))} if by_type else {}
+        return {ALL: allocation_queries.sum_usages(list(by_type.values()))} if by_type else {}
     return (
         by_type if consumer_type is None else {name: usage for name, usage in by_type.items() if name == consumer_type}
     )
 
 
-def _view(usage: Usage) -> dict[str, int]:
+def _build_view(usage: Usage) -> dict[str, int]:
     return {"consumer_count": usage.consumers, **usage.resources}
 
 
@@ -74,7 +76,7 @@ OPS = (
         "/usages",
         project_usages,
         USAGES,
-        target=project_target,
+        target=get_project_target,
         query=QUERY,
         since="1.9",
         flags={"types": "1.38"},

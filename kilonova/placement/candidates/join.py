@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from kilonova.placement.candidates.problem import Problem
+from kilonova.placement.candidates.problem import SearchSpace
 from kilonova.placement.candidates.snapshot import Ints, Mask, Rows
 
 MAX_COMBINATIONS = 64
@@ -23,15 +23,15 @@ MAX_SLOTS = 16
 _CHUNK_ROWS = 1 << 17
 
 
-def is_small(problem: Problem) -> Mask:
+def is_small(problem: SearchSpace) -> Mask:
     """Return a mask of the scopes (provider trees) that have few enough combinations to be joined."""
     query = problem.query
     if max(len(problem.slots), len(query.same_subtree), len(problem.joint_traits)) > MAX_SLOTS:
         return np.zeros(len(problem.anchors), np.bool_)
-    return np.asarray(combinations(problem) <= MAX_COMBINATIONS)
+    return np.asarray(count_combinations(problem) <= MAX_COMBINATIONS)
 
 
-def combinations(problem: Problem) -> Ints:
+def count_combinations(problem: SearchSpace) -> Ints:
     """Return, per scope, the number of ways to choose a provider for each slot; capped at 2**40 against overflow."""
     product = np.ones(len(problem.anchors), np.int64)
     for count in problem.count:
@@ -39,12 +39,12 @@ def combinations(problem: Problem) -> Ints:
     return product
 
 
-def chunks(problem: Problem, trees: Ints) -> Iterator[tuple[Ints, Rows]]:
+def iter_chunks(problem: SearchSpace, trees: Ints) -> Iterator[tuple[Ints, Rows]]:
     """Join the scopes `trees` (indexes of anchors) in batches of limited size, and yield each batch's candidates.
 
     Yields (scope of each candidate in ascending order, table with a row per candidate and a column per slot).
     """
-    sizes = np.cumsum(combinations(problem)[trees])
+    sizes = np.cumsum(count_combinations(problem)[trees])
     start = 0
     while start < len(trees):
         before = int(sizes[start - 1]) if start else 0
@@ -53,7 +53,7 @@ def chunks(problem: Problem, trees: Ints) -> Iterator[tuple[Ints, Rows]]:
         start = end
 
 
-def _join(problem: Problem, trees: Ints) -> tuple[Ints, Rows]:
+def _join(problem: SearchSpace, trees: Ints) -> tuple[Ints, Rows]:
     scope = trees
     chosen: list[Rows] = []
     for n in range(len(problem.slots)):
@@ -63,28 +63,28 @@ def _join(problem: Problem, trees: Ints) -> tuple[Ints, Rows]:
         rows = problem.rows[n][start[parent] + offset]
         chosen = [column[parent] for column in chosen]
         scope = scope[parent]
-        fits = _fits(problem, n, chosen, rows)
+        fits = _check_slot(problem, n, chosen, rows)
         chosen.append(rows)
         if fits is not None:
             chosen = [column[fits] for column in chosen]
             scope = scope[fits]
-    valid = _valid(problem, chosen)
+    valid = _check_candidates(problem, chosen)
     if valid is not None:
         chosen = [column[valid] for column in chosen]
         scope = scope[valid]
     return scope, np.stack(chosen, axis=1)
 
 
-def _fits(problem: Problem, n: int, chosen: list[Rows], rows: Rows) -> Mask | None:
+def _check_slot(problem: SearchSpace, n: int, chosen: list[Rows], rows: Rows) -> Mask | None:
     """Return a mask of the `rows` that can serve slot `n` given the earlier slots; None if no condition applies."""
     slot, fits = problem.slots[n], None
     for before in range(n):
         other = problem.slots[before]
         if problem.query.isolate and slot.suffix and other.suffix:
-            fits = _and(fits, chosen[before] != rows)
+            fits = _intersect(fits, chosen[before] != rows)
         if not problem.query.nested:
             root = problem.snapshot.root
-            fits = _and(fits, (chosen[before] == rows) | (root[chosen[before]] != root[rows]))
+            fits = _intersect(fits, (chosen[before] == rows) | (root[chosen[before]] != root[rows]))
     for class_id, amount in slot.needs:
         total: Ints | None = None
         for before in range(n):
@@ -92,11 +92,11 @@ def _fits(problem: Problem, n: int, chosen: list[Rows], rows: Rows) -> Mask | No
             if other_amount is not None:
                 total = (0 if total is None else total) + other_amount * (chosen[before] == rows).astype(np.int64)
         if total is not None:
-            fits = _and(fits, total + amount <= problem.limits[class_id][rows])
+            fits = _intersect(fits, total + amount <= problem.limits[class_id][rows])
     return fits
 
 
-def _valid(problem: Problem, chosen: list[Rows]) -> Mask | None:
+def _check_candidates(problem: SearchSpace, chosen: list[Rows]) -> Mask | None:
     """Return a mask of the candidates that satisfy same_subtree and the unsuffixed group's required traits.
 
     The group's providers may have those traits jointly. Returns None if no condition applies.
@@ -108,16 +108,16 @@ def _valid(problem: Problem, chosen: list[Rows]) -> Mask | None:
         if len(positions) > 1:
             subtree_rows = np.stack([chosen[n] for n in positions])
             top = subtree_rows.min(axis=0)
-            valid = _and(valid, subtree_rows.max(axis=0) < top + snapshot.subtree_size[top])
+            valid = _intersect(valid, subtree_rows.max(axis=0) < top + snapshot.subtree_size[top])
     unsuffixed = [chosen[n] for n, slot in enumerate(problem.slots) if not slot.suffix]
     for masks in problem.joint_traits:
         met = np.zeros(len(unsuffixed[0]), np.bool_)
         for word, bits in masks:
             for rows in unsuffixed:
                 met |= (snapshot.trait_words[word][rows] & np.uint64(bits)) != 0
-        valid = _and(valid, met)
+        valid = _intersect(valid, met)
     return valid
 
 
-def _and(mask: Mask | None, more: Mask) -> Mask:
+def _intersect(mask: Mask | None, more: Mask) -> Mask:
     return more if mask is None else mask & more

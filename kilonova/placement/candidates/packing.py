@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from kilonova.placement.candidates.problem import Problem
-from kilonova.placement.candidates.subtrees import Subtrees
+from kilonova.placement.candidates.problem import SearchSpace
+from kilonova.placement.candidates.subtrees import SubtreeConditions
 
-Packing = tuple[int, ...]
+Assignment = tuple[int, ...]
 """A candidate: the row of each slot, in the order of the request's slots."""
 
 _STEPS_PER_TURN = 128
@@ -36,7 +36,7 @@ class Budget:
     memo: int = 250_000
 
 
-def packings(problem: Problem, tree: int, budget: Budget) -> Iterator[Packing | None]:
+def search_scope(problem: SearchSpace, tree: int, budget: Budget) -> Iterator[Assignment | None]:
     """Yield the candidates in the scope of one anchor (by index), until the budget is spent.
 
     Yields None after many steps without a candidate, so that the caller can run the searches of other scopes.
@@ -51,9 +51,9 @@ def packings(problem: Problem, tree: int, budget: Budget) -> Iterator[Packing | 
 class _Search:
     """The search of one scope. `depth` is an index into its slots, which are ordered by their number of options."""
 
-    def __init__(self, problem: Problem, tree: int, order: list[int], budget: Budget) -> None:
+    def __init__(self, problem: SearchSpace, tree: int, order: list[int], budget: Budget) -> None:
         self._problem, self._order, self._budget = problem, order, budget
-        self._rows = [problem.options(n, tree) for n in order]
+        self._rows = [problem.get_options(n, tree) for n in order]
         self._slots = [problem.slots[n] for n in order]
         budget.left -= sum(map(len, self._rows)) // _ITEMS_PER_STEP
         # Only amounts of classes that several slots request can add up.
@@ -65,7 +65,7 @@ class _Search:
         self._row_of_tree: dict[int, int] = {}  # by root; used if a candidate may have only one provider of each tree
         self._traits = [0]  # by depth: the sets of required traits that the unsuffixed group satisfies so far, as bits
         self._failed_states: set[object] = set()
-        self._subtrees = Subtrees(problem, [slot.suffix for slot in self._slots], self._rows)
+        self._subtrees = SubtreeConditions(problem, [slot.suffix for slot in self._slots], self._rows)
         self._costs = [1 + self._subtrees.count(n) // _ITEMS_PER_STEP for n in range(len(order))]
         budget.left -= sum(self._costs)
         self._last_use = {class_id: n for n, needs in enumerate(self._needs) for class_id, _ in needs}
@@ -87,8 +87,8 @@ class _Search:
             }
             met = 0
             for row in rows_of_group:
-                met |= self._traits_met(row)
-            if met != self._all_traits():
+                met |= self._get_satisfied_traits(row)
+            if met != self._get_all_traits_mask():
                 return True
         requested: dict[int, list[int]] = {}
         options: dict[int, set[int]] = {}
@@ -104,7 +104,7 @@ class _Search:
         limits = [int(limit[row]) for row in rows]
         return sum(limits) < sum(amounts) or sum(most // smallest for most in limits) < len(amounts)
 
-    def run(self) -> Iterator[Packing | None]:
+    def run(self) -> Iterator[Assignment | None]:
         """Yield all candidates, and None whenever the searches of other scopes should get a turn."""
         budget, end = self._budget, len(self._slots)
         turn = _STEPS_PER_TURN + 4 * end
@@ -133,22 +133,22 @@ class _Search:
             budget.left -= depth // _ITEMS_PER_STEP
             if depth + 1 == end:
                 found[depth], fruitless = True, 0
-                yield self._packing()
+                yield self._build_assignment()
                 self._unplace(depth)
                 continue
-            if self._failed_states and self._state(depth + 1) in self._failed_states:
+            if self._failed_states and self._get_state_key(depth + 1) in self._failed_states:
                 self._unplace(depth)
                 continue
             depth += 1
             position[depth], found[depth] = 0, False
 
-    def _packing(self) -> Packing:
+    def _build_assignment(self) -> Assignment:
         packing = [0] * len(self._order)
         for n, row in zip(self._order, self._chosen, strict=True):
             packing[n] = row
         return tuple(packing)
 
-    def _state(self, depth: int) -> tuple[object, ...]:
+    def _get_state_key(self, depth: int) -> tuple[object, ...]:
         """Return the part of the current assignment on which the slots from `depth` on depend."""
         used = frozenset(
             (key, amount) for key, amount in self._used.items() if amount and self._last_use[key[1]] >= depth
@@ -156,11 +156,11 @@ class _Search:
         occupied = frozenset(self._occupied) if self._last_isolated >= depth else None
         traits = self._traits[-1] if self._last_unsuffixed >= depth else None
         trees = None if self._problem.query.nested else frozenset(self._row_of_tree.values())
-        return depth, used, occupied, traits, trees, self._subtrees.state(depth)
+        return depth, used, occupied, traits, trees, self._subtrees.get_state_key(depth)
 
     def _remember_failure(self, depth: int) -> None:
         """Remember that the current assignment of the slots before `depth` leads to no candidate."""
-        state = self._state(depth)
+        state = self._get_state_key(depth)
         self._budget.memo -= sum(len(part) for part in state if isinstance(part, frozenset | tuple)) + 1
         if self._budget.memo >= 0:
             self._failed_states.add(state)
@@ -171,7 +171,7 @@ class _Search:
         """Assign a provider row to the slot at `depth`; return False and change nothing if it conflicts."""
         if self._isolated[depth] and row in self._occupied:
             return False
-        if not self._problem.query.nested and not self._tree_is_free(row):
+        if not self._problem.query.nested and not self._is_tree_free(row):
             return False
         needs, used, limits = self._needs[depth], self._used, self._problem.limits
         for class_id, amount in needs:
@@ -179,8 +179,8 @@ class _Search:
                 return False
         traits = self._traits[-1]
         if self._problem.joint_traits and not self._slots[depth].suffix:
-            traits |= self._traits_met(row)
-            if depth == self._last_unsuffixed and traits != self._all_traits():
+            traits |= self._get_satisfied_traits(row)
+            if depth == self._last_unsuffixed and traits != self._get_all_traits_mask():
                 return False
         if not self._subtrees.place(depth, row):
             return False
@@ -189,7 +189,7 @@ class _Search:
         if self._isolated[depth]:
             self._occupied.add(row)
         if not self._problem.query.nested:
-            self._row_of_tree.setdefault(self._root(row), row)
+            self._row_of_tree.setdefault(self._get_root(row), row)
         self._traits.append(traits)
         self._chosen.append(row)
         return True
@@ -202,20 +202,20 @@ class _Search:
         if self._isolated[depth]:
             self._occupied.discard(row)
         if not self._problem.query.nested and row not in self._chosen:
-            del self._row_of_tree[self._root(row)]
+            del self._row_of_tree[self._get_root(row)]
         self._subtrees.unplace(depth)
 
-    def _tree_is_free(self, row: int) -> bool:
+    def _is_tree_free(self, row: int) -> bool:
         """Return whether no other provider of the row's tree is in use."""
-        return self._row_of_tree.get(self._root(row), row) == row
+        return self._row_of_tree.get(self._get_root(row), row) == row
 
-    def _root(self, row: int) -> int:
+    def _get_root(self, row: int) -> int:
         return int(self._problem.snapshot.root[row])
 
-    def _all_traits(self) -> int:
+    def _get_all_traits_mask(self) -> int:
         return (1 << len(self._problem.joint_traits)) - 1
 
-    def _traits_met(self, row: int) -> int:
+    def _get_satisfied_traits(self, row: int) -> int:
         """Return a bit mask of the unsuffixed group's required trait sets that the provider satisfies."""
         cache = self._problem.traits_met
         if row not in cache:

@@ -14,8 +14,8 @@ import numpy as np
 
 from kilonova.placement.candidates import select
 from kilonova.placement.candidates.request import Query, RequestGroup, Slot
-from kilonova.placement.candidates.snapshot import Ints, Mask, Rows, Snapshot
-from kilonova.placement.candidates.snapshot_update import word_masks
+from kilonova.placement.candidates.snapshot import Ints, Mask, ProviderSnapshot, Rows
+from kilonova.placement.candidates.snapshot_update import to_word_masks
 
 MAX_PAIRS = 1 << 23
 """The maximum number of (anchor, row) pairs to keep in memory for a request, over all slots."""
@@ -30,7 +30,7 @@ class SharingLinks:
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class SearchSpace:
     """The search space of a candidates query: the providers (snapshot rows) eligible for each slot in each scope.
 
     The eligible rows of slot `s` for `anchors[t]` are `rows[s][start[s][t] : start[s][t] + count[s][t]]`.
@@ -41,7 +41,7 @@ class Problem:
     traits_met: a cache, by row, of the sets that the row satisfies, as bits.
     """
 
-    snapshot: Snapshot
+    snapshot: ProviderSnapshot
     query: Query
     slots: tuple[Slot, ...]
     anchors: Rows
@@ -53,14 +53,14 @@ class Problem:
     truncated: bool
     traits_met: dict[int, int] = field(default_factory=dict)
 
-    def options(self, slot: int, tree: int) -> list[int]:
+    def get_options(self, slot: int, tree: int) -> list[int]:
         """Return the rows that are eligible for a slot in one scope."""
         start = int(self.start[slot][tree])
         eligible: list[int] = self.rows[slot][start : start + int(self.count[slot][tree])].tolist()
         return eligible
 
 
-def find_sharing_links(snapshot: Snapshot, shared: Rows) -> SharingLinks:
+def find_sharing_links(snapshot: ProviderSnapshot, shared: Rows) -> SharingLinks:
     """Find the roots (anchors) of the provider trees that each sharing provider serves."""
     rows: list[Rows] = []
     anchors: list[Rows] = []
@@ -76,36 +76,41 @@ def find_sharing_links(snapshot: Snapshot, shared: Rows) -> SharingLinks:
     return SharingLinks(np.concatenate(rows) if rows else none, np.concatenate(anchors) if anchors else none)
 
 
-def make_problem(
-    snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared: Rows, links: SharingLinks, candidates: Mask
-) -> Problem:
+def build_search_space(
+    snapshot: ProviderSnapshot,
+    query: Query,
+    slots: tuple[Slot, ...],
+    shared: Rows,
+    links: SharingLinks,
+    candidates: Mask,
+) -> SearchSpace:
     """Build the search space: the eligible rows among `candidates`, and the trees that can serve every slot.
 
     If the result would exceed MAX_PAIRS, only as many trees are kept as the search budget allows to examine.
     """
     complete = candidates & (snapshot.root == np.arange(len(snapshot)))
-    allowed = select.allowed_roots(snapshot, query)
+    allowed = select.mask_allowed_roots(snapshot, query)
     if allowed is not None:
         complete &= allowed
     too_many = len(slots) * (len(snapshot) + len(links.rows)) > MAX_PAIRS
     pairs: list[tuple[Rows, Rows]] = []
-    for own, served in _eligible_by_slot(snapshot, query, slots, shared, links, candidates):
-        complete &= _anchors_of(snapshot, own, served)
+    for own, served in _iter_eligible_by_slot(snapshot, query, slots, shared, links, candidates):
+        complete &= _mask_anchors(snapshot, own, served)
         if not too_many:
-            pairs.append(_pairs(snapshot, own, served))
+            pairs.append(_pair_with_anchors(snapshot, own, served))
     anchors = np.nonzero(complete)[0].astype(np.int32)
     total = len(anchors)
     if too_many:
         anchors = anchors[: max(1, query.steps // len(slots))]
-        inside = _in_trees_of(snapshot, anchors)
+        inside = _mask_trees(snapshot, anchors)
         pairs = [
-            _pairs(snapshot, own[inside[own]], _subset(served, np.isin(served.anchors, anchors)))
-            for own, served in _eligible_by_slot(snapshot, query, slots, shared, links, candidates)
+            _pair_with_anchors(snapshot, own[inside[own]], _filter_links(served, np.isin(served.anchors, anchors)))
+            for own, served in _iter_eligible_by_slot(snapshot, query, slots, shared, links, candidates)
         ]
     starts = [np.searchsorted(owners, anchors) for owners, _ in pairs]
     ends = [np.searchsorted(owners, anchors, "right") for owners, _ in pairs]
     counts = [end - start for start, end in zip(starts, ends, strict=True)]
-    return Problem(
+    return SearchSpace(
         snapshot,
         query,
         slots,
@@ -113,14 +118,19 @@ def make_problem(
         [rows for _, rows in pairs],
         starts,
         counts,
-        _limits(snapshot, slots),
-        _joint_traits(snapshot, query),
+        _compute_limits(snapshot, slots),
+        _build_joint_traits(snapshot, query),
         len(anchors) < total,
     )
 
 
-def _eligible_by_slot(
-    snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared: Rows, links: SharingLinks, candidates: Mask
+def _iter_eligible_by_slot(
+    snapshot: ProviderSnapshot,
+    query: Query,
+    slots: tuple[Slot, ...],
+    shared: Rows,
+    links: SharingLinks,
+    candidates: Mask,
 ) -> Iterator[tuple[Rows, SharingLinks]]:
     """Yield, for each slot, its eligible rows and the links of the sharing providers among them."""
     mask: Mask | None = None
@@ -128,17 +138,17 @@ def _eligible_by_slot(
     for slot in slots:
         if slot.group != group:
             group = slot.group
-            mask = _allowed(snapshot, query.groups[group], shared)
-        rows = select.eligible(snapshot, slot, mask)
+            mask = _mask_allowed(snapshot, query.groups[group], shared)
+        rows = select.find_eligible(snapshot, slot, mask)
         rows = rows[candidates[rows]]
-        yield rows, _subset(links, np.isin(links.rows, rows))
+        yield rows, _filter_links(links, np.isin(links.rows, rows))
 
 
-def _subset(links: SharingLinks, mask: Mask) -> SharingLinks:
+def _filter_links(links: SharingLinks, mask: Mask) -> SharingLinks:
     return SharingLinks(links.rows[mask], links.anchors[mask])
 
 
-def _anchors_of(snapshot: Snapshot, own: Rows, served: SharingLinks) -> Mask:
+def _mask_anchors(snapshot: ProviderSnapshot, own: Rows, served: SharingLinks) -> Mask:
     """Return the anchors whose scope contains at least one of these rows."""
     mask = np.zeros(len(snapshot), np.bool_)
     mask[snapshot.root[own]] = True
@@ -146,24 +156,24 @@ def _anchors_of(snapshot: Snapshot, own: Rows, served: SharingLinks) -> Mask:
     return mask
 
 
-def _in_trees_of(snapshot: Snapshot, anchors: Rows) -> Mask:
+def _mask_trees(snapshot: ProviderSnapshot, anchors: Rows) -> Mask:
     """Return the rows of the anchors' trees."""
     mask = np.zeros(len(snapshot), np.bool_)
     mask[anchors] = True
     return mask[snapshot.root]
 
 
-def _joint_traits(snapshot: Snapshot, query: Query) -> list[list[tuple[int, int]]]:
+def _build_joint_traits(snapshot: ProviderSnapshot, query: Query) -> list[list[tuple[int, int]]]:
     bits = snapshot.trait_bits
     return [
-        word_masks(bits, [trait for trait in traits if trait in bits])
+        to_word_masks(bits, [trait for trait in traits if trait in bits])
         for group in query.groups
         if not group.suffix
         for traits in group.required
     ]
 
 
-def _pairs(snapshot: Snapshot, rows: Rows, served: SharingLinks) -> tuple[Rows, Rows]:
+def _pair_with_anchors(snapshot: ProviderSnapshot, rows: Rows, served: SharingLinks) -> tuple[Rows, Rows]:
     """Return (anchor, row) pairs sorted by anchor, with a tree's own rows before its sharing providers' rows."""
     owners = snapshot.root[rows]
     if len(served.rows):
@@ -174,9 +184,9 @@ def _pairs(snapshot: Snapshot, rows: Rows, served: SharingLinks) -> tuple[Rows, 
     return owners, rows
 
 
-def _limits(snapshot: Snapshot, slots: tuple[Slot, ...]) -> dict[int, Ints]:
+def _compute_limits(snapshot: ProviderSnapshot, slots: tuple[Slot, ...]) -> dict[int, Ints]:
     limits = {}
-    for class_id in contended_classes(slots):
+    for class_id in sum_contended_classes(slots):
         limit = np.zeros(len(snapshot), np.int64)
         column = snapshot.columns.get(class_id)
         if column is not None:
@@ -185,7 +195,7 @@ def _limits(snapshot: Snapshot, slots: tuple[Slot, ...]) -> dict[int, Ints]:
     return limits
 
 
-def contended_classes(slots: tuple[Slot, ...]) -> dict[int, int]:
+def sum_contended_classes(slots: tuple[Slot, ...]) -> dict[int, int]:
     """Return the total amount of each class that more than one slot requests."""
     amounts_of: dict[int, list[int]] = {}
     for slot in slots:
@@ -194,23 +204,23 @@ def contended_classes(slots: tuple[Slot, ...]) -> dict[int, int]:
     return {class_id: sum(amounts) for class_id, amounts in amounts_of.items() if len(amounts) > 1}
 
 
-def _allowed(snapshot: Snapshot, group: RequestGroup, shared: Rows) -> Mask | None:
+def _mask_allowed(snapshot: ProviderSnapshot, group: RequestGroup, shared: Rows) -> Mask | None:
     """Return the rows that satisfy a group's conditions, except the traits that its providers may have jointly.
 
     For sharing providers, member_of of the unsuffixed group applies to the provider itself, not to its root.
     """
-    mask = select.allowed_rows(snapshot, group, skip_required=not group.suffix)
+    mask = select.mask_allowed_rows(snapshot, group, skip_required=not group.suffix)
     if not len(shared) or snapshot.flat or group.suffix or mask is None or not (group.member_of or group.not_member_of):
         return mask
     own = np.ones(len(snapshot), np.bool_)
     for aggregates in group.member_of:
-        own &= select.in_any_aggregate(snapshot, aggregates, through_root=False)
+        own &= select.mask_any_aggregate(snapshot, aggregates, through_root=False)
     if group.not_member_of:
-        own &= ~select.in_any_aggregate(snapshot, group.not_member_of, through_root=False)
-    rest = select.allowed_rows(snapshot, _without_aggregates(group), skip_required=True)
+        own &= ~select.mask_any_aggregate(snapshot, group.not_member_of, through_root=False)
+    rest = select.mask_allowed_rows(snapshot, _strip_aggregates(group), skip_required=True)
     mask[shared] = own[shared] if rest is None else (own & rest)[shared]
     return mask
 
 
-def _without_aggregates(group: RequestGroup) -> RequestGroup:
+def _strip_aggregates(group: RequestGroup) -> RequestGroup:
     return RequestGroup(group.suffix, group.resources, group.required, group.forbidden, in_tree=group.in_tree)

@@ -14,18 +14,18 @@ from itertools import chain
 import numpy as np
 
 from kilonova.placement.candidates import join, select
-from kilonova.placement.candidates.packing import Budget, Packing, packings
+from kilonova.placement.candidates.packing import Assignment, Budget, search_scope
 from kilonova.placement.candidates.problem import (
-    Problem,
+    SearchSpace,
     SharingLinks,
-    contended_classes,
+    build_search_space,
     find_sharing_links,
-    make_problem,
+    sum_contended_classes,
 )
 from kilonova.placement.candidates.request import Candidates, Query, Slot, make_slots
-from kilonova.placement.candidates.snapshot import Ints, Mask, Rows, Snapshot
+from kilonova.placement.candidates.snapshot import Ints, Mask, ProviderSnapshot, Rows
 
-CandidateStream = Iterator[Packing | None]
+CandidateStream = Iterator[Assignment | None]
 """The result of `search_scope`: candidates, and None when the search of another scope should get a turn."""
 
 _CELLS_PER_STEP = 16  # cells of a joined table that cost as much as a step of a search
@@ -34,7 +34,7 @@ MAX_CELLS = 500_000
 """The maximum size of a result in candidates times slots, since all of it is sent as JSON."""
 
 
-def find(snapshot: Snapshot, query: Query, *, sharing: int | None = None) -> Candidates:
+def find(snapshot: ProviderSnapshot, query: Query, *, sharing: int | None = None) -> Candidates:
     """Find all candidates for a request, or `limit` of them, in the order of the snapshot's rows.
 
     sharing: the id of the trait MISC_SHARES_VIA_AGGREGATE; None if it does not exist.
@@ -48,49 +48,53 @@ def find(snapshot: Snapshot, query: Query, *, sharing: int | None = None) -> Can
     return replace(results, truncated=True) if capped and len(results.rows) == limit else results
 
 
-def _search(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], sharing: int | None, limit: int) -> Candidates:
-    shared = sharing_rows(snapshot, sharing)
+def _search(
+    snapshot: ProviderSnapshot, query: Query, slots: tuple[Slot, ...], sharing: int | None, limit: int
+) -> Candidates:
+    shared = find_sharing_rows(snapshot, sharing)
     if (snapshot.flat or not query.nested) and not len(shared):  # one provider must serve all slots
-        rows = _on_one_provider(snapshot, query, slots, None)[:limit]
+        rows = _find_single_providers(snapshot, query, slots, None)[:limit]
         return Candidates(slots, [(row,) * len(slots) for row in rows.tolist()])
-    return _in_trees(snapshot, query, slots, shared, limit)
+    return _search_trees(snapshot, query, slots, shared, limit)
 
 
-def sharing_rows(snapshot: Snapshot, sharing: int | None) -> Rows:
+def find_sharing_rows(snapshot: ProviderSnapshot, sharing: int | None) -> Rows:
     """Return the snapshot rows of all sharing providers.
 
     sharing: the id of the trait MISC_SHARES_VIA_AGGREGATE; None if it does not exist.
     """
     if sharing is None or sharing not in snapshot.trait_bits:
         return np.zeros(0, np.int32)
-    return np.nonzero(select.with_any_trait(snapshot, (sharing,)))[0].astype(np.int32)
+    return np.nonzero(select.mask_any_trait(snapshot, (sharing,)))[0].astype(np.int32)
 
 
 # -- everything on one provider -----------------------------------------------------------------------------------
 
 
-def _on_one_provider(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], only: Mask | None) -> Rows:
+def _find_single_providers(
+    snapshot: ProviderSnapshot, query: Query, slots: tuple[Slot, ...], only: Mask | None
+) -> Rows:
     """Return the rows (among `only`, if given) that can serve all slots."""
     if query.isolate and sum(1 for slot in slots if slot.suffix) > 1:
         return np.zeros(0, np.int32)
     allowed = only
-    masks = (select.allowed_rows(snapshot, group, skip_required=False) for group in query.groups)
-    for mask in chain((select.allowed_roots(snapshot, query),), masks):
+    masks = (select.mask_allowed_rows(snapshot, group, skip_required=False) for group in query.groups)
+    for mask in chain((select.mask_allowed_roots(snapshot, query),), masks):
         if mask is not None:
             allowed = mask if allowed is None else allowed & mask
     rows: Rows | None = None
     for slot in slots:
-        fits = select.eligible(snapshot, slot, allowed)
+        fits = select.find_eligible(snapshot, slot, allowed)
         rows = fits if rows is None else rows[np.isin(rows, fits, assume_unique=True)]
     assert rows is not None
-    for class_id, total in contended_classes(slots).items():
+    for class_id, total in sum_contended_classes(slots).items():
         if not len(rows):
             break
         rows = rows[_has_free(snapshot, rows, class_id, total)]
     return rows
 
 
-def _has_free(snapshot: Snapshot, rows: Rows, class_id: int, total: int) -> Mask:
+def _has_free(snapshot: ProviderSnapshot, rows: Rows, class_id: int, total: int) -> Mask:
     column = snapshot.columns[class_id]
     at = np.searchsorted(column.rows, rows)
     return np.asarray((column.free[at] >= total) & (column.max_unit[at] >= total))
@@ -99,17 +103,19 @@ def _has_free(snapshot: Snapshot, rows: Rows, class_id: int, total: int) -> Mask
 # -- over several providers -----------------------------------------------------------------------------------------
 
 
-def _in_trees(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared: Rows, limit: int) -> Candidates:
+def _search_trees(
+    snapshot: ProviderSnapshot, query: Query, slots: tuple[Slot, ...], shared: Rows, limit: int
+) -> Candidates:
     links = find_sharing_links(snapshot, shared)
-    single = _isolated_roots(snapshot, shared, links)
-    results = [(row,) * len(slots) for row in _on_one_provider(snapshot, query, slots, single)[:limit].tolist()]
+    single = _mask_isolated_roots(snapshot, shared, links)
+    results = [(row,) * len(slots) for row in _find_single_providers(snapshot, query, slots, single)[:limit].tolist()]
     if len(results) >= limit:
         return Candidates(slots, results)
-    problem = make_problem(snapshot, query, slots, shared, links, ~single)
+    problem = build_search_space(snapshot, query, slots, shared, links, ~single)
     budget = Budget(query.steps)
-    seen: set[Packing] = set()  # only candidates that consist of sharing providers are found through several anchors
+    seen: set[Assignment] = set()  # only candidates that consist of sharing providers are found through several anchors
     shared_set = set(shared.tolist())
-    for rows in _packings(problem, budget, limit - len(results)):
+    for rows in _iter_candidates(problem, budget, limit - len(results)):
         if shared_set and shared_set.issuperset(rows):
             if rows in seen:
                 continue
@@ -120,7 +126,7 @@ def _in_trees(snapshot: Snapshot, query: Query, slots: tuple[Slot, ...], shared:
     return Candidates(slots, results, problem.truncated or budget.left < 0)
 
 
-def _isolated_roots(snapshot: Snapshot, shared: Rows, links: SharingLinks) -> Mask:
+def _mask_isolated_roots(snapshot: ProviderSnapshot, shared: Rows, links: SharingLinks) -> Mask:
     """Return the roots without children that no sharing provider serves and that do not share."""
     single: Mask = np.asarray(snapshot.alive & (snapshot.subtree_size == 1) & (snapshot.parent < 0))
     single[shared] = False
@@ -128,45 +134,45 @@ def _isolated_roots(snapshot: Snapshot, shared: Rows, links: SharingLinks) -> Ma
     return single
 
 
-def _packings(problem: Problem, budget: Budget, limit: int) -> Iterator[Packing]:
+def _iter_candidates(problem: SearchSpace, budget: Budget, limit: int) -> Iterator[Assignment]:
     """Yield the candidates of all scopes; with a limit and `breadth`, one of each scope in turn."""
     is_small = join.is_small(problem)
     small = np.nonzero(is_small)[0]
-    searches = _searches(problem, np.nonzero(~is_small)[0], budget)
+    searches = _start_searches(problem, np.nonzero(~is_small)[0], budget)
     if problem.query.limit is not None and problem.query.breadth:
-        yield from _alternate(_rounds(problem, small, budget, limit), searches)
+        yield from _alternate(_iter_rounds(problem, small, budget, limit), searches)
         return
-    for _, table in _joined(problem, small, budget):
+    for _, table in _iter_joined(problem, small, budget):
         yield from map(tuple, table.tolist())
-    yield from _in_sequence(searches)
+    yield from _run_in_sequence(searches)
 
 
-def _searches(problem: Problem, trees: Ints, budget: Budget) -> Iterator[CandidateStream]:
+def _start_searches(problem: SearchSpace, trees: Ints, budget: Budget) -> Iterator[CandidateStream]:
     """Start a search of each scope, until the budget is spent."""
     for tree in trees.tolist():
         if budget.left < 0:
             return
-        yield packings(problem, tree, budget)
+        yield search_scope(problem, tree, budget)
 
 
-def _joined(problem: Problem, small: Ints, budget: Budget) -> Iterator[tuple[Ints, Rows]]:
+def _iter_joined(problem: SearchSpace, small: Ints, budget: Budget) -> Iterator[tuple[Ints, Rows]]:
     """Yield the joined batches of the small scopes, until the budget is spent."""
-    for scope, table in join.chunks(problem, small):
+    for scope, table in join.iter_chunks(problem, small):
         budget.left -= table.size // _CELLS_PER_STEP
         yield scope, table
         if budget.left < 0:
             return
 
 
-def _rounds(problem: Problem, small: Ints, budget: Budget, limit: int) -> Iterator[Rows]:
+def _iter_rounds(problem: SearchSpace, small: Ints, budget: Budget, limit: int) -> Iterator[Rows]:
     """Yield the candidates of the small scopes in rounds: the first of each scope, then the second of each, and so on.
 
     Scopes are joined only until there are `most` different candidates in the first round.
     """
     scopes: list[Ints] = []
     tables: list[Rows] = []
-    firsts: set[Packing] = set()
-    for scope, table in _joined(problem, small, budget):
+    firsts: set[Assignment] = set()
+    for scope, table in _iter_joined(problem, small, budget):
         scopes.append(scope)
         tables.append(table)
         firsts.update(map(tuple, table[np.unique(scope, return_index=True)[1]].tolist()))
@@ -183,7 +189,7 @@ def _rounds(problem: Problem, small: Ints, budget: Budget, limit: int) -> Iterat
         start = end
 
 
-def _alternate(rounds: Iterator[Rows], searches: Iterator[CandidateStream]) -> Iterator[Packing]:
+def _alternate(rounds: Iterator[Rows], searches: Iterator[CandidateStream]) -> Iterator[Assignment]:
     """Alternate between the scopes: each round has a round of the small scopes, then one candidate of each search.
 
     A search also loses its turn if it finds nothing for a while. Searches start when they are first needed.
@@ -207,7 +213,7 @@ def _alternate(rounds: Iterator[Rows], searches: Iterator[CandidateStream]) -> I
             return
 
 
-def _in_sequence(searches: Iterator[CandidateStream]) -> Iterator[Packing]:
+def _run_in_sequence(searches: Iterator[CandidateStream]) -> Iterator[Assignment]:
     """Finish each search before the next one; a search that finds nothing for a while continues after the others."""
     turn: Iterable[CandidateStream] = searches
     while True:

@@ -7,13 +7,13 @@ from collections.abc import Iterable
 import numpy as np
 
 from kilonova.placement.candidates.request import Query, RequestGroup, Slot
-from kilonova.placement.candidates.snapshot import Mask, Rows, Snapshot
-from kilonova.placement.candidates.snapshot_update import word_masks
+from kilonova.placement.candidates.snapshot import Mask, ProviderSnapshot, Rows
+from kilonova.placement.candidates.snapshot_update import to_word_masks
 
 _NONE = np.zeros(0, np.int32)
 
 
-def fitting(snapshot: Snapshot, class_id: int, amount: int) -> Rows:
+def find_fitting(snapshot: ProviderSnapshot, class_id: int, amount: int) -> Rows:
     """Return the rows that can allocate this amount of a class, given free capacity, min/max unit and step size."""
     column = snapshot.columns.get(class_id)
     if column is None:
@@ -28,59 +28,59 @@ def fitting(snapshot: Snapshot, class_id: int, amount: int) -> Rows:
     return column.rows[fits]
 
 
-def eligible(snapshot: Snapshot, slot: Slot, allowed: Mask | None) -> Rows:
+def find_eligible(snapshot: ProviderSnapshot, slot: Slot, allowed: Mask | None) -> Rows:
     """Return the allowed rows that could serve a slot on its own; all allowed rows if it needs no resources."""
     if not slot.needs:
         return np.nonzero(snapshot.alive if allowed is None else allowed & snapshot.alive)[0].astype(np.int32)
-    rows = fitting(snapshot, *slot.needs[0])
+    rows = find_fitting(snapshot, *slot.needs[0])
     for need in slot.needs[1:]:
         if not len(rows):
             break
-        rows = rows[np.isin(rows, fitting(snapshot, *need), assume_unique=True)]
+        rows = rows[np.isin(rows, find_fitting(snapshot, *need), assume_unique=True)]
     return rows if allowed is None else rows[allowed[rows]]
 
 
-def allowed_rows(snapshot: Snapshot, group: RequestGroup, *, skip_required: bool) -> Mask | None:
+def mask_allowed_rows(snapshot: ProviderSnapshot, group: RequestGroup, *, skip_required: bool) -> Mask | None:
     """Return the rows that satisfy a group's conditions on traits, aggregates and tree; None if it has no conditions.
 
     skip_required: leave out the required traits, because the group's providers may have them jointly.
     """
     masks: list[Mask] = []
     if not skip_required:
-        masks.extend(_any_of(snapshot, traits) for traits in group.required)
+        masks.extend(_mask_traits(snapshot, traits) for traits in group.required)
     if group.forbidden:
-        masks.append(~_any_of(snapshot, group.forbidden))
-    masks.extend(_members(snapshot, aggregates, not group.suffix) for aggregates in group.member_of)
+        masks.append(~_mask_traits(snapshot, group.forbidden))
+    masks.extend(_mask_members(snapshot, aggregates, not group.suffix) for aggregates in group.member_of)
     if group.not_member_of:
-        masks.append(~_members(snapshot, group.not_member_of, not group.suffix))
+        masks.append(~_mask_members(snapshot, group.not_member_of, not group.suffix))
     if group.in_tree is not None:
-        masks.append(_in_tree(snapshot, group.in_tree))
-    return _intersection(masks)
+        masks.append(_mask_tree(snapshot, group.in_tree))
+    return _intersect(masks)
 
 
-def allowed_roots(snapshot: Snapshot, query: Query) -> Mask | None:
+def mask_allowed_roots(snapshot: ProviderSnapshot, query: Query) -> Mask | None:
     """Return the rows whose root provider satisfies `root_required`; None without that condition."""
-    masks = [_any_of(snapshot, (trait,)) for trait in query.root_required]
+    masks = [_mask_traits(snapshot, (trait,)) for trait in query.root_required]
     if query.root_forbidden:
-        masks.append(~_any_of(snapshot, query.root_forbidden))
-    mask = _intersection(masks)
+        masks.append(~_mask_traits(snapshot, query.root_forbidden))
+    mask = _intersect(masks)
     return None if mask is None else mask[snapshot.root]
 
 
-def with_any_trait(snapshot: Snapshot, traits: Iterable[int]) -> Mask:
+def mask_any_trait(snapshot: ProviderSnapshot, traits: Iterable[int]) -> Mask:
     """Return the rows that have at least one of the traits."""
-    return _any_of(snapshot, traits)
+    return _mask_traits(snapshot, traits)
 
 
-def in_any_aggregate(snapshot: Snapshot, aggregates: Iterable[str], *, through_root: bool) -> Mask:
+def mask_any_aggregate(snapshot: ProviderSnapshot, aggregates: Iterable[str], *, through_root: bool) -> Mask:
     """Return the rows in at least one of the aggregates.
 
     through_root: a provider is also in the aggregates of its root.
     """
-    return _members(snapshot, aggregates, through_root)
+    return _mask_members(snapshot, aggregates, through_root)
 
 
-def _intersection(masks: list[Mask]) -> Mask | None:
+def _intersect(masks: list[Mask]) -> Mask | None:
     if not masks:
         return None
     mask = masks[0]
@@ -89,15 +89,15 @@ def _intersection(masks: list[Mask]) -> Mask | None:
     return mask
 
 
-def _any_of(snapshot: Snapshot, traits: Iterable[int]) -> Mask:
+def _mask_traits(snapshot: ProviderSnapshot, traits: Iterable[int]) -> Mask:
     mask = np.zeros(len(snapshot), np.bool_)
     known = [trait for trait in traits if trait in snapshot.trait_bits]
-    for word, bits in word_masks(snapshot.trait_bits, known):
+    for word, bits in to_word_masks(snapshot.trait_bits, known):
         mask |= (snapshot.trait_words[word] & np.uint64(bits)) != 0
     return mask
 
 
-def _members(snapshot: Snapshot, aggregates: Iterable[str], through_root: bool) -> Mask:
+def _mask_members(snapshot: ProviderSnapshot, aggregates: Iterable[str], through_root: bool) -> Mask:
     mask = np.zeros(len(snapshot), np.bool_)
     for aggregate in aggregates:
         rows = snapshot.aggregates.get(aggregate)
@@ -106,7 +106,7 @@ def _members(snapshot: Snapshot, aggregates: Iterable[str], through_root: bool) 
     return mask | mask[snapshot.root] if through_root and not snapshot.flat else mask
 
 
-def _in_tree(snapshot: Snapshot, uuid: str) -> Mask:
+def _mask_tree(snapshot: ProviderSnapshot, uuid: str) -> Mask:
     row = snapshot.row_of_uuid.get(uuid)
     if row is None:
         return np.zeros(len(snapshot), np.bool_)

@@ -57,7 +57,7 @@ class ProviderInfo:
 
 
 @dataclass(frozen=True, slots=True)
-class Column:
+class InventoryColumn:
     """The inventories of one resource class: `rows` in ascending order, and their values. free = capacity - used."""
 
     rows: Rows
@@ -77,7 +77,7 @@ class Column:
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class ProviderSnapshot:
     """An immutable copy of all resource providers, as arrays with one element (row) per provider.
 
     root and parent: the row of each provider's root and parent, -1 for no parent. trait_bits: a trait's position in
@@ -92,7 +92,7 @@ class Snapshot:
     alive: Mask
     row_of: dict[int, int]
     row_of_uuid: dict[str, int]
-    columns: dict[int, Column]
+    columns: dict[int, InventoryColumn]
     trait_bits: dict[int, int]
     trait_words: list[Words]
     aggregates: dict[str, Rows]
@@ -104,10 +104,12 @@ class Snapshot:
         return len(self.info)
 
 
-def make_column(rows: Rows, capacity: Ints, used: Ints, min_unit: Ints, max_unit: Ints, step_size: Ints) -> Column:
+def build_column(
+    rows: Rows, capacity: Ints, used: Ints, min_unit: Ints, max_unit: Ints, step_size: Ints
+) -> InventoryColumn:
     """Create the inventory table of one resource class, from arrays in ascending order of provider rows."""
     any_rows = len(rows) > 0
-    return Column(
+    return InventoryColumn(
         rows,
         capacity,
         capacity - used,
@@ -120,15 +122,15 @@ def make_column(rows: Rows, capacity: Ints, used: Ints, min_unit: Ints, max_unit
     )
 
 
-def empty() -> Snapshot:
+def create_empty() -> ProviderSnapshot:
     """Return a snapshot without providers."""
     rows = np.zeros(0, np.int32)
-    return Snapshot(
+    return ProviderSnapshot(
         [], np.zeros(0, np.int64), rows, rows, rows, np.zeros(0, np.bool_), {}, {}, {}, {}, [], {}, 0, True, []
     )
 
 
-def capacity_and_used(snapshot: Snapshot, row: int, class_id: int) -> tuple[int, int]:
+def get_capacity_and_used(snapshot: ProviderSnapshot, row: int, class_id: int) -> tuple[int, int]:
     """Return the capacity and the used amount of a provider's inventory of a class, which must exist."""
     column = snapshot.columns[class_id]
     at = int(np.searchsorted(column.rows, row))
@@ -136,13 +138,13 @@ def capacity_and_used(snapshot: Snapshot, row: int, class_id: int) -> tuple[int,
     return capacity, capacity - int(column.free[at])
 
 
-def checksum(snapshot: Snapshot) -> tuple[int, int, int]:
+def compute_checksum(snapshot: ProviderSnapshot) -> tuple[int, int, int]:
     """Return (provider count, sum of generations, sum of `used`), to compare with the same sums in the database."""
     generations = int(snapshot.generation[snapshot.alive].sum())
     return snapshot.provider_count, generations, sum(int(column.used.sum()) for column in snapshot.columns.values())
 
 
-def memory_size(snapshot: Snapshot) -> int:
+def compute_memory_size(snapshot: ProviderSnapshot) -> int:
     """Return the size of all arrays in bytes."""
     arrays: list[npt.NDArray[Any]] = [
         snapshot.generation,

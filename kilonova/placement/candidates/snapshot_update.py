@@ -13,15 +13,15 @@ from itertools import chain
 import numpy as np
 
 from kilonova.placement.candidates.snapshot import (
-    Column,
     Ints,
+    InventoryColumn,
     ProviderInfo,
     ProviderRecord,
+    ProviderSnapshot,
     Rows,
-    Snapshot,
     Words,
-    empty,
-    make_column,
+    build_column,
+    create_empty,
 )
 
 Usage = tuple[int, Mapping[int, int]]
@@ -30,12 +30,12 @@ Usage = tuple[int, Mapping[int, int]]
 _WORD = 64  # bits
 
 
-def build(providers: Iterable[ProviderRecord]) -> Snapshot:
+def build(providers: Iterable[ProviderRecord]) -> ProviderSnapshot:
     """Return a snapshot of these providers. Trees must be complete."""
-    return replace_trees(empty(), list(providers), ())
+    return replace_trees(create_empty(), list(providers), ())
 
 
-def with_usage(snapshot: Snapshot, usages: Mapping[int, Usage]) -> Snapshot:
+def update_usage(snapshot: ProviderSnapshot, usages: Mapping[int, Usage]) -> ProviderSnapshot:
     """Return a snapshot with new generations and `used` values, given by provider id. Unknown ids are ignored."""
     rows = [(snapshot.row_of[id_], usage) for id_, usage in usages.items() if id_ in snapshot.row_of]
     if not rows:
@@ -53,11 +53,11 @@ def with_usage(snapshot: Snapshot, usages: Mapping[int, Usage]) -> Snapshot:
     for class_id, (at, amounts) in by_class.items():
         column = columns.get(class_id)
         if column is not None:
-            columns[class_id] = _with_used(column, at, amounts)
+            columns[class_id] = _update_used(column, at, amounts)
     return replace(snapshot, generation=generation, columns=columns, encoded_summaries=summaries)
 
 
-def _with_used(column: Column, rows: list[int], amounts: list[int]) -> Column:
+def _update_used(column: InventoryColumn, rows: list[int], amounts: list[int]) -> InventoryColumn:
     free = column.free.copy()
     positions = np.searchsorted(column.rows, rows)
     for position, row, amount in zip(positions.tolist(), rows, amounts, strict=True):
@@ -66,7 +66,9 @@ def _with_used(column: Column, rows: list[int], amounts: list[int]) -> Column:
     return replace(column, free=free)
 
 
-def replace_trees(snapshot: Snapshot, trees: Sequence[ProviderRecord], deleted: Iterable[int]) -> Snapshot:
+def replace_trees(
+    snapshot: ProviderSnapshot, trees: Sequence[ProviderRecord], deleted: Iterable[int]
+) -> ProviderSnapshot:
     """Return a snapshot in which `trees` (complete trees, in any order) replace their providers' old records.
 
     deleted: ids of providers that no longer exist. If a provider has left a tree, that tree must be passed too.
@@ -76,9 +78,9 @@ def replace_trees(snapshot: Snapshot, trees: Sequence[ProviderRecord], deleted: 
     added: list[tuple[ProviderRecord, int, int]] = []  # record, row of parent in the new tree (relative), subtree size
     bases: list[int] = []
     length = len(snapshot)
-    for tree in _ordered_trees(trees):
+    for tree in _order_trees(trees):
         rows = [snapshot.row_of.get(record.id) for record, _, _ in tree]
-        if _same_shape(snapshot, tree, rows):
+        if _has_same_shape(snapshot, tree, rows):
             edited.update((row, record) for row, (record, _, _) in zip(rows, tree, strict=True) if row is not None)
             continue
         for row in rows:
@@ -91,17 +93,17 @@ def replace_trees(snapshot: Snapshot, trees: Sequence[ProviderRecord], deleted: 
     return _edit_in_place(snapshot, edited) if edited else snapshot
 
 
-def _edit_in_place(old: Snapshot, edited: dict[int, ProviderRecord]) -> Snapshot:
+def _edit_in_place(old: ProviderSnapshot, edited: dict[int, ProviderRecord]) -> ProviderSnapshot:
     """Return a snapshot with the same rows, of which those in `edited` have new records."""
     by_id = {record.id: record for record in edited.values()}
     info, summaries, generation = old.info.copy(), old.encoded_summaries.copy(), old.generation.copy()
     for row, record in edited.items():
-        info[row], summaries[row], generation[row] = _info(record, by_id), None, record.generation
+        info[row], summaries[row], generation[row] = _build_info(record, by_id), None, record.generation
     dropped = np.fromiter(edited, np.int32, len(edited))
     before = [known for row in edited if (known := old.info[row]) is not None]
     bits, words = old.trait_bits, old.trait_words
     if any(known.traits != record.traits for known, record in zip(before, edited.values(), strict=True)):
-        bits, words = _traits(old, dropped, edited, len(old))
+        bits, words = _update_traits(old, dropped, edited, len(old))
     return replace(
         old,
         info=info,
@@ -109,22 +111,22 @@ def _edit_in_place(old: Snapshot, edited: dict[int, ProviderRecord]) -> Snapshot
         generation=generation,
         trait_bits=bits,
         trait_words=words,
-        columns=_columns(old, dropped, edited),
-        aggregates=_aggregates(old, dropped, edited),
+        columns=_update_columns(old, dropped, edited),
+        aggregates=_update_aggregates(old, dropped, edited),
     )
 
 
 def _rebuild_rows(
-    old: Snapshot,
+    old: ProviderSnapshot,
     dead: set[int],
     edited: dict[int, ProviderRecord],
     added: list[tuple[ProviderRecord, int, int]],
     bases: list[int],
-) -> Snapshot:
+) -> ProviderSnapshot:
     length, total = len(old), len(old) + len(added)
     written = dict(edited)
     written.update((length + n, record) for n, (record, _, _) in enumerate(added))
-    row_of, row_of_uuid = _index(old, dead, written)
+    row_of, row_of_uuid = _update_indexes(old, dead, written)
     info: list[ProviderInfo | None] = [*old.info, *([None] * len(added))]
     generation = np.concatenate([old.generation, np.zeros(len(added), np.int64)])
     alive = np.concatenate([old.alive, np.ones(len(added), np.bool_)])
@@ -132,7 +134,7 @@ def _rebuild_rows(
         info[row], alive[row], generation[row] = None, False, 0
     by_id = {record.id: record for record in written.values()}
     for row, record in written.items():
-        info[row] = _info(record, by_id)
+        info[row] = _build_info(record, by_id)
         generation[row] = record.generation
     base = np.array(bases, np.int32)
     relative = np.array([parent for _, parent, _ in added], np.int32)
@@ -140,10 +142,10 @@ def _rebuild_rows(
     for row in (*dead, *edited):
         summaries[row] = None
     dropped = np.fromiter(chain(dead, edited), np.int32, len(dead) + len(edited))
-    bits, words = _traits(old, dropped, written, total)
+    bits, words = _update_traits(old, dropped, written, total)
     count = int(alive.sum())
     root = np.concatenate([old.root, base])
-    return Snapshot(
+    return ProviderSnapshot(
         info=info,
         generation=generation,
         root=root,
@@ -152,18 +154,18 @@ def _rebuild_rows(
         alive=alive,
         row_of=row_of,
         row_of_uuid=row_of_uuid,
-        columns=_columns(old, dropped, written),
+        columns=_update_columns(old, dropped, written),
         trait_bits=bits,
         trait_words=words,
-        aggregates=_aggregates(old, dropped, written),
+        aggregates=_update_aggregates(old, dropped, written),
         provider_count=count,
         flat=int((root[alive] == np.nonzero(alive)[0]).sum()) == count,
         encoded_summaries=summaries,
     )
 
 
-def _index(
-    old: Snapshot, dead: set[int], written: Mapping[int, ProviderRecord]
+def _update_indexes(
+    old: ProviderSnapshot, dead: set[int], written: Mapping[int, ProviderRecord]
 ) -> tuple[dict[int, int], dict[str, int]]:
     row_of, row_of_uuid = old.row_of.copy(), old.row_of_uuid.copy()
     for row in dead:
@@ -177,7 +179,7 @@ def _index(
     return row_of, row_of_uuid
 
 
-def _info(record: ProviderRecord, by_id: Mapping[int, ProviderRecord]) -> ProviderInfo:
+def _build_info(record: ProviderRecord, by_id: Mapping[int, ProviderRecord]) -> ProviderInfo:
     parent = by_id.get(record.parent_id) if record.parent_id is not None else None
     root = by_id.get(record.root_id, record)
     return ProviderInfo(
@@ -196,7 +198,7 @@ def _info(record: ProviderRecord, by_id: Mapping[int, ProviderRecord]) -> Provid
 # -- trees ------------------------------------------------------------------------------------------------------
 
 
-def _ordered_trees(providers: Sequence[ProviderRecord]) -> list[list[tuple[ProviderRecord, int, int]]]:
+def _order_trees(providers: Sequence[ProviderRecord]) -> list[list[tuple[ProviderRecord, int, int]]]:
     """Return each tree in pre-order, as (record, parent's index or -1, subtree size). Siblings sort by id."""
     children: dict[int, list[ProviderRecord]] = {}
     roots: list[ProviderRecord] = []
@@ -205,10 +207,10 @@ def _ordered_trees(providers: Sequence[ProviderRecord]) -> list[list[tuple[Provi
             roots.append(record)
         else:
             children.setdefault(record.parent_id, []).append(record)
-    return [[(root, -1, 1)] if root.id not in children else _pre_order(root, children) for root in roots]
+    return [[(root, -1, 1)] if root.id not in children else _walk_pre_order(root, children) for root in roots]
 
 
-def _pre_order(
+def _walk_pre_order(
     root: ProviderRecord, children: Mapping[int, list[ProviderRecord]]
 ) -> list[tuple[ProviderRecord, int, int]]:
     order: list[tuple[ProviderRecord, int]] = []
@@ -225,7 +227,9 @@ def _pre_order(
     return [(record, parent, size) for (record, parent), size in zip(order, sizes, strict=True)]
 
 
-def _same_shape(snapshot: Snapshot, tree: list[tuple[ProviderRecord, int, int]], rows: list[int | None]) -> bool:
+def _has_same_shape(
+    snapshot: ProviderSnapshot, tree: list[tuple[ProviderRecord, int, int]], rows: list[int | None]
+) -> bool:
     """Return whether the snapshot has the same providers in the same positions of this tree.
 
     UUIDs are compared as well, because a restored database may have given an id to another provider.
@@ -245,31 +249,35 @@ def _same_shape(snapshot: Snapshot, tree: list[tuple[ProviderRecord, int, int]],
 # -- columns, traits, aggregates ----------------------------------------------------------------------------------
 
 
-def _columns(old: Snapshot, dropped: Rows, written: Mapping[int, ProviderRecord]) -> dict[int, Column]:
+def _update_columns(
+    old: ProviderSnapshot, dropped: Rows, written: Mapping[int, ProviderRecord]
+) -> dict[int, InventoryColumn]:
     fresh: dict[int, list[tuple[int, int, int, int, int, int]]] = {}
     for row, record in sorted(written.items()):
         for class_id, numbers in record.inventories.items():
             fresh.setdefault(class_id, []).append((row, *numbers))
     columns = dict(old.columns)
-    for class_id in {id_ for info in _info_of(old, dropped) for id_ in info.classes} | fresh.keys():
-        column = _column(columns.pop(class_id, None), dropped, fresh.get(class_id))
+    for class_id in {id_ for info in _list_info(old, dropped) for id_ in info.classes} | fresh.keys():
+        column = _update_column(columns.pop(class_id, None), dropped, fresh.get(class_id))
         if len(column.rows):
             columns[class_id] = column
     return columns
 
 
-def _info_of(old: Snapshot, rows: Rows) -> list[ProviderInfo]:
+def _list_info(old: ProviderSnapshot, rows: Rows) -> list[ProviderInfo]:
     return [info for row in rows.tolist() if (info := old.info[row]) is not None]
 
 
-def _column(old: Column | None, dropped: Rows, fresh: list[tuple[int, int, int, int, int, int]] | None) -> Column:
+def _update_column(
+    old: InventoryColumn | None, dropped: Rows, fresh: list[tuple[int, int, int, int, int, int]] | None
+) -> InventoryColumn:
     if old is not None and len(dropped):
-        positions = _positions(old.rows, dropped)
+        positions = _find_positions(old.rows, dropped)
         if fresh is not None and np.array_equal(np.sort(old.rows[positions]), [numbers[0] for numbers in fresh]):
-            return _with_new_values(old, np.sort(positions), np.array(fresh, np.int64))
+            return _replace_values(old, np.sort(positions), np.array(fresh, np.int64))
         kept = np.ones(len(old.rows), np.bool_)
         kept[positions] = False
-        old = make_column(
+        old = build_column(
             old.rows[kept],
             old.capacity[kept],
             old.used[kept],
@@ -284,7 +292,7 @@ def _column(old: Column | None, dropped: Rows, fresh: list[tuple[int, int, int, 
     rows = block[:, 0].astype(np.int32)
     parts = [np.ascontiguousarray(block[:, n]) for n in range(1, 6)]
     if old is None:
-        return make_column(rows, *parts)
+        return build_column(rows, *parts)
     rows = np.concatenate([old.rows, rows])
     whole = [
         np.concatenate(pair)
@@ -293,26 +301,26 @@ def _column(old: Column | None, dropped: Rows, fresh: list[tuple[int, int, int, 
     if len(old.rows) and rows[len(old.rows)] < rows[len(old.rows) - 1]:
         order = np.argsort(rows, kind="stable")
         rows, whole = rows[order], [part[order] for part in whole]
-    return make_column(rows, *whole)
+    return build_column(rows, *whole)
 
 
-def _with_new_values(old: Column, positions: Ints, block: Ints) -> Column:
+def _replace_values(old: InventoryColumn, positions: Ints, block: Ints) -> InventoryColumn:
     """Return a column for the same rows, with the values of `block` at `positions`."""
     parts = [part.copy() for part in (old.capacity, old.used, old.min_unit, old.max_unit, old.step_size)]
     for n, part in enumerate(parts, 1):
         part[positions] = block[:, n]
-    return make_column(old.rows, *parts)
+    return build_column(old.rows, *parts)
 
 
-def _positions(rows: Rows, targets: Rows) -> Ints:
+def _find_positions(rows: Rows, targets: Rows) -> Ints:
     """Return the positions of the `targets` in an ascending array of rows; missing targets are omitted."""
     positions: Ints = np.searchsorted(rows, targets)
     present: Ints = positions[rows[np.minimum(positions, len(rows) - 1)] == targets]
     return present
 
 
-def _traits(
-    old: Snapshot, dropped: Rows, written: Mapping[int, ProviderRecord], total: int
+def _update_traits(
+    old: ProviderSnapshot, dropped: Rows, written: Mapping[int, ProviderRecord], total: int
 ) -> tuple[dict[int, int], list[Words]]:
     bits = old.trait_bits
     unknown = {trait for record in written.values() for trait in record.traits} - bits.keys()
@@ -330,13 +338,13 @@ def _traits(
         if record.traits:
             groups.setdefault(record.traits, []).append(row)
     for traits, rows in groups.items():
-        masks[traits] = word_masks(bits, traits)
+        masks[traits] = to_word_masks(bits, traits)
         for at, mask in masks[traits]:
             words[at][rows] = mask
     return bits, words
 
 
-def word_masks(bits: Mapping[int, int], traits: Iterable[int]) -> list[tuple[int, int]]:
+def to_word_masks(bits: Mapping[int, int], traits: Iterable[int]) -> list[tuple[int, int]]:
     """Convert a set of trait ids to (index of 64-bit word, bit mask) pairs. `bits` must contain each trait."""
     masks: dict[int, int] = {}
     for trait in traits:
@@ -345,13 +353,13 @@ def word_masks(bits: Mapping[int, int], traits: Iterable[int]) -> list[tuple[int
     return sorted(masks.items())
 
 
-def _aggregates(old: Snapshot, dropped: Rows, written: Mapping[int, ProviderRecord]) -> dict[str, Rows]:
+def _update_aggregates(old: ProviderSnapshot, dropped: Rows, written: Mapping[int, ProviderRecord]) -> dict[str, Rows]:
     fresh: dict[str, list[int]] = {}
     for row, record in written.items():
         for aggregate in record.aggregates:
             fresh.setdefault(aggregate, []).append(row)
     members = dict(old.aggregates)
-    for aggregate in {name for info in _info_of(old, dropped) for name in info.aggregates} | fresh.keys():
+    for aggregate in {name for info in _list_info(old, dropped) for name in info.aggregates} | fresh.keys():
         rows = members.pop(aggregate, None)
         if rows is not None and len(dropped):
             rows = rows[~np.isin(rows, dropped)]

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kilonova.placement.candidates.problem import Problem
+from kilonova.placement.candidates.problem import SearchSpace
 
 
-class Subtrees:
+class SubtreeConditions:
     """The same_subtree conditions of one search. `suffixes` and `rows` are in the order in which it assigns slots."""
 
-    def __init__(self, problem: Problem, suffixes: Sequence[str], rows: Sequence[Sequence[int]]) -> None:
+    def __init__(self, problem: SearchSpace, suffixes: Sequence[str], rows: Sequence[Sequence[int]]) -> None:
         self._size, self._parent = problem.snapshot.subtree_size, problem.snapshot.parent
         self._conditions: list[_SubtreeCondition] = []
         self._at_depth: dict[int, list[_SubtreeCondition]] = {}
@@ -62,7 +62,7 @@ class Subtrees:
         for condition in self._at_depth.get(depth, ()):
             condition.ranges.pop()
 
-    def state(self, depth: int) -> tuple[tuple[int, int] | None, ...]:
+    def get_state_key(self, depth: int) -> tuple[tuple[int, int] | None, ...]:
         """Return the part of the current state on which the slots from `depth` on depend."""
         return tuple(
             condition.ranges[-1] if condition.ranges and condition.last_depth >= depth else None

@@ -16,7 +16,7 @@ from kilonova.placement.store.schema import AGGREGATE_LENGTH, provider_aggregate
 from kilonova.placement.store.transactions import Transaction
 from kilonova.sql.connection import Connection
 
-_OF = (
+_FOR_PROVIDER = (
     sa.select(provider_aggregates.c.aggregate)
     .where(provider_aggregates.c.provider_id == sa.bindparam("p"))
     .order_by(provider_aggregates.c.aggregate)
@@ -27,7 +27,7 @@ _REMOVE = sa.delete(provider_aggregates).where(
 )
 
 
-def identity(text: str) -> str:
+def to_stored_uuid(text: str) -> str:
     """Return an aggregate UUID in the form in which it is stored and compared, which is normally as sent.
 
     Only forms longer than a UUID with hyphens, such as `urn:uuid:…`, are normalized.
@@ -35,9 +35,9 @@ def identity(text: str) -> str:
     return text if len(text) <= AGGREGATE_LENGTH else ids.canonical_uuid(text)
 
 
-def of(connection: Connection, provider_id: int) -> list[str]:
+def list_for_provider(connection: Connection, provider_id: int) -> list[str]:
     """Return the provider's aggregates, sorted."""
-    return list(connection.execute(_OF, {"p": provider_id}).scalars())
+    return list(connection.execute(_FOR_PROVIDER, {"p": provider_id}).scalars())
 
 
 def replace(
@@ -54,7 +54,7 @@ def replace(
         row = providers.lock(transaction, uuid)
         transaction.touch(row.id)
         new_generation = int(row.generation)
-    current = set(of(transaction.connection, row.id))
+    current = set(list_for_provider(transaction.connection, row.id))
     removed, added = sorted(current - set(requested)), sorted(set(requested) - current)
     if removed:
         transaction.connection.execute(_REMOVE, [{"p": row.id, "a": aggregate} for aggregate in removed])

@@ -101,7 +101,7 @@ _USED = (
     .where(inventories.c.provider_id == sa.bindparam("p"))
     .order_by(inventories.c.class_id)
 )
-_KEPT = (
+_PROJECT_SUMS = (
     sa.select(consumer_types.c.name, sums.c.class_id, resource_classes.c.name, sa.func.sum(_used))
     .select_from(sums)
     .outerjoin(resource_classes, resource_classes.c.id == sums.c.class_id)
@@ -111,10 +111,10 @@ _KEPT = (
     .having(sa.func.sum(_used) != 0)
     .order_by(sums.c.class_id)
 )
-_KEPT_OF_USER = _KEPT.where(sums.c.user_id == sa.bindparam("user"))
+_USER_SUMS = _PROJECT_SUMS.where(sums.c.user_id == sa.bindparam("user"))
 
 
-def of_consumer(connection: Connection, uuid: str) -> Consumer | None:
+def get_consumer(connection: Connection, uuid: str) -> Consumer | None:
     """Read a consumer with its allocations; None if it has none."""
     consumer: Consumer | None = None
     by_provider: dict[str, ProviderAllocation] = {}
@@ -138,7 +138,7 @@ def of_consumer(connection: Connection, uuid: str) -> Consumer | None:
     return consumer
 
 
-def of_provider(connection: Connection, provider_id: int) -> list[ConsumerAllocation]:
+def list_for_provider(connection: Connection, provider_id: int) -> list[ConsumerAllocation]:
     """Read all allocations from a provider, by consumer."""
     by_consumer: dict[str, ConsumerAllocation] = {}
     for uuid, generation, updated_at, class_name, used in connection.execute(_OF_PROVIDER, {"p": provider_id}):
@@ -147,15 +147,15 @@ def of_provider(connection: Connection, provider_id: int) -> list[ConsumerAlloca
     return list(by_consumer.values())
 
 
-def provider_usage(connection: Connection, provider_id: int) -> dict[str, int]:
+def get_provider_usage(connection: Connection, provider_id: int) -> dict[str, int]:
     """Return the amounts in use by class, for all inventories of a provider."""
     return {row.name: row.used for row in connection.execute(_USED, {"p": provider_id})}
 
 
-def project_usages(connection: Connection, project: str, user: str | None) -> dict[str, Usage]:
+def get_project_usages(connection: Connection, project: str, user: str | None) -> dict[str, Usage]:
     """Return the usage of a project, or of one of its users, by consumer type."""
     by_type: dict[str, Usage] = {}
-    statement = _KEPT if user is None else _KEPT_OF_USER
+    statement = _PROJECT_SUMS if user is None else _USER_SUMS
     for type_, class_id, class_name, used in connection.execute(statement, {"project": project, "user": user}):
         name = type_ or UNKNOWN_TYPE
         if class_id == CONSUMERS:
@@ -165,7 +165,7 @@ def project_usages(connection: Connection, project: str, user: str | None) -> di
     return by_type
 
 
-def merged(usages: Sequence[Usage]) -> Usage:
+def sum_usages(usages: Sequence[Usage]) -> Usage:
     """Add up several usages."""
     resources: dict[str, int] = {}
     for usage in usages:

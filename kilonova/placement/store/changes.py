@@ -104,19 +104,19 @@ def append(connection: Connection, touched: Mapping[int, ChangeKind], *, keep: i
     return int(slot)
 
 
-def total(connection: Connection) -> int:
+def read_total(connection: Connection) -> int:
     """Return the sum of all revision counters, which is the number of transactions logged so far."""
     return int(connection.execute(_TOTAL).scalar_one() or 0)
 
 
-def revisions(connection: Connection) -> dict[int, int]:
+def read_revisions(connection: Connection) -> dict[int, int]:
     """Return the current revision of each slot, read in one statement."""
     return {row.slot: row.revision for row in connection.execute(_REVISIONS)}
 
 
-def since(connection: Connection, position: Mapping[int, int]) -> Delta:
+def read_since(connection: Connection, position: Mapping[int, int]) -> Delta:
     """Read the changes since `position`, an earlier result of `read_revisions`."""
-    current = revisions(connection)
+    current = read_revisions(connection)
     touched: dict[int, ChangeKind] = {}
     complete = True
     for slot, revision in current.items():
@@ -131,7 +131,7 @@ def since(connection: Connection, position: Mapping[int, int]) -> Delta:
     return Delta(current, touched, complete)
 
 
-def merged(parts: Iterable[Mapping[int, ChangeKind]]) -> dict[int, ChangeKind]:
+def merge_changes(parts: Iterable[Mapping[int, ChangeKind]]) -> dict[int, ChangeKind]:
     """Combine the changes of several transactions."""
     touched: dict[int, ChangeKind] = {}
     for part in parts:

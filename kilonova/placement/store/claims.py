@@ -20,13 +20,19 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.placement.errors import BadRequest, ConsumerGenerationConflict, NoRoom, NoSuch, Refused
+from kilonova.placement.errors import (
+    BadRequest,
+    CapacityExceeded,
+    ConsumerGenerationConflict,
+    ObjectNotFound,
+    StateConflict,
+)
 from kilonova.placement.metrics import CLAIMS
 from kilonova.placement.store.changes import ChangeKind
-from kilonova.placement.store.names import Names, class_ids, consumer_type_id, is_custom
+from kilonova.placement.store.names import NameTables, ensure_consumer_type, is_custom, read_class_ids
 from kilonova.placement.store.project_usages import CONSUMERS, Owner
 from kilonova.placement.store.schema import allocations, consumers, inventories, resource_classes, resource_providers
-from kilonova.placement.store.transactions import Race, Transaction, Writer, inserted, matched
+from kilonova.placement.store.transactions import Transaction, TransactionRace, Writer, execute_and_count, insert_row
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,7 +166,12 @@ _USAGE_STATEMENTS: dict[int, sa.Update] = {}
 
 
 def write(
-    writer: Writer, names: Names, claims: Sequence[Claim], *, known: Mapping[str, int], incomplete: IncompleteConsumer
+    writer: Writer,
+    names: NameTables,
+    claims: Sequence[Claim],
+    *,
+    known: Mapping[str, int],
+    incomplete: IncompleteConsumer,
 ) -> None:
     """Replace the allocations of several consumers in one transaction.
 
@@ -188,8 +199,8 @@ def release(writer: Writer, consumer: str) -> None:
     def work(transaction: Transaction) -> None:
         locked = _lock_consumer(transaction, Claim(consumer, {}))
         if not locked.allocations:
-            raise NoSuch(f"No allocations for consumer '{consumer}'")
-        for provider_id, changes in sorted(_usage_changes([locked], _NO_IDS).items()):
+            raise ObjectNotFound(f"No allocations for consumer '{consumer}'")
+        for provider_id, changes in sorted(_compute_usage_changes([locked], _NO_IDS).items()):
             transaction.connection.execute(_LOCK, {"p": provider_id})
             _change_usage(transaction, provider_id, changes)
         _write_allocations(transaction, locked, _NO_IDS, IncompleteConsumer())
@@ -199,7 +210,7 @@ def release(writer: Writer, consumer: str) -> None:
 
 def apply(
     transaction: Transaction,
-    names: Names,
+    names: NameTables,
     claims: Sequence[Claim],
     known: Mapping[str, int],
     incomplete: IncompleteConsumer,
@@ -211,20 +222,24 @@ def apply(
     The transaction must do nothing else, or already hold all locks. assume_new: insert consumers that must not exist
     without looking them up; raises _ConsumerExists if one does.
     """
-    ids = _Ids(_providers(transaction, claims, known), _classes(transaction, claims, names), names.type_ids)
+    ids = _Ids(
+        _look_up_providers(transaction, claims, known), _look_up_classes(transaction, claims, names), names.type_ids
+    )
     locked = [
         _insert_consumer(transaction, claim, ids, incomplete)
         if assume_new and claim.compare and claim.generation is None and claim.has_amounts
         else _lock_consumer(transaction, claim)
-        for claim in _sorted(claims)
+        for claim in _sort_claims(claims)
     ]
     claimed = {id_: uuid for uuid, id_ in ids.providers.items()}
-    for provider_id, changes in sorted(_usage_changes(locked, ids).items()):
+    for provider_id, changes in sorted(_compute_usage_changes(locked, ids).items()):
         if (
-            matched(_INCREMENT_GENERATION, transaction.connection, {"p": provider_id, "u": claimed.get(provider_id)})
+            execute_and_count(
+                _INCREMENT_GENERATION, transaction.connection, {"p": provider_id, "u": claimed.get(provider_id)}
+            )
             != 1
         ):
-            raise Race  # deleted, and maybe created again with another id: the retry looks it up
+            raise TransactionRace  # deleted, and maybe created again with another id: the retry looks it up
         _change_usage(transaction, provider_id, changes)
     for consumer in locked:
         _write_allocations(transaction, consumer, ids, incomplete)
@@ -232,14 +247,14 @@ def apply(
 
 def lock_consumers(transaction: Transaction, claims: Sequence[Claim]) -> list[LockedConsumer]:
     """Lock the consumers of the claims, in the order of their uuids, and check their generations."""
-    return [_lock_consumer(transaction, claim) for claim in _sorted(claims)]
+    return [_lock_consumer(transaction, claim) for claim in _sort_claims(claims)]
 
 
-def _sorted(claims: Sequence[Claim]) -> list[Claim]:
+def _sort_claims(claims: Sequence[Claim]) -> list[Claim]:
     return sorted(claims, key=lambda claim: claim.consumer)
 
 
-def _providers(transaction: Transaction, claims: Sequence[Claim], known: Mapping[str, int]) -> dict[str, int]:
+def _look_up_providers(transaction: Transaction, claims: Sequence[Claim], known: Mapping[str, int]) -> dict[str, int]:
     requested = {uuid for claim in claims for uuid in claim.amounts}
     id_map = {uuid: known[uuid] for uuid in requested if uuid in known}
     missing = sorted(requested - id_map.keys())
@@ -251,12 +266,12 @@ def _providers(transaction: Transaction, claims: Sequence[Claim], known: Mapping
     return id_map
 
 
-def _classes(transaction: Transaction, claims: Sequence[Claim], names: Names) -> dict[str, int]:
+def _look_up_classes(transaction: Transaction, claims: Sequence[Claim], names: NameTables) -> dict[str, int]:
     """Return the ids of the requested classes. Only custom ones are queried, since standard ones never change."""
     requested = {name: claim.consumer for claim in claims for amounts in claim.amounts.values() for name in amounts}
     id_map = {name: names.class_ids[name] for name in requested if name in names.class_ids and not is_custom(name)}
     if len(id_map) < len(requested):
-        id_map |= class_ids(transaction.connection, requested.keys() - id_map.keys())
+        id_map |= read_class_ids(transaction.connection, requested.keys() - id_map.keys())
     for name, consumer in requested.items():
         if name not in id_map:
             start = f"Unable to allocate inventory for consumer {consumer}"
@@ -269,18 +284,20 @@ def _lock_consumer(transaction: Transaction, claim: Claim) -> LockedConsumer:
     row = transaction.connection.execute(_LOCK_CONSUMER, {"u": claim.consumer}).first()
     actual = None if row is None else row.generation
     if claim.compare and claim.generation != actual:
-        raise ConsumerGenerationConflict(uuid=claim.consumer, given=_or_null(claim.generation), actual=_or_null(actual))
+        raise ConsumerGenerationConflict(
+            uuid=claim.consumer, given=_format_generation(claim.generation), actual=_format_generation(actual)
+        )
     if row is None:
         return LockedConsumer(claim, None, ())
     owner = Owner(row.project_id, row.user_id, row.consumer_type_id or 0)
     return LockedConsumer(claim, row.id, transaction.connection.execute(_ALLOCATIONS, {"c": row.id}).all(), owner=owner)
 
 
-def _or_null(generation: int | None) -> str:
+def _format_generation(generation: int | None) -> str:
     return "null" if generation is None else str(generation)
 
 
-def _usage_changes(locked: Sequence[LockedConsumer], ids: _Ids) -> dict[int, dict[int, _UsageChange]]:
+def _compute_usage_changes(locked: Sequence[LockedConsumer], ids: _Ids) -> dict[int, dict[int, _UsageChange]]:
     """Return the net changes by provider id and class id."""
     changes: dict[int, dict[int, _UsageChange]] = {}
     for consumer in locked:
@@ -299,12 +316,12 @@ def _change_usage(transaction: Transaction, provider_id: int, changes: Mapping[i
     for n, (class_id, change) in enumerate(sorted(changes.items())):
         parameters |= {f"c{n}": class_id, f"d{n}": change.delta}
         parameters |= {f"l{n}": change.smallest, f"h{n}": change.largest, f"g{n}": change.divisor}
-    if matched(_usage_statement(len(changes)), transaction.connection, parameters) != len(changes):
+    if execute_and_count(_get_usage_statement(len(changes)), transaction.connection, parameters) != len(changes):
         _raise_reason(transaction, provider_id, changes)
     transaction.touch(provider_id, ChangeKind.USAGE)
 
 
-def _usage_statement(count: int) -> sa.Update:
+def _get_usage_statement(count: int) -> sa.Update:
     """Return the cached conditional UPDATE statement for `count` resource classes."""
     statement = _USAGE_STATEMENTS.get(count)
     if statement is None:
@@ -350,21 +367,21 @@ def _raise_reason(transaction: Transaction, provider_id: int, changes: Mapping[i
     )
     names = {row.id: row.name for row in transaction.connection.execute(_CLASS_NAMES, {"ids": list(changes)})}
     if len(names) < len(changes):
-        raise Race  # a class was deleted since its id was looked up
+        raise TransactionRace  # a class was deleted since its id was looked up
     for class_id, change in sorted(changes.items()):
         about = f"'{names[class_id]}' on resource provider '{uuid}'"
         row = rows.get(class_id)
         if row is None:
-            raise Refused(f"Unable to allocate inventory: Inventory for {about} invalid.")
+            raise StateConflict(f"Unable to allocate inventory: Inventory for {about} invalid.")
         broken = change.largest and (
             change.smallest < row.min_unit or change.largest > row.max_unit or change.divisor % row.step_size != 0
         )
         start = f"Unable to allocate inventory: Unable to create allocation for {about}. The requested amount would"
         if broken:
-            raise Refused(f"{start} violate inventory constraints.")
+            raise StateConflict(f"{start} violate inventory constraints.")
         if change.delta > 0 and row.used + change.delta > row.capacity:
-            raise NoRoom(f"{start} exceed the capacity.")
-    raise Race  # a concurrent change has removed the cause
+            raise CapacityExceeded(f"{start} exceed the capacity.")
+    raise TransactionRace  # a concurrent change has removed the cause
 
 
 def _write_allocations(
@@ -382,10 +399,10 @@ def _write_allocations(
             connection.execute(_DELETE_CONSUMER, {"i": consumer_id})
         return
     if consumer_id is None or owner is None:
-        row = _consumer_row(transaction, claim, ids, incomplete)
-        consumer_id, owner = inserted(_INSERT_CONSUMER, connection, row), _owner(row)
+        row = _build_consumer_row(transaction, claim, ids, incomplete)
+        consumer_id, owner = insert_row(_INSERT_CONSUMER, connection, row), _to_owner(row)
     elif not consumer.inserted:
-        type_id = _type_id(transaction, claim, ids)
+        type_id = _resolve_type_id(transaction, claim, ids)
         given = {"project": claim.project_id, "user": claim.user_id, "type": type_id}
         connection.execute(_UPDATE_CONSUMER, {"i": consumer_id, **given})
         owner = Owner(
@@ -417,7 +434,7 @@ def _count_usage(transaction: Transaction, owner: Owner, sign: int, amounts: Ite
         transaction.used[owner, class_id] += sign * amount
 
 
-def _owner(row: Mapping[str, Any]) -> Owner:
+def _to_owner(row: Mapping[str, Any]) -> Owner:
     return Owner(row["project_id"], row["user_id"], row["consumer_type_id"] or 0)
 
 
@@ -425,26 +442,28 @@ def _insert_consumer(
     transaction: Transaction, claim: Claim, ids: _Ids, incomplete: IncompleteConsumer
 ) -> LockedConsumer:
     """Insert a consumer; its row is locked until the transaction ends."""
-    row = _consumer_row(transaction, claim, ids, incomplete)
+    row = _build_consumer_row(transaction, claim, ids, incomplete)
     try:
-        key = inserted(_INSERT_CONSUMER, transaction.connection, row)
+        key = insert_row(_INSERT_CONSUMER, transaction.connection, row)
     except sa.exc.IntegrityError as error:
         raise _ConsumerExists from error
-    return LockedConsumer(claim, key, (), inserted=True, owner=_owner(row))
+    return LockedConsumer(claim, key, (), inserted=True, owner=_to_owner(row))
 
 
-def _consumer_row(transaction: Transaction, claim: Claim, ids: _Ids, incomplete: IncompleteConsumer) -> dict[str, Any]:
+def _build_consumer_row(
+    transaction: Transaction, claim: Claim, ids: _Ids, incomplete: IncompleteConsumer
+) -> dict[str, Any]:
     """Return the values of a new consumer's row."""
     return {
         "uuid": claim.consumer,
         "project_id": claim.project_id or incomplete.project_id,
         "user_id": claim.user_id or incomplete.user_id,
-        "consumer_type_id": _type_id(transaction, claim, ids),
+        "consumer_type_id": _resolve_type_id(transaction, claim, ids),
         "generation": 1,
     }
 
 
-def _type_id(transaction: Transaction, claim: Claim, ids: _Ids) -> int | None:
+def _resolve_type_id(transaction: Transaction, claim: Claim, ids: _Ids) -> int | None:
     if claim.consumer_type is None:
         return None
-    return consumer_type_id(transaction, ids.types, claim.consumer_type)
+    return ensure_consumer_type(transaction, ids.types, claim.consumer_type)

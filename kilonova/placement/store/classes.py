@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from kilonova.placement.errors import BadRequest, NoSuch, Refused
+from kilonova.placement.errors import BadRequest, ObjectNotFound, StateConflict
 from kilonova.placement.store.names import is_custom
 from kilonova.placement.store.schema import inventories, resource_classes
 from kilonova.placement.store.transactions import Transaction
@@ -28,7 +28,7 @@ def ensure(transaction: Transaction, name: str) -> bool:
 def create(transaction: Transaction, name: str) -> None:
     """Create a custom resource class. Raises StateConflict if it already exists."""
     if not ensure(transaction, name):
-        raise Refused(f"Conflicting resource class already exists: {name}.")
+        raise StateConflict(f"Conflicting resource class already exists: {name}.")
 
 
 def rename(transaction: Transaction, name: str, new: str) -> None:
@@ -37,9 +37,9 @@ def rename(transaction: Transaction, name: str, new: str) -> None:
     Raises ObjectNotFound for an unknown class, BadRequest for a standard class, and StateConflict if the new name
     exists.
     """
-    class_id = _custom_id(transaction, name, "update")
+    class_id = _lock_custom_class(transaction, name, "update")
     if new != name and transaction.connection.execute(_BY_NAME, {"n": new}).first() is not None:
-        raise Refused(f"Resource class already exists: {new}.")
+        raise StateConflict(f"Resource class already exists: {new}.")
     transaction.connection.execute(_RENAME, {"i": class_id, "new": new})
     _touch_providers(transaction, class_id)
     transaction.touch_names()
@@ -51,17 +51,17 @@ def delete(transaction: Transaction, name: str) -> None:
     Raises ObjectNotFound for an unknown class, BadRequest for a standard class, and StateConflict if an inventory uses
     it.
     """
-    class_id = _custom_id(transaction, name, "delete")
+    class_id = _lock_custom_class(transaction, name, "delete")
     if transaction.connection.execute(_PROVIDERS_WITH, {"i": class_id}).first() is not None:
-        raise Refused(f"Error in delete resource class: {name}. Class is in use in inventory.")
+        raise StateConflict(f"Error in delete resource class: {name}. Class is in use in inventory.")
     transaction.connection.execute(_DELETE, {"i": class_id})
     transaction.touch_names()
 
 
-def _custom_id(transaction: Transaction, name: str, verb: str) -> int:
+def _lock_custom_class(transaction: Transaction, name: str, verb: str) -> int:
     class_id = transaction.connection.execute(_BY_NAME, {"n": name}).scalar()
     if class_id is None:
-        raise NoSuch(f"No such resource class: {name}.")
+        raise ObjectNotFound(f"No such resource class: {name}.")
     if not is_custom(name):
         raise BadRequest(f"Error in {verb} resource class: Cannot {verb} standard resource class {name}.")
     return int(class_id)

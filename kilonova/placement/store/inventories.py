@@ -11,11 +11,11 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.placement.errors import BadRequest, ConcurrentUpdate, InventoryInUse, NoSuch
+from kilonova.placement.errors import BadRequest, ConcurrentUpdate, InventoryInUse, ObjectNotFound
 from kilonova.placement.store import providers
-from kilonova.placement.store.names import class_ids
+from kilonova.placement.store.names import read_class_ids
 from kilonova.placement.store.schema import inventories, resource_classes
-from kilonova.placement.store.transactions import Transaction, matched
+from kilonova.placement.store.transactions import Transaction, execute_and_count
 from kilonova.sql.connection import Connection
 
 MAX_INT = 2147483647
@@ -42,7 +42,7 @@ class Inventory:
 
 
 @dataclass(frozen=True, slots=True)
-class Stored:
+class InventoryRecord:
     """An inventory with its resource class and the amount in use, as read from the database."""
 
     class_id: int
@@ -53,7 +53,7 @@ class Stored:
 
 
 _FIELDS = ("total", "reserved", "min_unit", "max_unit", "step_size", "allocation_ratio")
-_OF = (
+_FOR_PROVIDER = (
     sa.select(
         inventories.c.class_id,
         *(inventories.c[name] for name in _FIELDS),
@@ -75,11 +75,11 @@ _UPDATE = (
 _DELETE_UNUSED = sa.delete(inventories).where(_ONE, inventories.c.used == 0)
 
 
-def of(connection: Connection, provider_id: int) -> list[Stored]:
+def list_for_provider(connection: Connection, provider_id: int) -> list[InventoryRecord]:
     """Return the inventories of a provider, ordered by class id."""
     return [
-        Stored(row[0], row[9], Inventory(*row[1:7]), row[7], row[8])
-        for row in connection.execute(_OF, {"p": provider_id})
+        InventoryRecord(row[0], row[9], Inventory(*row[1:7]), row[7], row[8])
+        for row in connection.execute(_FOR_PROVIDER, {"p": provider_id})
     ]
 
 
@@ -96,16 +96,16 @@ def replace(
     keep_others: leave the inventories of classes that are not in `requested`. Raises InventoryInUse if an inventory to
     be removed has allocations, BadRequest for an unknown class, and GenerationConflict for a stale generation.
     """
-    ids = _by_class_id(transaction, uuid, requested)
+    ids = _key_by_class_id(transaction, uuid, requested)
     row = providers.increment_generation(transaction, uuid, generation)
-    current = {stored.class_id: stored for stored in of(transaction.connection, row.id)}
+    current = {stored.class_id: stored for stored in list_for_provider(transaction.connection, row.id)}
     removed = [] if keep_others else [stored for class_id, stored in current.items() if class_id not in ids]
     in_use = [stored.class_name for stored in removed if stored.used]
     if in_use:
         raise InventoryInUse(classes=", ".join(in_use), uuid=uuid)
     for stored in removed:
         transaction.connection.execute(_DELETE_UNUSED, {"p": row.id, "c": stored.class_id})
-    added = [_row(row.id, class_id, inventory) for class_id, inventory in ids.items() if class_id not in current]
+    added = [_build_row(row.id, class_id, inventory) for class_id, inventory in ids.items() if class_id not in current]
     if added:
         transaction.connection.execute(_INSERT, added)
     for class_id in current.keys() & ids.keys():
@@ -118,11 +118,11 @@ def add(transaction: Transaction, uuid: str, name: str, inventory: Inventory) ->
 
     Raises BadRequest for an unknown class and ConcurrentUpdate if the provider already has an inventory of it.
     """
-    (class_id,) = _by_class_id(transaction, uuid, {name: inventory})
+    (class_id,) = _key_by_class_id(transaction, uuid, {name: inventory})
     row = providers.increment_generation(transaction, uuid, None)
-    if any(stored.class_id == class_id for stored in of(transaction.connection, row.id)):
+    if any(stored.class_id == class_id for stored in list_for_provider(transaction.connection, row.id)):
         raise ConcurrentUpdate(f"Update conflict: resource provider {uuid} already has an inventory of class {name}.")
-    transaction.connection.execute(_INSERT, _row(row.id, class_id, inventory))
+    transaction.connection.execute(_INSERT, _build_row(row.id, class_id, inventory))
     return int(row.generation) + 1
 
 
@@ -131,7 +131,7 @@ def change(transaction: Transaction, uuid: str, generation: int, name: str, inve
 
     Raises ObjectNotFound for an unknown class, and BadRequest if the provider has no inventory of that class.
     """
-    class_id = _class_id(transaction, name)
+    class_id = _get_class_id(transaction, name)
     row = providers.increment_generation(transaction, uuid, generation)
     if not _overwrite(transaction, row.id, class_id, inventory):
         raise BadRequest(f"No inventory record with resource class {name} for resource provider {uuid}.")
@@ -143,18 +143,18 @@ def remove(transaction: Transaction, uuid: str, name: str) -> None:
 
     Raises ObjectNotFound if it does not exist and, like OpenStack's Placement, ConcurrentUpdate if it is in use.
     """
-    class_id = _class_id(transaction, name)
+    class_id = _get_class_id(transaction, name)
     row = providers.increment_generation(transaction, uuid, None)
-    if matched(_DELETE_UNUSED, transaction.connection, {"p": row.id, "c": class_id}) == 1:
+    if execute_and_count(_DELETE_UNUSED, transaction.connection, {"p": row.id, "c": class_id}) == 1:
         return
-    if any(stored.class_id == class_id for stored in of(transaction.connection, row.id)):
+    if any(stored.class_id == class_id for stored in list_for_provider(transaction.connection, row.id)):
         raise ConcurrentUpdate(f"Unable to delete inventory of class {name}: Inventory for '{name}' on {uuid} in use.")
-    raise NoSuch(f"No inventory of class {name} found for delete of resource provider {uuid}.")
+    raise ObjectNotFound(f"No inventory of class {name} found for delete of resource provider {uuid}.")
 
 
-def _by_class_id(transaction: Transaction, uuid: str, requested: Mapping[str, Inventory]) -> dict[int, Inventory]:
+def _key_by_class_id(transaction: Transaction, uuid: str, requested: Mapping[str, Inventory]) -> dict[int, Inventory]:
     """Return the inventories by class id. Raises BadRequest for an unknown class in a request body."""
-    ids = class_ids(transaction.connection, requested) if requested else {}
+    ids = read_class_ids(transaction.connection, requested) if requested else {}
     for name in requested:
         if name not in ids:
             start = f"Unknown resource class in inventory for resource provider {uuid}"
@@ -162,25 +162,25 @@ def _by_class_id(transaction: Transaction, uuid: str, requested: Mapping[str, In
     return {ids[name]: inventory for name, inventory in requested.items()}
 
 
-def _class_id(transaction: Transaction, name: str) -> int:
+def _get_class_id(transaction: Transaction, name: str) -> int:
     """Return the id of the resource class named in a URL path. Raises ObjectNotFound if it does not exist."""
-    ids = class_ids(transaction.connection, (name,))
+    ids = read_class_ids(transaction.connection, (name,))
     if name not in ids:
-        raise NoSuch(f"No such resource class {name}.")
+        raise ObjectNotFound(f"No such resource class {name}.")
     return ids[name]
 
 
-def _row(provider_id: int, class_id: int, inventory: Inventory) -> dict[str, Any]:
+def _build_row(provider_id: int, class_id: int, inventory: Inventory) -> dict[str, Any]:
     now = clock.utcnow()
     keys = {"provider_id": provider_id, "class_id": class_id, "used": 0, "created_at": now, "updated_at": now}
-    return keys | _values(inventory)
+    return keys | _to_columns(inventory)
 
 
 def _overwrite(transaction: Transaction, provider_id: int, class_id: int, inventory: Inventory) -> bool:
-    values = {f"v_{name}": value for name, value in _values(inventory).items()}
+    values = {f"v_{name}": value for name, value in _to_columns(inventory).items()}
     parameters = {"p": provider_id, "c": class_id, "v_updated_at": clock.utcnow()} | values
-    return matched(_UPDATE, transaction.connection, parameters) == 1
+    return execute_and_count(_UPDATE, transaction.connection, parameters) == 1
 
 
-def _values(inventory: Inventory) -> dict[str, Any]:
+def _to_columns(inventory: Inventory) -> dict[str, Any]:
     return {name: getattr(inventory, name) for name in (*_FIELDS, "capacity")}

@@ -54,9 +54,9 @@ _CHECKSUM = sa.select(
 )
 
 
-def all_providers(connection: Connection) -> list[ProviderRecord]:
+def read_all_providers(connection: Connection) -> list[ProviderRecord]:
     """Read all providers."""
-    return _records(
+    return _build_records(
         connection.execute(_PROVIDERS).all(),
         connection.execute(_INVENTORIES),
         connection.execute(_TRAITS),
@@ -64,25 +64,25 @@ def all_providers(connection: Connection) -> list[ProviderRecord]:
     )
 
 
-def trees(connection: Connection, touched: Collection[int], roots: Collection[int]) -> list[ProviderRecord]:
+def read_trees(connection: Connection, touched: Collection[int], roots: Collection[int]) -> list[ProviderRecord]:
     """Read the complete current trees of the providers in `touched` and of the roots in `roots`."""
     root_ids = set(roots)
-    for ids in _chunks(touched):
+    for ids in _iter_chunks(touched):
         root_ids.update(connection.execute(_ROOTS_OF, {"ids": ids}).scalars())
     provider_rows: list[Any] = []
-    for ids in _chunks(root_ids):
+    for ids in _iter_chunks(root_ids):
         provider_rows.extend(connection.execute(_IN_TREES, {"ids": ids}))
     parts: tuple[list[Any], list[Any], list[Any]] = ([], [], [])
-    for ids in _chunks([row.id for row in provider_rows]):
+    for ids in _iter_chunks([row.id for row in provider_rows]):
         for part, statement in zip(parts, (_INVENTORIES_OF, _TRAITS_OF, _AGGREGATES_OF), strict=True):
             part.extend(connection.execute(statement, {"ids": ids}))
-    return _records(provider_rows, *parts)
+    return _build_records(provider_rows, *parts)
 
 
-def usages(connection: Connection, touched: Collection[int]) -> dict[int, Usage]:
+def read_usages(connection: Connection, touched: Collection[int]) -> dict[int, Usage]:
     """Read the generation and the `used` values of providers."""
     by_provider: dict[int, tuple[int, dict[int, int]]] = {}
-    for ids in _chunks(touched):
+    for ids in _iter_chunks(touched):
         for id_, generation, class_id, used in connection.execute(_USED_OF, {"ids": ids}):
             by_class = by_provider.setdefault(id_, (generation, {}))[1]
             if class_id is not None:
@@ -90,13 +90,13 @@ def usages(connection: Connection, touched: Collection[int]) -> dict[int, Usage]
     return {**by_provider}
 
 
-def checksum(connection: Connection) -> tuple[int, int, int]:
+def read_checksum(connection: Connection) -> tuple[int, int, int]:
     """Return (provider count, sum of generations, sum of `used`), to compare with the snapshot's checksum."""
     count, generations, used = connection.execute(_CHECKSUM).one()
     return int(count), int(generations), int(used)
 
 
-def _records(
+def _build_records(
     providers: Sequence[Any], inventory_rows: Iterable[Any], traits: Iterable[Any], aggregates: Iterable[Any]
 ) -> list[ProviderRecord]:
     inventories_of: dict[int, dict[int, tuple[int, int, int, int, int]]] = {}
@@ -132,7 +132,7 @@ def _group_by_provider(rows: Iterable[Any]) -> dict[int, tuple[Any, ...]]:
     return {id_: shared.setdefault(group, group) for id_, values in lists.items() for group in (tuple(values),)}
 
 
-def _chunks(ids: Collection[int]) -> Iterator[list[int]]:
+def _iter_chunks(ids: Collection[int]) -> Iterator[list[int]]:
     ordered = sorted(ids)
     for start in range(0, len(ordered), _CHUNK):
         yield ordered[start : start + _CHUNK]

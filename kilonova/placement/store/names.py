@@ -17,14 +17,14 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.placement.store.schema import consumer_types, resource_classes, traits
-from kilonova.placement.store.transactions import Transaction, inserted
+from kilonova.placement.store.transactions import Transaction, insert_row
 from kilonova.sql.connection import Connection
 
 CUSTOM = "CUSTOM_"
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
+class NameTables:
     """Lookup tables of resource classes, traits and consumer types: id by name, name by id, and update times."""
 
     class_ids: dict[str, int]
@@ -41,18 +41,18 @@ _CLASSES = sa.select(resource_classes.c.id, resource_classes.c.name, resource_cl
 )
 _TRAITS = sa.select(traits.c.id, traits.c.name, traits.c.updated_at).order_by(traits.c.id)
 _TYPES = sa.select(consumer_types.c.id, consumer_types.c.name)
-_WANTED: sa.BindParameter[str] = sa.bindparam("names", expanding=True)
-_CLASS_IDS = sa.select(resource_classes.c.name, resource_classes.c.id).where(resource_classes.c.name.in_(_WANTED))
-_TRAIT_IDS = sa.select(traits.c.name, traits.c.id).where(traits.c.name.in_(_WANTED)).order_by(traits.c.id)
+_NAMES_PARAM: sa.BindParameter[str] = sa.bindparam("names", expanding=True)
+_CLASS_IDS = sa.select(resource_classes.c.name, resource_classes.c.id).where(resource_classes.c.name.in_(_NAMES_PARAM))
+_TRAIT_IDS = sa.select(traits.c.name, traits.c.id).where(traits.c.name.in_(_NAMES_PARAM)).order_by(traits.c.id)
 _CREATE_TYPE = sa.insert(consumer_types)
 _TYPE_BY_NAME = sa.select(consumer_types.c.id).where(consumer_types.c.name == sa.bindparam("n"))
 
 
-def load(connection: Connection) -> Names:
+def load(connection: Connection) -> NameTables:
     """Read the names and ids of all resource classes, traits and consumer types."""
     classes = connection.execute(_CLASSES).all()
     known = connection.execute(_TRAITS).all()
-    return Names(
+    return NameTables(
         {name: id_ for id_, name, _ in classes},
         {id_: name for id_, name, _ in classes},
         {name: updated_at for _, name, updated_at in classes},
@@ -63,17 +63,17 @@ def load(connection: Connection) -> Names:
     )
 
 
-def class_ids(connection: Connection, requested: Collection[str]) -> dict[str, int]:
+def read_class_ids(connection: Connection, requested: Collection[str]) -> dict[str, int]:
     """Return the current ids of resource classes by name. Unknown names are left out."""
     return {row.name: row.id for row in connection.execute(_CLASS_IDS, {"names": list(requested)})}
 
 
-def trait_ids(connection: Connection, requested: Collection[str]) -> dict[str, int]:
+def read_trait_ids(connection: Connection, requested: Collection[str]) -> dict[str, int]:
     """Return the current ids of traits by name, in the order of ids. Unknown names are left out."""
     return {row.name: row.id for row in connection.execute(_TRAIT_IDS, {"names": list(requested)})}
 
 
-def consumer_type_id(transaction: Transaction, known: Mapping[str, int], name: str) -> int:
+def ensure_consumer_type(transaction: Transaction, known: Mapping[str, int], name: str) -> int:
     """Return the id of a consumer type, which is created if it is missing.
 
     known: ids by name; they may be outdated, since consumer types are never deleted.
@@ -82,14 +82,14 @@ def consumer_type_id(transaction: Transaction, known: Mapping[str, int], name: s
     if type_id is None:
         type_id = transaction.connection.execute(_TYPE_BY_NAME, {"n": name}).scalar()
     if type_id is None:
-        type_id = inserted(_CREATE_TYPE, transaction.connection, {"name": name})
+        type_id = insert_row(_CREATE_TYPE, transaction.connection, {"name": name})
         transaction.touch_names()
     return int(type_id)
 
 
 def add_missing(connection: Connection, table: sa.Table, names: Iterable[str]) -> int:
     """Insert the names that the table lacks, in the given order. Returns their number."""
-    existing = set(connection.execute(_all_names(table)).scalars())
+    existing = set(connection.execute(_build_names_query(table)).scalars())
     now = clock.utcnow()
     rows = [{"name": name, "created_at": now, "updated_at": now} for name in names if name not in existing]
     if rows:
@@ -98,18 +98,18 @@ def add_missing(connection: Connection, table: sa.Table, names: Iterable[str]) -
 
 
 @cache
-def _all_names(table: sa.Table) -> sa.Select[Any]:
+def _build_names_query(table: sa.Table) -> sa.Select[Any]:
     return sa.select(table.c.name)
 
 
-def standard_classes() -> list[str]:
+def list_standard_classes() -> list[str]:
     """Return the classes of os-resource-classes, in its order, which determines their ids."""
     import os_resource_classes
 
     return list(os_resource_classes.STANDARDS)
 
 
-def standard_traits() -> list[str]:
+def list_standard_traits() -> list[str]:
     """Return the traits of os-traits, sorted. Imported here only, because the package has a hundred modules."""
     import os_traits
 

@@ -21,7 +21,7 @@ def prepare(database: Database) -> None:
     Writer(database).run(sync_names)
 
 
-def first_rows(connection: Connection) -> None:
+def insert_initial_rows(connection: Connection) -> None:
     """Insert the change log counters and standard names into a new database, for `sql.migrate.build_template`."""
     changes.create_counters(connection)
     _add_standard_names(connection)
@@ -34,5 +34,5 @@ def sync_names(transaction: Transaction) -> None:
 
 
 def _add_standard_names(connection: Connection) -> int:
-    added = names.add_missing(connection, resource_classes, names.standard_classes())
-    return added + names.add_missing(connection, traits, names.standard_traits())
+    added = names.add_missing(connection, resource_classes, names.list_standard_classes())
+    return added + names.add_missing(connection, traits, names.list_standard_traits())

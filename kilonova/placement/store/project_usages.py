@@ -50,7 +50,7 @@ def add(connection: Connection, slot: int, changed: Changes) -> None:
         connection.execute(build_increment(project_usages, ("used",), connection.dialect.name), rows)
 
 
-def _counted() -> sa.Select[Any]:
+def _build_sums_query() -> sa.Select[Any]:
     """Build the query that sums all allocations and counts their consumers, by owner."""
     owner = (
         consumers.c.project_id,
@@ -65,21 +65,21 @@ def _counted() -> sa.Select[Any]:
     return sa.select(*(column.label(name) for column, name in zip(both.c, (*_KEY, "used"), strict=True)))
 
 
-def _differences() -> sa.Select[Any]:
+def _build_differences_query() -> sa.Select[Any]:
     """Build the query for sums that disagree with the allocations; one statement reads both consistently."""
     stored = sa.select(*(_U[name] for name in _KEY), -_U.used)
-    both = sa.union_all(_counted(), stored).subquery().c
+    both = sa.union_all(_build_sums_query(), stored).subquery().c
     key, missing = [both[name] for name in _KEY], sa.func.sum(both.used)
     return sa.select(*key, missing.label("missing")).group_by(*key).having(missing != 0).order_by(*key)
 
 
-_DIFFERENCES = _differences()
+_DIFFERENCES = _build_differences_query()
 _FILL = sa.insert(project_usages).from_select(
-    ["slot", *_KEY, "used"], sa.select(sa.literal_column("0"), *_counted().subquery().c)
+    ["slot", *_KEY, "used"], sa.select(sa.literal_column("0"), *_build_sums_query().subquery().c)
 )
 
 
-def differences(connection: Connection) -> list[Any]:
+def find_differences(connection: Connection) -> list[Any]:
     """Return the stored sums that disagree with the allocations, each with the difference as `missing`."""
     return connection.execute(_DIFFERENCES).all()
 
@@ -96,7 +96,7 @@ def derived_tables(database: Database) -> list[DerivedTable]:
 
     def find() -> list[Any]:
         with database.read() as connection:
-            return differences(connection)
+            return find_differences(connection)
 
     def repair(_wrong: object) -> None:
         with database.write() as connection:

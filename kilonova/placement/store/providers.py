@@ -30,7 +30,7 @@ from kilonova.placement.store.schema import (
     provider_traits,
     resource_providers,
 )
-from kilonova.placement.store.transactions import Race, Transaction, inserted, matched
+from kilonova.placement.store.transactions import Transaction, TransactionRace, execute_and_count, insert_row
 from kilonova.sql.connection import Connection
 
 
@@ -124,7 +124,7 @@ _DELETE_DEPENDENT = tuple(
 _DELETE = sa.delete(resource_providers).where(resource_providers.c.id == sa.bindparam("i"))
 
 
-def show(connection: Connection, uuid: str) -> Provider:
+def get_by_uuid(connection: Connection, uuid: str) -> Provider:
     """Read one provider. Raises ProviderNotFound."""
     row = connection.execute(_BY_UUID, {"u": uuid}).first()
     if row is None:
@@ -132,17 +132,17 @@ def show(connection: Connection, uuid: str) -> Provider:
     return Provider(*row)
 
 
-def named(connection: Connection, name: str) -> list[Provider]:
+def list_by_name(connection: Connection, name: str) -> list[Provider]:
     """Return a list with the provider of this name, or an empty one."""
     return [Provider(*row) for row in connection.execute(_BY_NAME, {"n": name})]
 
 
-def with_uuid(connection: Connection, uuid: str) -> list[Provider]:
+def list_by_uuid(connection: Connection, uuid: str) -> list[Provider]:
     """Return a list with the provider of this UUID, or an empty one."""
     return [Provider(*row) for row in connection.execute(_BY_UUID, {"u": uuid})]
 
 
-def tree_of(connection: Connection, uuid: str) -> list[Provider]:
+def list_tree(connection: Connection, uuid: str) -> list[Provider]:
     """Return all providers of the tree that contains this provider; empty if there is no such provider."""
     return [Provider(*row) for row in connection.execute(_TREE, {"u": uuid})]
 
@@ -171,8 +171,8 @@ def increment_generation(
     Returns the row with the old generation. Raises GenerationConflict and ProviderNotFound.
     """
     row = lock_at_generation(transaction, uuid, generation)
-    if matched(_INCREMENT_IF_UNCHANGED, transaction.connection, {"i": row.id, "g": row.generation}) != 1:
-        raise Race
+    if execute_and_count(_INCREMENT_IF_UNCHANGED, transaction.connection, {"i": row.id, "g": row.generation}) != 1:
+        raise TransactionRace
     transaction.touch(row.id, kind)
     return row
 
@@ -185,10 +185,10 @@ def create(transaction: Transaction, uuid: str, name: str, parent_uuid: str | No
         raise BadRequest(f"{start}: parent provider UUID cannot be same as UUID.")
     for row in connection.execute(_SAME_UUID_OR_NAME, {"u": uuid, "n": name}):
         raise DuplicateUuid(uuid=uuid) if row.uuid == uuid else DuplicateName(name=name)
-    parent = None if parent_uuid is None else _parent_row(transaction, parent_uuid)
+    parent = None if parent_uuid is None else _lock_parent(transaction, parent_uuid)
     now = clock.utcnow()
     timestamps = {"created_at": now, "updated_at": now}
-    id_ = inserted(
+    id_ = insert_row(
         _INSERT,
         connection,
         {
@@ -204,7 +204,7 @@ def create(transaction: Transaction, uuid: str, name: str, parent_uuid: str | No
     if parent is None:
         connection.execute(_SET_ROOT, {"i": id_, "r": id_})
         return Provider(id_, uuid, name, 0, None, uuid, now)
-    return show(connection, uuid)
+    return get_by_uuid(connection, uuid)
 
 
 def update(
@@ -224,7 +224,7 @@ def update(
         transaction.touch(row.id)
     if parent is not None:
         _set_parent(transaction, row, parent[0], reparenting)
-    return show(connection, uuid)
+    return get_by_uuid(connection, uuid)
 
 
 def delete(transaction: Transaction, uuid: str) -> None:
@@ -245,7 +245,7 @@ def delete(transaction: Transaction, uuid: str) -> None:
     transaction.touch(row.id)
 
 
-def _parent_row(transaction: Transaction, uuid: str) -> ProviderRow:
+def _lock_parent(transaction: Transaction, uuid: str) -> ProviderRow:
     """Lock the tree of a new parent against changes of its shape, and read the parent. Raises BadRequest."""
     row = transaction.connection.execute(_ROW, {"u": uuid}).first()
     if row is None:
@@ -253,7 +253,7 @@ def _parent_row(transaction: Transaction, uuid: str) -> ProviderRow:
     transaction.connection.execute(_LOCK, {"i": row.root_id})
     again = transaction.connection.execute(_ROW, {"u": uuid}).first()
     if again is None or again.root_id != row.root_id:
-        raise Race
+        raise TransactionRace
     return ProviderRow(*again)
 
 
@@ -267,14 +267,14 @@ def _set_parent(transaction: Transaction, row: ProviderRow, parent_uuid: str | N
         new_parent: int | None = None
         new_root = row.id
     else:
-        parent = _parent_row(transaction, parent_uuid)
+        parent = _lock_parent(transaction, parent_uuid)
         if parent.id == row.parent_id:
             return
         if row.parent_id is not None and not reparenting:
             raise BadRequest("re-parenting a provider is not currently allowed.")
         new_parent, new_root = parent.id, parent.root_id
     connection.execute(_LOCK, {"i": row.root_id})
-    subtree = _subtree(connection, row.id, row.root_id)
+    subtree = _find_subtree(connection, row.id, row.root_id)
     if new_parent in subtree:
         raise BadRequest(
             f"creating loop in the provider tree is not allowed. {parent_uuid} is {row.uuid} or one of its descendants."
@@ -287,7 +287,7 @@ def _set_parent(transaction: Transaction, row: ProviderRow, parent_uuid: str | N
     transaction.touch(row.root_id)
 
 
-def _subtree(connection: Connection, top: int, root: int) -> set[int]:
+def _find_subtree(connection: Connection, top: int, root: int) -> set[int]:
     """Return the ids of `top` and all its descendants. `root` is the root of its tree."""
     children: dict[int | None, list[int]] = {}
     for id_, parent_id in connection.execute(_MEMBERS, {"r": root}):

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-STEPS = 1000
+MAX_STEPS = 1000
 """Maximum number of steps to remember."""
 
-MOST = 200
+MAX_CHANGED_TREES = 200
 """Maximum number of changed trees to report; beyond that, a full response is cheaper."""
 
 
@@ -23,14 +23,14 @@ class RecentChanges:
     since: int
     steps: tuple[tuple[int, frozenset[str]], ...] = ()
 
-    def plus(self, position: int, roots: Iterable[str]) -> RecentChanges:
+    def with_step(self, position: int, roots: Iterable[str]) -> RecentChanges:
         """Return the history with one more update, which changed these trees and ended at `position`."""
         steps = (*self.steps, (position, frozenset(roots)))
-        if len(steps) <= STEPS:
+        if len(steps) <= MAX_STEPS:
             return RecentChanges(self.since, steps)
         return RecentChanges(steps[0][0], steps[1:])
 
-    def after(self, position: int) -> frozenset[str] | None:
+    def find_changed_after(self, position: int) -> frozenset[str] | None:
         """Return the root UUIDs of all trees that changed after this position, and possibly of some that did not.
 
         Returns None if the history does not cover the position, or if too many trees changed.
@@ -43,6 +43,6 @@ class RecentChanges:
             if at <= position:
                 break
             changed |= roots
-            if len(changed) > MOST:
+            if len(changed) > MAX_CHANGED_TREES:
                 return None
         return frozenset(changed)

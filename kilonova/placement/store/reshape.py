@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 import sqlalchemy as sa
 
-from kilonova.placement.errors import UnknownReshaped
+from kilonova.placement.errors import ReshapeProviderNotFound
 from kilonova.placement.store import claims, inventories, providers
 from kilonova.placement.store.claims import Claim, IncompleteConsumer
 from kilonova.placement.store.inventories import Inventory
-from kilonova.placement.store.names import Names
+from kilonova.placement.store.names import NameTables
 from kilonova.placement.store.schema import allocations, resource_providers
 from kilonova.placement.store.transactions import Transaction, Writer
 
@@ -46,7 +46,7 @@ class NewInventories:
 
 def reshape(
     writer: Writer,
-    names: Names,
+    names: NameTables,
     new_inventories: Mapping[str, NewInventories],
     new_claims: Sequence[Claim],
     incomplete: IncompleteConsumer,
@@ -79,5 +79,5 @@ def _lock(transaction: Transaction, new_inventories: Mapping[str, NewInventories
     for id_ in involved:
         transaction.connection.execute(_LOCK, {"i": id_})
     for uuid in new_inventories:
-        if not providers.with_uuid(transaction.connection, uuid):
-            raise UnknownReshaped(uuid=uuid)
+        if not providers.list_by_uuid(transaction.connection, uuid):
+            raise ReshapeProviderNotFound(uuid=uuid)

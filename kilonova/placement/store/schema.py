@@ -29,28 +29,30 @@ Ratio = sa.Float(53).with_variant(mysql.DOUBLE(asdecimal=False), "mysql", "maria
 """Double precision on every database, so that the computed capacity is the same."""
 
 
-def _numbered(name: str, *parts: sa.schema.SchemaItem) -> sa.Table:
+def _define_table_with_id(name: str, *parts: sa.schema.SchemaItem) -> sa.Table:
     """Return a table with an `id` column whose values are never reused."""
     key = sa.Column("id", sa.Integer, primary_key=True, autoincrement=True)
     return sa.Table(name, metadata, key, *parts, sqlite_autoincrement=True)
 
 
-def _timestamps() -> tuple[sa.Column[Any], sa.Column[Any]]:
+def _define_timestamps() -> tuple[sa.Column[Any], sa.Column[Any]]:
     return (
         sa.Column("created_at", Timestamp, nullable=False, default=clock.utcnow),
         sa.Column("updated_at", Timestamp, nullable=False, default=clock.utcnow, onupdate=clock.utcnow),
     )
 
 
-def _named(table: str) -> sa.Table:
-    return _numbered(table, sa.Column("name", sa.String(255), nullable=False, unique=True), *_timestamps())
+def _define_name_table(table: str) -> sa.Table:
+    return _define_table_with_id(
+        table, sa.Column("name", sa.String(255), nullable=False, unique=True), *_define_timestamps()
+    )
 
 
-traits = _named("traits")
-resource_classes = _named("resource_classes")
-consumer_types = _named("consumer_types")
+traits = _define_name_table("traits")
+resource_classes = _define_name_table("resource_classes")
+consumer_types = _define_name_table("consumer_types")
 
-resource_providers = _numbered(
+resource_providers = _define_table_with_id(
     "resource_providers",
     sa.Column("uuid", Uuid, nullable=False, unique=True),
     sa.Column("name", sa.String(255), nullable=False, unique=True),
@@ -58,7 +60,7 @@ resource_providers = _numbered(
     # A root refers to itself; null only between the two statements that create it.
     sa.Column("root_id", sa.ForeignKey("resource_providers.id"), index=True),
     sa.Column("parent_id", sa.ForeignKey("resource_providers.id"), index=True),
-    *_timestamps(),
+    *_define_timestamps(),
 )
 
 inventories = sa.Table(
@@ -74,7 +76,7 @@ inventories = sa.Table(
     sa.Column("allocation_ratio", Ratio, nullable=False),
     sa.Column("capacity", sa.BigInteger, nullable=False),
     sa.Column("used", sa.BigInteger, nullable=False, default=0),
-    *_timestamps(),
+    *_define_timestamps(),
 )
 
 provider_traits = sa.Table(
@@ -91,24 +93,24 @@ provider_aggregates = sa.Table(
     sa.Column("aggregate", sa.String(AGGREGATE_LENGTH), primary_key=True, index=True),  # see `store.aggregates`
 )
 
-consumers = _numbered(
+consumers = _define_table_with_id(
     "consumers",
     sa.Column("uuid", Uuid, nullable=False, unique=True),
     sa.Column("project_id", sa.String(255), nullable=False),
     sa.Column("user_id", sa.String(255), nullable=False),
     sa.Column("generation", sa.Integer, nullable=False),
     sa.Column("consumer_type_id", sa.ForeignKey("consumer_types.id"), index=True),
-    *_timestamps(),
+    *_define_timestamps(),
     sa.Index("consumers_project_user", "project_id", "user_id"),
 )
 
-allocations = _numbered(
+allocations = _define_table_with_id(
     "allocations",
     sa.Column("consumer_id", sa.ForeignKey("consumers.id"), nullable=False),
     sa.Column("provider_id", sa.ForeignKey("resource_providers.id"), nullable=False),
     sa.Column("class_id", sa.ForeignKey("resource_classes.id"), nullable=False, index=True),
     sa.Column("used", sa.Integer, nullable=False),
-    *_timestamps(),
+    *_define_timestamps(),
     sa.UniqueConstraint("consumer_id", "provider_id", "class_id", name="allocations_consumer_provider_class"),
     sa.Index("allocations_provider_class", "provider_id", "class_id"),
 )

@@ -25,11 +25,11 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.metrics import Metric
 from kilonova.placement.candidates import excerpt, snapshot_update
 from kilonova.placement.candidates import snapshot as snapshots
-from kilonova.placement.candidates.snapshot import Snapshot
+from kilonova.placement.candidates.snapshot import ProviderSnapshot
 from kilonova.placement.metrics import BEHIND, BYTES, DRIFTS, FAILURES, PROVIDERS, REFRESH, ROWS, SYNCED
 from kilonova.placement.store import changes, loading, names
 from kilonova.placement.store.changes import ChangeKind
-from kilonova.placement.store.names import Names
+from kilonova.placement.store.names import NameTables
 from kilonova.placement.store.recent_changes import RecentChanges
 from kilonova.placement.store.transactions import LocalCommit, Writer
 from kilonova.sql.connection import Connection
@@ -59,8 +59,8 @@ class PlacementView:
     from. recent: the changes since that rebuild, as far as they are remembered.
     """
 
-    names: Names
-    snapshot: Snapshot
+    names: NameTables
+    snapshot: ProviderSnapshot
     revisions: Mapping[int, int]
     total: int
     build: int
@@ -80,19 +80,19 @@ class SnapshotCache:
         self._revisions_behind = 0
         self.rebuilds = 0
         self.drifts = 0
-        self._meters.watch(self._gauges)
+        self._meters.watch(self._iter_gauges)
 
     @property
     def latest(self) -> PlacementView:
         """The view as of its last update, without checking the change log."""
-        return self._view or self.current()
+        return self._view or self.get_current()
 
     def run(self, work: Callable[[PlacementView], T], *, latest: bool = False) -> T:
         """Call `work` with the current view. If it fails, rebuild the snapshot and call it once more.
 
         Domain and database errors are raised at once. latest: use `latest`, which may be outdated.
         """
-        view = self.latest if latest else self.current()
+        view = self.latest if latest else self.get_current()
         try:
             return work(view)
         except (KilonovaError, SQLAlchemyError):
@@ -101,9 +101,9 @@ class SnapshotCache:
             if not self._discard(view):
                 raise
             LOG.exception("A request failed with the snapshot of Placement's database. It is rebuilt.")
-        return work(self.current())
+        return work(self.get_current())
 
-    def current(self) -> PlacementView:
+    def get_current(self) -> PlacementView:
         """Return a view that includes all changes committed before the call."""
         with self._lock, self._writer.database.read() as connection:
             before, rebuilds, started = self._view, self.rebuilds, clock.monotonic()
@@ -129,13 +129,13 @@ class SnapshotCache:
             self._view, self._discarded_at = None, clock.monotonic()
             return True
 
-    def _gauges(self) -> Iterator[tuple[Metric, float]]:
+    def _iter_gauges(self) -> Iterator[tuple[Metric, float]]:
         """Yield the gauges. They are read without the lock, because a rebuild holds it for seconds."""
         view = self._view
         if view is not None:
             yield PROVIDERS, view.snapshot.provider_count
             yield ROWS, len(view.snapshot)
-            yield BYTES, snapshots.memory_size(view.snapshot)
+            yield BYTES, snapshots.compute_memory_size(view.snapshot)
             yield BEHIND, self._revisions_behind
             yield SYNCED, clock.utcnow().replace(tzinfo=UTC).timestamp() - (clock.monotonic() - self._synced_at)
 
@@ -156,14 +156,17 @@ class SnapshotCache:
         commits = (
             self._writer.local_commits.take()
         )  # before the counters are read, so that their sum includes these commits
-        total = changes.total(connection)
+        total = changes.read_total(connection)
         if total == view.total:
             return view
         if total - view.total == len(commits):
             return self._apply(
-                connection, view, _advanced(view, commits, total), changes.merged(commit.touched for commit in commits)
+                connection,
+                view,
+                _advance_position(view, commits, total),
+                changes.merge_changes(commit.touched for commit in commits),
             )
-        delta = changes.since(connection, view.revisions)
+        delta = changes.read_since(connection, view.revisions)
         self._writer.local_commits.clear()
         if not delta.complete:
             return self._rebuild(connection)
@@ -172,12 +175,12 @@ class SnapshotCache:
 
     def _rebuild(self, connection: Connection) -> PlacementView:
         """Read all providers. Changes committed meanwhile are in the log after `revisions`, for the next read."""
-        revisions = changes.revisions(connection)
+        revisions = changes.read_revisions(connection)
         self._writer.local_commits.clear()
         self.rebuilds += 1
         self._verified_at = clock.monotonic()
-        with _without_collector():
-            snapshot = snapshot_update.build(loading.all_providers(connection))
+        with _disable_gc():
+            snapshot = snapshot_update.build(loading.read_all_providers(connection))
             if snapshot.provider_count > _FREEZE_FROM:
                 gc.freeze()  # the snapshot has no reference cycles, and each full collection would traverse it
         total = sum(revisions.values())
@@ -193,25 +196,25 @@ class SnapshotCache:
         if len(providers) * _REBUILD_SHARE > max(len(snapshot), 1000):
             return self._rebuild(connection)
         if usage:
-            snapshot = snapshot_update.with_usage(snapshot, loading.usages(connection, usage))
+            snapshot = snapshot_update.update_usage(snapshot, loading.read_usages(connection, usage))
         if providers:
-            snapshot = _with_trees(connection, snapshot, providers)
+            snapshot = _reload_trees(connection, snapshot, providers)
             if (len(snapshot) - snapshot.provider_count) * _REBUILD_SHARE > max(len(snapshot), 1000):
                 return self._rebuild(connection)
         stale = changes.NAMES_ID in touched or _lacks_names(view, snapshot)
-        roots = excerpt.roots_of(view.snapshot, touched) | excerpt.roots_of(snapshot, touched)
+        roots = excerpt.find_roots(view.snapshot, touched) | excerpt.find_roots(snapshot, touched)
         return replace(
             advanced,
             names=names.load(connection) if stale else view.names,
             snapshot=snapshot,
-            recent=view.recent.plus(advanced.total, roots),
+            recent=view.recent.with_step(advanced.total, roots),
         )
 
     def _verify(self, connection: Connection, view: PlacementView) -> PlacementView:
         """Compare the checksum with the database's, unless something is committed meanwhile; rebuild if they differ."""
         self._verified_at = clock.monotonic()
-        sums = loading.checksum(connection)
-        if changes.total(connection) != view.total or sums == snapshots.checksum(view.snapshot):
+        sums = loading.read_checksum(connection)
+        if changes.read_total(connection) != view.total or sums == snapshots.compute_checksum(view.snapshot):
             return view
         self.drifts += 1
         self._meters.record(DRIFTS)
@@ -220,7 +223,7 @@ class SnapshotCache:
 
 
 @contextmanager
-def _without_collector() -> Iterator[None]:
+def _disable_gc() -> Iterator[None]:
     """Disable garbage collection while many long-lived objects are created, which it would traverse repeatedly."""
     collecting = gc.isenabled()
     gc.disable()
@@ -231,25 +234,25 @@ def _without_collector() -> Iterator[None]:
             gc.enable()
 
 
-def _advanced(view: PlacementView, commits: list[LocalCommit], total: int) -> PlacementView:
+def _advance_position(view: PlacementView, commits: list[LocalCommit], total: int) -> PlacementView:
     revisions = dict(view.revisions)
     for commit in commits:
         revisions[commit.slot] += 1
     return replace(view, revisions=revisions, total=total)
 
 
-def _lacks_names(view: PlacementView, snapshot: Snapshot) -> bool:
+def _lacks_names(view: PlacementView, snapshot: ProviderSnapshot) -> bool:
     """Return whether the snapshot has a class or trait that was created after the view's names were read."""
     classes = snapshot.columns.keys() - view.snapshot.columns.keys()
     traits = snapshot.trait_bits.keys() - view.snapshot.trait_bits.keys()
     return not (classes <= view.names.class_names.keys() and traits <= view.names.trait_names.keys())
 
 
-def _with_trees(connection: Connection, snapshot: Snapshot, touched: list[int]) -> Snapshot:
+def _reload_trees(connection: Connection, snapshot: ProviderSnapshot, touched: list[int]) -> ProviderSnapshot:
     """Reload the trees that contain the changed providers, and those that contained them before."""
     rows = [snapshot.row_of[id_] for id_ in touched if id_ in snapshot.row_of]
     roots = {info.id for row in rows if (info := snapshot.info[int(snapshot.root[row])]) is not None}
-    records = loading.trees(connection, touched, roots)
+    records = loading.read_trees(connection, touched, roots)
     present = {record.id for record in records}
     before = [
         info.id

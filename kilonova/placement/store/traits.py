@@ -7,14 +7,14 @@ from datetime import datetime
 
 import sqlalchemy as sa
 
-from kilonova.placement.errors import BadRequest, NoSuch, Refused
+from kilonova.placement.errors import BadRequest, ObjectNotFound, StateConflict
 from kilonova.placement.store import providers
-from kilonova.placement.store.names import Names, is_custom, trait_ids
+from kilonova.placement.store.names import NameTables, is_custom, read_trait_ids
 from kilonova.placement.store.schema import provider_traits, traits
 from kilonova.placement.store.transactions import Transaction
 from kilonova.sql.connection import Connection
 
-_OF = (
+_FOR_PROVIDER = (
     sa.select(traits.c.name)
     .join(provider_traits, provider_traits.c.trait_id == traits.c.id)
     .where(provider_traits.c.provider_id == sa.bindparam("p"))
@@ -34,12 +34,12 @@ _CREATE = sa.insert(traits)
 _DELETE = sa.delete(traits).where(traits.c.id == sa.bindparam("t"))
 
 
-def of(connection: Connection, provider_id: int) -> list[str]:
+def list_for_provider(connection: Connection, provider_id: int) -> list[str]:
     """Return the provider's traits, in the order of their ids."""
-    return list(connection.execute(_OF, {"p": provider_id}).scalars())
+    return list(connection.execute(_FOR_PROVIDER, {"p": provider_id}).scalars())
 
 
-def associated(connection: Connection) -> set[str]:
+def list_associated(connection: Connection) -> set[str]:
     """Return the traits that at least one provider has."""
     return set(connection.execute(_ASSOCIATED).scalars())
 
@@ -51,7 +51,7 @@ def replace(
 
     Raises BadRequest for unknown traits, GenerationConflict for a stale generation, and ProviderNotFound.
     """
-    ids = trait_ids(transaction.connection, requested) if requested else {}
+    ids = read_trait_ids(transaction.connection, requested) if requested else {}
     unknown = sorted(set(requested) - ids.keys())
     if unknown:
         raise BadRequest(f"No such trait {', '.join(unknown)}.")
@@ -82,18 +82,18 @@ def delete(transaction: Transaction, name: str) -> None:
     """
     row = transaction.connection.execute(_BY_NAME, {"n": name}).first()
     if row is None:
-        raise NoSuch(f"No such trait: {name}.")
+        raise ObjectNotFound(f"No such trait: {name}.")
     if not is_custom(name):
         raise BadRequest(f"Cannot delete standard trait {name}.")
     if transaction.connection.execute(_ANY_PROVIDER_WITH, {"t": row.id}).first() is not None:
-        raise Refused(f"The trait {name} is in use by a resource provider.")
+        raise StateConflict(f"The trait {name} is in use by a resource provider.")
     transaction.connection.execute(_DELETE, {"t": row.id})
     transaction.touch_names()
 
 
-def updated_at(names: Names, name: str) -> datetime:
+def get_updated_at(names: NameTables, name: str) -> datetime:
     """Return the time of the trait's last change. Raises ObjectNotFound if the trait does not exist."""
     try:
         return names.trait_updated_at[name]
     except KeyError:
-        raise NoSuch(f"No such trait: {name}.") from None
+        raise ObjectNotFound(f"No such trait: {name}.") from None

@@ -19,7 +19,7 @@ from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict
 from kilonova.core.metrics import OFF, Meters
 from kilonova.placement.errors import ConcurrentUpdate
-from kilonova.placement.metrics import CONFLICTS, conflict_kind
+from kilonova.placement.metrics import CONFLICTS, classify_conflict
 from kilonova.placement.store import changes, project_usages
 from kilonova.placement.store.changes import ChangeKind
 from kilonova.placement.store.project_usages import Owner
@@ -38,7 +38,7 @@ _MYSQL_CODES = frozenset({1213, 1205, 1020})  # deadlock, lock wait timeout, rec
 _RETRIES_EXHAUSTED = "Resource providers or consumers involved were changed by other requests each time; try again."
 
 
-class Race(Exception):
+class TransactionRace(Exception):
     """The transaction conflicts with a concurrent one and has to be run again."""
 
 
@@ -135,10 +135,10 @@ class Writer:
             try:
                 return self._run_once(work)
             except Conflict as error:
-                self.meters.record(CONFLICTS, 1, conflict_kind(error))
+                self.meters.record(CONFLICTS, 1, classify_conflict(error))
                 raise
-            except (Race, exc.DBAPIError) as error:
-                if not _retryable(error):
+            except (TransactionRace, exc.DBAPIError) as error:
+                if not _is_retryable(error):
                     raise
                 last = attempt == self._retries
                 self.meters.record(CONFLICTS, 1, "lost" if last else "race")
@@ -166,8 +166,8 @@ class Writer:
         return result
 
 
-def _retryable(error: Exception) -> bool:
-    if isinstance(error, Race | exc.IntegrityError):
+def _is_retryable(error: Exception) -> bool:
+    if isinstance(error, TransactionRace | exc.IntegrityError):
         return True
     original = getattr(error, "orig", None)
     if getattr(original, "sqlstate", None) in _SQLSTATES:
@@ -176,12 +176,14 @@ def _retryable(error: Exception) -> bool:
     return len(arguments) > 0 and arguments[0] in _MYSQL_CODES
 
 
-def matched(statement: sa.sql.expression.Executable, connection: Connection, parameters: Mapping[str, Any]) -> int:
+def execute_and_count(
+    statement: sa.sql.expression.Executable, connection: Connection, parameters: Mapping[str, Any]
+) -> int:
     """Execute a statement and return the number of rows that it matched."""
     return int(connection.execute(statement, parameters).rowcount)
 
 
-def inserted(statement: sa.Insert, connection: Connection, row: Mapping[str, Any]) -> int:
+def insert_row(statement: sa.Insert, connection: Connection, row: Mapping[str, Any]) -> int:
     """Insert one row and return its id."""
     key = connection.execute(statement, row).inserted_primary_key
     if key is None:

@@ -20,18 +20,18 @@ from kilonova.core.scheduling.capacity import Capacity, Limit, Share
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import AFFINITY, ANTI_AFFINITY
 from kilonova.core.wording import counted
-from kilonova.scheduler.candidate_hosts import candidate_hosts
-from kilonova.scheduler.dry_run.simulation import DryRunPlacement, amounts
+from kilonova.scheduler.candidate_hosts import find_candidate_hosts
+from kilonova.scheduler.dry_run.simulation import DryRunPlacement, get_amounts
 from kilonova.scheduler.host_state import HostActivity, HostState, consume
 from kilonova.scheduler.parts import Pipeline
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.stages import no_valid_host, restrict_to_named_hosts, run_filters
+from kilonova.scheduler.stages import build_no_valid_host, restrict_to_named_hosts, run_filters
 from kilonova.scheduler.topology import requested_hardware
 from kilonova.scheduler.trace import Trace
 
-_CANDIDATES: Final = 1_000_000  # replaces max_placement_results, so that every host is counted
-_SERVER: Final = "a server to come"  # shown in log lines instead of a server uuid
+_MAX_CANDIDATES: Final = 1_000_000  # replaces max_placement_results, so that every host is counted
+_PLACEHOLDER_SERVER: Final = "a server to come"  # shown in log lines instead of a server uuid
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,41 +43,43 @@ class _HostCapacity:
     limit: str
 
 
-def with_all_hosts(request: Request) -> Request:
+def remove_candidate_limit(request: Request) -> Request:
     """Return the request for a hypothetical server, with no limit on the number of allocation candidates."""
-    return replace(request, settings=replace(request.settings, max_placement_results=_CANDIDATES), server=_SERVER)
+    return replace(
+        request, settings=replace(request.settings, max_placement_results=_MAX_CANDIDATES), server=_PLACEHOLDER_SERVER
+    )
 
 
 def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacity:
     """Return how many more servers with this request spec fit. Nothing is claimed."""
     placement = DryRunPlacement(live.client)
-    request = with_all_hosts(request)
-    trace = Trace(None, (_SERVER,), request.spec)
+    request = remove_candidate_limit(request)
+    trace = Trace(None, (_PLACEHOLDER_SERVER,), request.spec)
     try:
-        request, _, states = candidate_hosts(replace(live, client=placement), request, activity, trace)
+        request, _, states = find_candidate_hosts(replace(live, client=placement), request, activity, trace)
         passing, forced = restrict_to_named_hosts(request, states, list(range(len(states))), trace)
         filters: Sequence[Filter] = () if forced else live.filters
         passing = run_filters(filters, request, states, passing, trace)
         if not passing:
-            raise no_valid_host(trace, 1, 0)
+            raise build_no_valid_host(trace, 1, 0)
     except NoValidHost as error:
         cause = str(error.details.get("cause") or error.details["reason"]).rstrip(".")
         explanation = str(error.details.get("explanation") or error.text)
         return Capacity(0, 0, explanation=explanation, answer=f"None fits: {cause}.")
-    requests = _requests_by_root(placement)
+    requests = _group_requests_by_root(placement)
     load_filters = [row for row in filters if not row.once]
     hosts = [
-        _fill(states[index], requests.get(states[index].uuid, ()), placement, load_filters, request)
+        _fill_host(states[index], requests.get(states[index].uuid, ()), placement, load_filters, request)
         for index in passing
     ]
     if request.group is not None and request.group.policy == AFFINITY:  # all members share one host
         hosts = [max(hosts, key=lambda row: row.fits)]
-    return _total(hosts, request.settings.default_availability_zone)
+    return _sum_capacity(hosts, request.settings.default_availability_zone)
 
 
-def _requests_by_root(placement: DryRunPlacement) -> Mapping[str, list[dict[str, Any]]]:
+def _group_requests_by_root(placement: DryRunPlacement) -> Mapping[str, list[dict[str, Any]]]:
     by_root: dict[str, list[dict[str, Any]]] = {}
-    for response in placement.answers:
+    for response in placement.responses:
         for raw in response.allocation_requests:
             request = json.loads(bytes(raw))
             summaries = response.provider_summaries
@@ -87,7 +89,7 @@ def _requests_by_root(placement: DryRunPlacement) -> Mapping[str, list[dict[str,
     return by_root
 
 
-def _fill(
+def _fill_host(
     state: HostState,
     requests: Sequence[dict[str, Any]],
     placement: DryRunPlacement,
@@ -97,12 +99,12 @@ def _fill(
     """Place simulated servers on the host until it is full, using each of its allocation requests in turn."""
     fits, limit, io_ops, hardware = 0, "", state.num_io_ops, requested_hardware(request.spec)
     checks = [(row.name, check) for row in filters if (check := row.prepare(request)) is not None]
-    free_slots = _room_in_group(request, state.host)
+    free_slots = _count_free_group_slots(request, state.host)
     for allocation_request in requests:
-        requested = amounts(allocation_request)
+        requested = get_amounts(allocation_request)
         if not checks and free_slots is None:  # only resources count, so one division gives the result
             fits += placement.take_all(requested)
-        while not (exhausted := placement.exhausted(requested)):
+        while not (exhausted := placement.find_exhausted(requested)):
             rejecting_filter = next((name for name, check in checks if not check(state).passed), "")
             if rejecting_filter or fits == free_slots:
                 return _HostCapacity(state, fits, rejecting_filter or ANTI_AFFINITY)
@@ -113,7 +115,7 @@ def _fill(
     return _HostCapacity(state, fits, limit)
 
 
-def _room_in_group(request: Request, host: str) -> int | None:
+def _count_free_group_slots(request: Request, host: str) -> int | None:
     """Return how many more group members anti-affinity allows on a host; None for any other policy."""
     group = request.group
     if group is None or group.policy != ANTI_AFFINITY:
@@ -121,7 +123,7 @@ def _room_in_group(request: Request, host: str) -> int | None:
     return max(0, group.max_server_per_host - group.count.get(host, 0))
 
 
-def _total(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity:
+def _sum_capacity(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity:
     zones: dict[str, list[_HostCapacity]] = {}
     aggregates: dict[str, list[_HostCapacity]] = {}
     for row in hosts:
@@ -136,13 +138,13 @@ def _total(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity:
         fits=fits,
         hosts=with_room,
         answer=room if fits else f"None fits: the limit is {', '.join(limits)}.",
-        zones=_shares(zones),
-        aggregates=_shares(aggregates),
+        zones=_build_shares(zones),
+        aggregates=_build_shares(aggregates),
         limits=tuple(Limit(name, count) for name, count in limits.most_common()),
     )
 
 
-def _shares(parts: Mapping[str, Iterable[_HostCapacity]]) -> tuple[Share, ...]:
+def _build_shares(parts: Mapping[str, Iterable[_HostCapacity]]) -> tuple[Share, ...]:
     shares = []
     for name, rows in sorted(parts.items()):
         rows = list(rows)

@@ -19,11 +19,11 @@ from kilonova.core.scheduling.eligibility import MOST_COLUMNS, Cell, Column, Rej
 from kilonova.core.scheduling.errors import BoardBusy, NoValidHost, UnknownAggregate
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.wording import counted, listed
-from kilonova.scheduler.candidate_hosts import candidate_hosts
-from kilonova.scheduler.dry_run.capacity import with_all_hosts
+from kilonova.scheduler.candidate_hosts import find_candidate_hosts
+from kilonova.scheduler.dry_run.capacity import remove_candidate_limit
 from kilonova.scheduler.explain import no_candidates
-from kilonova.scheduler.explain.grouping import grouped
-from kilonova.scheduler.host_state import HostActivity, HostState, Snapshot, build_states
+from kilonova.scheduler.explain.grouping import group_verdicts
+from kilonova.scheduler.host_state import HostActivity, HostSnapshot, HostState, build_states
 from kilonova.scheduler.parts import Pipeline
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.request import Request
@@ -31,16 +31,16 @@ from kilonova.scheduler.stages import run_filters
 from kilonova.scheduler.trace import Trace
 from kilonova.scheduler.verdict import Verdict, fail
 
-SECONDS = 5.0
-_MOST_REASONS: Final = 5
+TIME_LIMIT = 5.0
+_MAX_REASONS: Final = 5
 
-Rejected = dict[str, tuple[str, Verdict]]
+HostRejections = dict[str, tuple[str, Verdict]]
 """By host: the name of the filter or service that rejects the host, and the reason."""
 Columns = Sequence[tuple[Column, Sequence[str]]]
 """Each column with the names of its hosts."""
 
 
-def columns_of(snapshot: Snapshot, names: Sequence[str] | None) -> tuple[Columns, int]:
+def build_columns(snapshot: HostSnapshot, names: Sequence[str] | None) -> tuple[Columns, int]:
     """Return the columns of the matrix, and the number of aggregates omitted because of the column limit.
 
     There is a column for each named aggregate (each aggregate if `names` is None), and a last one for the hosts outside
@@ -60,13 +60,13 @@ def columns_of(snapshot: Snapshot, names: Sequence[str] | None) -> tuple[Columns
 
 
 @dataclass(frozen=True)
-class BoardRows:
+class RowCalculator:
     """The calculator of eligibility matrix rows, which allows only one computation at a time."""
 
     _busy: threading.Lock = field(default_factory=threading.Lock)
 
     def compute(
-        self, subjects: Sequence[Subject], columns: Columns, check: Callable[[RequestSpec], Rejected]
+        self, subjects: Sequence[Subject], columns: Columns, check: Callable[[RequestSpec], HostRejections]
     ) -> tuple[Row, ...]:
         """Compute rows until the time limit is reached, but at least one.
 
@@ -75,9 +75,9 @@ class BoardRows:
         if not self._busy.acquire(blocking=False):
             raise BoardBusy
         try:
-            deadline, rows = clock.monotonic() + SECONDS, []
+            deadline, rows = clock.monotonic() + TIME_LIMIT, []
             for subject in subjects:
-                rows.append(Row(subject.kind, subject.id, subject.name, _cells(subject, columns, check)))
+                rows.append(Row(subject.kind, subject.id, subject.name, _build_cells(subject, columns, check)))
                 if clock.monotonic() >= deadline:
                     break
                 run_token.let_others()
@@ -86,17 +86,17 @@ class BoardRows:
             self._busy.release()
 
 
-def rejected_hosts(pipeline: Pipeline, request: Request, activity: HostActivity) -> Rejected:
+def find_rejected_hosts(pipeline: Pipeline, request: Request, activity: HostActivity) -> HostRejections:
     """Return the hosts that would reject the request, each with the rejecting filter and its verdict.
 
     The filters also check hosts that Placement does not return, so that a lack of capacity does not hide a filter's
     rejection. Raises NoValidHost if the request fails before any host is checked.
     """
-    request = with_all_hosts(request)
+    request = remove_candidate_limit(request)
     trace = Trace(None, (request.server,), request.spec)
     offered: list[HostState] = []
     try:
-        request, _, offered = candidate_hosts(pipeline, request, activity, trace)
+        request, _, offered = find_candidate_hosts(pipeline, request, activity, trace)
     except NoValidHost:
         if trace.shortage is None:
             raise
@@ -107,15 +107,15 @@ def rejected_hosts(pipeline: Pipeline, request: Request, activity: HostActivity)
     states = [*offered, *others]
     trace.dropped_by = bytearray(len(states))
     alive = run_filters(pipeline.filters, request, states, list(range(len(states))), trace)
-    results = [no_candidates.shortage(trace.query, snapshot), *trace.filters] if others else trace.filters
+    results = [no_candidates.explain_shortage(trace.query, snapshot), *trace.filters] if others else trace.filters
     rejections = {host: (result.name, verdict) for result in results for host, verdict in result.verdicts}
     for name, added in reversed(trace.additions):
-        rejections |= {host: (name, verdict) for host, verdict in _kept_out(added, others, snapshot).items()}
+        rejections |= {host: (name, verdict) for host, verdict in _find_excluded_hosts(added, others, snapshot).items()}
     passing = {states[index].host for index in alive if index < len(offered)}
     return {host: rejection for host, rejection in rejections.items() if host not in passing}
 
 
-def _kept_out(added: Additions, states: Sequence[HostState], snapshot: Snapshot) -> dict[str, Verdict]:
+def _find_excluded_hosts(added: Additions, states: Sequence[HostState], snapshot: HostSnapshot) -> dict[str, Verdict]:
     """Return a verdict for each host that is excluded by the aggregates a request filter added to the query."""
     aggregates = snapshot.aggregates.rows
     verdicts: dict[str, Verdict] = {}
@@ -130,23 +130,25 @@ def _kept_out(added: Additions, states: Sequence[HostState], snapshot: Snapshot)
     return verdicts
 
 
-def _cells(subject: Subject, columns: Columns, check: Callable[[RequestSpec], Rejected]) -> tuple[Cell, ...]:
+def _build_cells(
+    subject: Subject, columns: Columns, check: Callable[[RequestSpec], HostRejections]
+) -> tuple[Cell, ...]:
     if subject.spec is None:
-        return _all_blocked(columns, "Compute API", subject.refusal)
+        return _build_blocked_cells(columns, "Compute API", subject.refusal)
     try:
         rejected = check(subject.spec)
     except Invalid as error:
         reason = error.details.get("explanation") or error.details.get("reason") or error.text
-        return _all_blocked(columns, "Scheduler", str(reason))
-    return tuple(_cell(hosts, rejected) for _, hosts in columns)
+        return _build_blocked_cells(columns, "Scheduler", str(reason))
+    return tuple(_build_cell(hosts, rejected) for _, hosts in columns)
 
 
-def _all_blocked(columns: Columns, by: str, reason: str) -> tuple[Cell, ...]:
+def _build_blocked_cells(columns: Columns, by: str, reason: str) -> tuple[Cell, ...]:
     rejection = by, fail("{}", reason.rstrip("."))
-    return tuple(_cell(hosts, dict.fromkeys(hosts, rejection)) for _, hosts in columns)
+    return tuple(_build_cell(hosts, dict.fromkeys(hosts, rejection)) for _, hosts in columns)
 
 
-def _cell(hosts: Sequence[str], rejected: Mapping[str, tuple[str, Verdict]]) -> Cell:
+def _build_cell(hosts: Sequence[str], rejected: Mapping[str, tuple[str, Verdict]]) -> Cell:
     if not hosts:
         return Cell("empty", 0, "There are no hosts here.")
     verdicts: dict[str, list[Verdict]] = {}
@@ -157,9 +159,9 @@ def _cell(hosts: Sequence[str], rejected: Mapping[str, tuple[str, Verdict]]) -> 
     rejections = [
         Rejection(by, row.hosts, row.text)
         for by, filter_verdicts in verdicts.items()
-        for row in grouped(filter_verdicts)
+        for row in group_verdicts(filter_verdicts)
     ]
-    reasons = tuple(sorted(rejections, key=lambda row: -row.hosts)[:_MOST_REASONS])
+    reasons = tuple(sorted(rejections, key=lambda row: -row.hosts)[:_MAX_REASONS])
     passing = len(hosts) - sum(row.hosts for row in rejections)
     full = any(map(no_candidates.lacks_room, verdicts.get(no_candidates.NAME, ())))
     text = " ".join(f"{row.by} rejects {counted(row.hosts, 'host')}: {row.text}." for row in reasons[:2])

@@ -15,7 +15,7 @@ from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler import pipeline
 from kilonova.scheduler.claim import PlacementClient
-from kilonova.scheduler.dry_run.simulation import VERSION, DryRunPlacement, amounts
+from kilonova.scheduler.dry_run.simulation import VERSION, DryRunPlacement, get_amounts
 from kilonova.scheduler.host_state import HostActivity, UnreportedClaims
 from kilonova.scheduler.parts import Pipeline, ignore_group_hosts
 from kilonova.scheduler.request import Request, group_of
@@ -32,7 +32,7 @@ class _PlannedPlacement(DryRunPlacement):
 
     def get_allocation_candidates(self, query: str, version: str = VERSION) -> Candidates | None:
         response = super().get_allocation_candidates(query, version)
-        self.answers.clear()
+        self.responses.clear()
         if response is None:
             return None
         summaries = dict(response.provider_summaries)
@@ -51,20 +51,20 @@ def plan(
     dry = dataclasses.replace(live, client=client, take_group_hosts=ignore_group_hosts, lists=None)
     activity, moves = replace(now, unreported=unreported), PlannedMoves({}, {})
     for server, spec in specs.items():
-        request, trace = _after(moves.hosts, request_of(spec)), Trace(None, (server,), spec)
+        request, trace = _apply_planned_moves(moves.hosts, request_of(spec)), Trace(None, (server,), spec)
         try:
             chosen = pipeline.select_destinations(dry, request, (server,), activity, trace, alternates=False)[0][0]
         except Invalid as error:
             moves.reasons[server] = f"{error.text} {error.details.get('explanation', '')}".strip()
             continue
         moves.hosts[server], at = chosen.host, clock.utcnow()
-        client.planned.update(amounts(json.loads(chosen.allocation_request)))
+        client.planned.update(get_amounts(json.loads(chosen.allocation_request)))
         earlier = unreported.get(chosen.provider_uuid, UnreportedClaims(at))
         unreported[chosen.provider_uuid] = earlier.plus(spec.flavor, at, requested_hardware(spec))
     return moves
 
 
-def _after(moved: Mapping[str, str], request: Request) -> Request:
+def _apply_planned_moves(moved: Mapping[str, str], request: Request) -> Request:
     """Return the request with its group members and hinted servers moved to their planned hosts."""
     placed = [(member, moved.get(member, host)) for member, host in (request.group.placed if request.group else ())]
     hinted = {server: moved.get(server, host) for server, host in request.hosts_of.items()}

@@ -26,13 +26,13 @@ class DryRunPlacement:
     def __init__(self, client: PlacementClient) -> None:
         self._client = client
         self._free: dict[tuple[str, str], int] = {}  # (provider, resource class) to free amount
-        self.answers: list[Answer] = []
+        self.responses: list[Answer] = []
 
     def get_allocation_candidates(self, query: str, version: str = VERSION) -> Answer | None:
         """Query Placement and record the free amounts in its response."""
         response = self._client.get_allocation_candidates(query, version)
         if response is not None:
-            self.answers.append(response)
+            self.responses.append(response)
             for uuid, summary in response.provider_summaries.items():
                 for name, usage in summary.resources.items():
                     self._free.setdefault((uuid, name), usage.capacity - usage.used)
@@ -50,13 +50,13 @@ class DryRunPlacement:
         merge: bool = False,
     ) -> bool:
         """Subtract the allocation request from the free amounts; return False if it does not fit."""
-        return self.take(amounts(allocation_request))
+        return self.take(get_amounts(allocation_request))
 
     def post_allocations(self, body: dict[str, Any], version: str = VERSION) -> None:
         """Subtract the allocations of several servers atomically. Raises AllocationRefused if they do not fit."""
         requested: Counter[tuple[str, str]] = Counter()
         for allocation_request in body.values():
-            requested.update(amounts(allocation_request))
+            requested.update(get_amounts(allocation_request))
         if not self.take(requested):
             raise AllocationRefused(consumer=", ".join(body), reason="there is no room for all of them")
 
@@ -78,7 +78,7 @@ class DryRunPlacement:
 
     def take(self, requested: Mapping[tuple[str, str], int]) -> bool:
         """Subtract the amounts (by provider and resource class) if all are free; return whether they were."""
-        if self.exhausted(requested):
+        if self.find_exhausted(requested):
             return False
         for key, amount in requested.items():
             self._free[key] -= amount
@@ -95,13 +95,13 @@ class DryRunPlacement:
         """Do nothing: simulated claims are discarded with this object."""
         return True
 
-    def exhausted(self, requested: Mapping[tuple[str, str], int]) -> list[str]:
+    def find_exhausted(self, requested: Mapping[tuple[str, str], int]) -> list[str]:
         """Return the resource classes with less free capacity than requested, the scarcest first."""
         short = [key for key, amount in requested.items() if self._free.get(key, 0) < amount]
         return [name for _, name in sorted(short, key=lambda key: self._free.get(key, 0) / requested[key])]
 
 
-def amounts(allocation_request: dict[str, Any]) -> dict[tuple[str, str], int]:
+def get_amounts(allocation_request: dict[str, Any]) -> dict[tuple[str, str], int]:
     """Return the amounts of an allocation request by provider and resource class."""
     return {
         (uuid, name): amount

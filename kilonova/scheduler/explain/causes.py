@@ -13,11 +13,11 @@ from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.wording import counted
 from kilonova.scheduler.explain import no_candidates
-from kilonova.scheduler.explain.grouping import sentence
+from kilonova.scheduler.explain.grouping import format_sentence
 from kilonova.scheduler.trace import FilterResult, Trace
 from kilonova.scheduler.verdict import Verdict
 
-_MOST_CLAUSES: Final = 3
+_MAX_CLAUSES: Final = 3
 _NO_ROOM: Final = "no suitable host has room for it"
 _BOUND_TO_HOST: Final = "its affinity group is on a host that cannot take it"
 _RESERVED: Final = "the hosts with room for it are not available for this {}"
@@ -26,7 +26,7 @@ _GROUP_FILTERS: Final = {
     "ServerGroupAntiAffinityFilter": "its anti-affinity group already uses every suitable host",
     "ServerGroupAffinityFilter": _BOUND_TO_HOST,
 }
-_FOR_OWNERS: Final = {
+_OWNER_TEXTS: Final = {
     **_GROUP_FILTERS,
     "AggregateImagePropertiesIsolation": _RESERVED.format("image"),
     "AggregateInstanceExtraSpecsFilter": "no host with room matches the extra specs of its flavor",
@@ -51,21 +51,21 @@ class Cause(NamedTuple):
     for_owner: str
 
 
-def cause_of(trace: Trace, requested: int, placed: int) -> Cause:
+def find_cause(trace: Trace, requested: int, placed: int) -> Cause:
     """Return the reason why a scheduling decision failed.
 
     requested: number of servers in the request. placed: number of them that had found a host.
     """
-    cause = _cause(trace)
+    cause = _find_server_cause(trace)
     if not placed:
         return cause
     prefix = f"only {placed} of {requested} servers fit, so none was placed. Server {placed + 1}: "
     return Cause(prefix + cause.for_admin, prefix + cause.for_owner)
 
 
-def _cause(trace: Trace) -> Cause:
+def _find_server_cause(trace: Trace) -> Cause:
     if trace.shortage is not None and trace.shortage.before:
-        return _of_shortage(trace.shortage)
+        return _explain_shortage(trace.shortage)
     if not trace.candidates and trace.shortage is None:
         return Cause("Placement rejected the query; see the scheduler's log", "the search for hosts failed")
     if not trace.hosts:
@@ -77,46 +77,46 @@ def _cause(trace: Trace) -> Cause:
         return Cause(text, text)
     if trace.winners and last.name in _GROUP_FILTERS:  # its counts omit hosts ruled out by earlier servers
         return Cause(_GROUP_FILTERS[last.name], _GROUP_FILTERS[last.name])
-    reasons = "; ".join(_text(group) for group in _by_reason(last))
+    reasons = "; ".join(_format_group(group) for group in _group_by_reason(last))
     rejected = f"{last.name} rejected {counted(last.before, 'remaining host')} ({reasons})"
-    for_owner = _FOR_OWNERS.get(last.name, f"no host with room passes the scheduler's check {last.name}")
+    for_owner = _OWNER_TEXTS.get(last.name, f"no host with room passes the scheduler's check {last.name}")
     return Cause(f"{for_owner}. {rejected}" if last.name in _GROUP_FILTERS else rejected, for_owner)
 
 
-def _of_shortage(result: FilterResult) -> Cause:
-    groups = sorted(_by_reason(result), key=lambda group: not no_candidates.lacks_room(group[0]))
-    for_admin = "; ".join(map(_lack, groups))
+def _explain_shortage(result: FilterResult) -> Cause:
+    groups = sorted(_group_by_reason(result), key=lambda group: not no_candidates.lacks_room(group[0]))
+    for_admin = "; ".join(map(_format_shortage, groups))
     reasons = {group[0].reason for group in groups}
     amounts = [group[0] for group in groups if group[0].reason in no_candidates.AMOUNTS]
     if no_candidates.TRAITS in reasons:
         return Cause(for_admin, "no host with room has the traits or resource classes that it requires")
     if amounts:
-        needs = " and ".join(dict.fromkeys(map(_needed, amounts)))
+        needs = " and ".join(dict.fromkeys(map(_format_needed_amount, amounts)))
         return Cause(for_admin, f"it needs {needs}, and no suitable host has that much free")
     if no_candidates.CLAIMED in reasons:
         return Cause(for_admin, _NO_ROOM)
     return Cause(for_admin, "no host is in service for this zone, project and flavor")
 
 
-def _lack(group: Sequence[Verdict]) -> str:
+def _format_shortage(group: Sequence[Verdict]) -> str:
     hosts = counted(len(group), "host")
     if group[0].reason not in no_candidates.AMOUNTS:
-        return f"Placement does not offer {hosts} ({_text(group)})"
+        return f"Placement does not offer {hosts} ({_format_group(group)})"
     largest = f"the largest of {hosts}" if len(group) > 1 else hosts
     most, measure = max(verdict.numbers[1] for verdict in group), no_candidates.AMOUNTS[group[0].reason][1]
-    return f"it needs {_needed(group[0])}, {largest} has {most:,} {measure}"
+    return f"it needs {_format_needed_amount(group[0])}, {largest} has {most:,} {measure}"
 
 
-def _needed(verdict: Verdict) -> str:
+def _format_needed_amount(verdict: Verdict) -> str:
     return f"{verdict.numbers[0]:,} {no_candidates.AMOUNTS[verdict.reason][0]}"
 
 
-def _by_reason(result: FilterResult) -> list[list[Verdict]]:
+def _group_by_reason(result: FilterResult) -> list[list[Verdict]]:
     groups: dict[str, list[Verdict]] = {}
     for _, verdict in result.verdicts:
         groups.setdefault(verdict.reason, []).append(verdict)
-    return sorted(groups.values(), key=len, reverse=True)[:_MOST_CLAUSES]
+    return sorted(groups.values(), key=len, reverse=True)[:_MAX_CLAUSES]
 
 
-def _text(group: Sequence[Verdict]) -> str:
-    return sentence(group[0].reason, [verdict.numbers for verdict in group])
+def _format_group(group: Sequence[Verdict]) -> str:
+    return format_sentence(group[0].reason, [verdict.numbers for verdict in group])

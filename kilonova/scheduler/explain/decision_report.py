@@ -11,15 +11,15 @@ from datetime import datetime
 
 from kilonova.core.scheduling.decision import Added, Decision, Filtered, Reason, Refusal, Round, Score, Try
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.scheduler.claim import Attempt
-from kilonova.scheduler.explain.grouping import grouped, nearest, shortened
+from kilonova.scheduler.claim import ClaimAttempt
+from kilonova.scheduler.explain.grouping import find_nearest_miss, group_verdicts, truncate
 from kilonova.scheduler.trace import FilterResult, Trace
 
-TRIES = 100
+MAX_ATTEMPTS_STORED = 100
 _MAX_QUERY, _MAX_TEXT = 4000, 1000  # characters
 
 
-def decision_of(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
+def build_decision(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
     """Build the `Decision` record from a trace.
 
     scheduler: name of the scheduler that made the decision.
@@ -34,91 +34,91 @@ def decision_of(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
         servers=trace.servers,
         server_count=len(trace.servers),
         spec=spec,
-        additions=tuple(Added(name, shortened(str(added), _MAX_TEXT)) for name, added in trace.additions),
-        query=shortened(trace.query, _MAX_QUERY),
+        additions=tuple(Added(name, truncate(str(added), _MAX_TEXT)) for name, added in trace.additions),
+        query=truncate(trace.query, _MAX_QUERY),
         candidates=trace.candidates,
-        shortage=filtered(trace.shortage) if trace.shortage is not None else None,
+        shortage=summarise_filter(trace.shortage) if trace.shortage is not None else None,
         known_hosts=len(trace.hosts),
         hosts=trace.hosts,
-        rounds=_rounds(trace),
+        rounds=_build_rounds(trace),
         weighers=trace.weighers,
         scores=tuple(
             Score(host, round(total, 6), tuple(round(part, 6) + 0.0 for part in parts))
             for host, total, parts in trace.scores
         ),
-        tries=_tries(trace.attempts),
+        tries=_build_attempts(trace.attempts),
         try_count=len(trace.attempts),
         winners={} if trace.failure else dict(trace.winners),
-        released=tuple(dict.fromkeys(trace.winners.values()))[:TRIES] if trace.failure else (),
+        released=tuple(dict.fromkeys(trace.winners.values()))[:MAX_ATTEMPTS_STORED] if trace.failure else (),
         alternates=trace.alternates,
-        failure=shortened(trace.failure, _MAX_TEXT),
-        explanation=shortened(trace.explanation, _MAX_TEXT),
+        failure=truncate(trace.failure, _MAX_TEXT),
+        explanation=truncate(trace.explanation, _MAX_TEXT),
         milliseconds={stage: round(seconds * 1000, 3) for stage, seconds in trace.seconds.items()},
         listed_at=trace.listed_at,
         looked_at=trace.looked_at,
         all_hosts=None if trace.all_hosts is None else max(trace.all_hosts, len(trace.hosts)),
-        cause=shortened(trace.cause, _MAX_TEXT),
+        cause=truncate(trace.cause, _MAX_TEXT),
         owner_cause=trace.owner_cause,
     )
 
 
-def filtered(result: FilterResult) -> Filtered:
+def summarise_filter(result: FilterResult) -> Filtered:
     """Return a filter's host counts before and after it ran, with its reasons for rejecting hosts."""
-    first = tuple(Refusal(host, shortened(str(verdict))) for host, verdict in result.reasons)
-    return Filtered(result.name, result.before, result.after, reasons_of(result), first)
+    first = tuple(Refusal(host, truncate(str(verdict))) for host, verdict in result.reasons)
+    return Filtered(result.name, result.before, result.after, group_reasons(result), first)
 
 
-def reasons_of(result: FilterResult) -> tuple[Reason, ...]:
+def group_reasons(result: FilterResult) -> tuple[Reason, ...]:
     """Return a filter's rejections, grouped by reason."""
-    return grouped(verdict for _, verdict in result.verdicts)
+    return group_verdicts(verdict for _, verdict in result.verdicts)
 
 
-def _rounds(trace: Trace) -> tuple[Round, ...]:
+def _build_rounds(trace: Trace) -> tuple[Round, ...]:
     """Return the filter results for the first server and, if the decision failed, for the last one."""
-    last = Round(trace.server, tuple(map(filtered, trace.filters)), bytes(trace.dropped_by))
+    last = Round(trace.server, tuple(map(summarise_filter, trace.filters)), bytes(trace.dropped_by))
     if trace.first is None:
         return (last,)
-    first = Round(trace.first.server, tuple(map(filtered, trace.first.filters)), bytes(trace.first.dropped_by))
+    first = Round(trace.first.server, tuple(map(summarise_filter, trace.first.filters)), bytes(trace.first.dropped_by))
     return (first, last) if trace.failure else (first,)
 
 
-def _tries(attempts: Sequence[Attempt]) -> tuple[Try, ...]:
-    return tuple(Try(row.server, row.host, row.taken) for row in attempts[-TRIES:])
+def _build_attempts(attempts: Sequence[ClaimAttempt]) -> tuple[Try, ...]:
+    return tuple(Try(row.server, row.host, row.taken) for row in attempts[-MAX_ATTEMPTS_STORED:])
 
 
-def explanation(trace: Trace, requested: int, placed: int) -> str:
+def explain_failure(trace: Trace, requested: int, placed: int) -> str:
     """Explain briefly why no host was found: the stage or filter responsible, its reasons and the nearest miss.
 
     requested: number of servers in the request. placed: number of them that have a host.
     """
     prefix = f"{placed} of {requested} servers found a host. " if requested > 1 else ""
     if not trace.candidates:
-        return prefix + _no_candidates(trace)
+        return prefix + _explain_no_candidates(trace)
     if not trace.hosts:
         return f"{prefix}Host states: no compute service is known for the {trace.candidates} candidates of Placement."
     decisive = next((row for row in trace.filters if row.after == 0 and row.before), None)
     if decisive is not None:
-        return f"{prefix}Filters: {decisive.name} left none of {_hosts(decisive.before)}. {_reasons(decisive)}"
+        return f"{prefix}Filters: {decisive.name} left none of {_format_host_count(decisive.before)}. {_format_reasons(decisive)}"
     if placed:
-        return f"{prefix}Claim: none of {_hosts(len(trace.hosts))} has room for one more."
+        return f"{prefix}Claim: none of {_format_host_count(len(trace.hosts))} has room for one more."
     tried = len({row.host for row in trace.attempts if not row.taken})
-    return f"{prefix}Claim: every host that passed was taken by somebody else in the meantime ({_hosts(tried)} tried)."
+    return f"{prefix}Claim: every host that passed was taken by somebody else in the meantime ({_format_host_count(tried)} tried)."
 
 
-def _no_candidates(trace: Trace) -> str:
+def _explain_no_candidates(trace: Trace) -> str:
     shortage = trace.shortage
     if shortage is None:
         return "Candidates: Placement could not answer the query; the scheduler's log says what it answered."
     if not shortage.before:
         return "Candidates: Placement has none, and no host has reported itself to the scheduler."
-    return f"Candidates: Placement has none of {_hosts(shortage.before)} for the request. {_reasons(shortage)}"
+    return f"Candidates: Placement has none of {_format_host_count(shortage.before)} for the request. {_format_reasons(shortage)}"
 
 
-def _reasons(result: FilterResult) -> str:
-    groups = "; ".join(f"{_hosts(row.hosts)}: {row.text}" for row in reasons_of(result)[:3]) + "."
-    close = nearest(result.verdicts) if len(result.verdicts) > 1 else None
+def _format_reasons(result: FilterResult) -> str:
+    groups = "; ".join(f"{_format_host_count(row.hosts)}: {row.text}" for row in group_reasons(result)[:3]) + "."
+    close = find_nearest_miss(result.verdicts) if len(result.verdicts) > 1 else None
     return groups if close is None else f"{groups} The nearest miss is {close[0]}: {close[1]}."
 
 
-def _hosts(count: int) -> str:
+def _format_host_count(count: int) -> str:
     return "1 host" if count == 1 else f"{count} hosts"

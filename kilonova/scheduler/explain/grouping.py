@@ -12,38 +12,38 @@ from typing import Any
 from kilonova.core.scheduling.decision import Reason
 from kilonova.scheduler.verdict import Verdict
 
-GROUPS = 20
+MAX_GROUPS = 20
 _MAX_WORDS = 3  # distinct texts that a sentence lists
-LONGEST = 300
+MAX_SENTENCE_LENGTH = 300
 """Maximum characters of one sentence, which may contain text of users and operators."""
-_PLAIN = frozenset({int, str, datetime, type(None)})
+_PLAIN_TYPES = frozenset({int, str, datetime, type(None)})
 """Types whose values can be deduplicated before they are formatted: equal values have equal text."""
 
 
-def grouped(verdicts: Iterable[Verdict]) -> tuple[Reason, ...]:
+def group_verdicts(verdicts: Iterable[Verdict]) -> tuple[Reason, ...]:
     """Group verdicts by reason, largest group first. Groups beyond `MAX_GROUPS` are merged into one."""
     numbers: dict[str, list[tuple[Any, ...]]] = {}
     for verdict in verdicts:
         numbers.setdefault(verdict.reason, []).append(verdict.numbers)
     groups = sorted(numbers.items(), key=lambda entry: -len(entry[1]))
-    reasons = [Reason(len(rows), sentence(template, rows)) for template, rows in groups[:GROUPS]]
-    if rest := sum(len(rows) for _, rows in groups[GROUPS:]):
+    reasons = [Reason(len(rows), format_sentence(template, rows)) for template, rows in groups[:MAX_GROUPS]]
+    if rest := sum(len(rows) for _, rows in groups[MAX_GROUPS:]):
         reasons.append(Reason(rest, "other reasons"))
     return tuple(reasons)
 
 
-def sentence(template: str, rows: Sequence[tuple[Any, ...]]) -> str:
+def format_sentence(template: str, rows: Sequence[tuple[Any, ...]]) -> str:
     """Fill the template with the values of all rows: equal values once, numbers as a range, texts as a list."""
-    shown = [_spread(column) for column in zip(*rows, strict=False)]
-    return shortened((template or "it does not pass").format(*shown))
+    shown = [_format_values(column) for column in zip(*rows, strict=False)]
+    return truncate((template or "it does not pass").format(*shown))
 
 
-def shortened(text: str, longest: int = LONGEST) -> str:
+def truncate(text: str, longest: int = MAX_SENTENCE_LENGTH) -> str:
     """Return the text, cut to `longest` characters."""
     return text if len(text) <= longest else f"{text[: longest - 1]}…"
 
 
-def nearest(rejected: Sequence[tuple[str, Verdict]]) -> tuple[str, str] | None:
+def find_nearest_miss(rejected: Sequence[tuple[str, Verdict]]) -> tuple[str, str] | None:
     """Return the rejected host that came closest to passing, with its reason; None if no host was rejected.
 
     Closest means the smallest relative difference between the two numbers of a verdict. If no verdict has two numbers,
@@ -51,11 +51,11 @@ def nearest(rejected: Sequence[tuple[str, Verdict]]) -> tuple[str, str] | None:
     """
     if not rejected:
         return None
-    host, verdict = min(rejected, key=lambda row: _distance(row[1].numbers))
-    return host, shortened(str(verdict))
+    host, verdict = min(rejected, key=lambda row: _compute_distance(row[1].numbers))
+    return host, truncate(str(verdict))
 
 
-def _distance(numbers: tuple[Any, ...]) -> float:
+def _compute_distance(numbers: tuple[Any, ...]) -> float:
     values = [value for value in numbers if _is_number(value)]
     if len(values) != 2:
         return float("inf")
@@ -66,8 +66,8 @@ def _is_number(value: object) -> bool:
     return isinstance(value, (int, float)) and not isinstance(value, bool)
 
 
-def _spread(column: Sequence[Any]) -> str:
-    if set(map(type, column)) <= _PLAIN:
+def _format_values(column: Sequence[Any]) -> str:
+    if set(map(type, column)) <= _PLAIN_TYPES:
         column = list(dict.fromkeys(column))  # thousands of hosts have few distinct values: format only those
     distinct = list(dict.fromkeys(value if _is_number(value) else str(value) for value in column))
     if len(distinct) == 1:

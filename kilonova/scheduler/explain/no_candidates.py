@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from kilonova.db.queries.host_states import HostRow
-from kilonova.scheduler.host_state import Snapshot
+from kilonova.scheduler.host_state import HostSnapshot
 from kilonova.scheduler.trace import FilterResult
 from kilonova.scheduler.verdict import Verdict, fail
 
@@ -71,16 +71,16 @@ class _Query:
         self.unreported = ", ".join(sorted(self.amounts.keys() - _REPORTED.keys()))
 
 
-def shortage(query: str, snapshot: Snapshot) -> FilterResult:
+def explain_shortage(query: str, snapshot: HostSnapshot) -> FilterResult:
     """Return the likely reason why Placement excluded each known host, as a filter result."""
     parsed = _Query(query)
     result = FilterResult(NAME, len(snapshot.hosts), 0)
     for row in snapshot.hosts.values():
-        result.verdicts.append((row.host, _verdict(row, parsed, snapshot)))
+        result.verdicts.append((row.host, _judge_host(row, parsed, snapshot)))
     return result
 
 
-def _verdict(row: HostRow, parsed: _Query, snapshot: Snapshot) -> Verdict:
+def _judge_host(row: HostRow, parsed: _Query, snapshot: HostSnapshot) -> Verdict:
     if parsed.in_tree is not None and parsed.in_tree != row.uuid:
         return fail("another host is asked for")
     if parsed.member_of or parsed.not_member_of:

@@ -14,14 +14,14 @@ from typing import Any, Final
 from kilonova.core import clock
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.db.queries import decisions
-from kilonova.scheduler.explain.decision_report import decision_of
+from kilonova.scheduler.explain.decision_report import build_decision
 from kilonova.scheduler.trace import Trace
 from kilonova.sql.engine import Database
 
 LOG = logging.getLogger(__name__)
 
-QUEUED: Final = 200
-_BATCH: Final = 20
+MAX_QUEUED: Final = 200
+_BATCH_SIZE: Final = 20
 _PAUSE: Final = 0.1  # seconds between batches, so that the thread leaves most of the CPU to running decisions
 _PRUNE_AFTER: Final = 200  # decisions written
 _PRUNE_EVERY: Final = 60.0  # seconds
@@ -43,14 +43,14 @@ class Retention:
 class Recorder:
     """The background writer of scheduling decisions. Any thread may add traces between `start` and `stop`."""
 
-    def __init__(self, database: Database, retention: Retention, scheduler: str = "", queued: int = QUEUED) -> None:
+    def __init__(self, database: Database, retention: Retention, scheduler: str = "", queued: int = MAX_QUEUED) -> None:
         self._database, self._retention, self._scheduler = database, retention, scheduler
         self._since_pruning, self._pruned = 0, float("-inf")
         self._queue: BackgroundQueue[tuple[Trace, datetime]] = BackgroundQueue(
             "decisions",
             self._write,
             max_queued=queued,
-            batch_size=_BATCH,
+            batch_size=_BATCH_SIZE,
             pause=_PAUSE,
             drop_warning="%d scheduling decisions could not be stored: the database is unreachable or too slow",
         )
@@ -71,7 +71,7 @@ class Recorder:
         self._queue.add((trace, clock.utcnow()))
 
     def _write(self, batch: Sequence[tuple[Trace, datetime]]) -> int:
-        decisions.insert(self._database, [decision_of(trace, at, self._scheduler) for trace, at in batch])
+        decisions.insert(self._database, [build_decision(trace, at, self._scheduler) for trace, at in batch])
         self._since_pruning += len(batch)
         self._prune()
         return len(batch)

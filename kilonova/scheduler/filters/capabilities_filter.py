@@ -22,7 +22,9 @@ _MAXPHYSADDR = "hw:maxphysaddr_bits"
 
 
 def _prepare(request: Request) -> Check | None:
-    requirements = [row for key, text in request.spec.flavor.extra_specs.items() if (row := _requirement(key, text))]
+    requirements = [
+        row for key, text in request.spec.flavor.extra_specs.items() if (row := _parse_requirement(key, text))
+    ]
     if not requirements:
         return None
 
@@ -42,7 +44,7 @@ def _prepare(request: Request) -> Check | None:
     return check
 
 
-def _requirement(key: str, text: str) -> tuple[tuple[str, ...], bool, Test, str] | None:
+def _parse_requirement(key: str, text: str) -> tuple[tuple[str, ...], bool, Test, str] | None:
     """Parse an extra spec into (attribute path, whether the host must have it, test, requirement text).
 
     Returns None for an extra spec that this filter ignores.

@@ -10,7 +10,7 @@ from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.verdict import PASS, Verdict, fail
 
-_DEFAULT = "/24"
+_DEFAULT_CIDR = "/24"
 
 
 def _prepare(request: Request) -> Check | None:
@@ -18,7 +18,7 @@ def _prepare(request: Request) -> Check | None:
     near = (hints.get("build_near_host_ip") or [""])[0]
     if not near:
         return None
-    size = (hints.get("cidr") or [_DEFAULT])[0]
+    size = (hints.get("cidr") or [_DEFAULT_CIDR])[0]
     try:
         network = ip_network(f"{near}/{size.lstrip('/')}", strict=False)
     except ValueError:

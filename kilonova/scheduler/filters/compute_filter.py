@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from functools import partial
 
-from kilonova.scheduler.host_state import HostState, Snapshot
+from kilonova.scheduler.host_state import HostSnapshot, HostState
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.verdict import PASS, Verdict, fail
@@ -17,7 +17,7 @@ def _prepare(request: Request) -> Check | None:
     return partial(_check, request.snapshot)
 
 
-def _check(snapshot: Snapshot, state: HostState) -> Verdict:
+def _check(snapshot: HostSnapshot, state: HostState) -> Verdict:
     row = state.row
     if row.service_disabled:
         LOG.debug("%s is disabled, reason: %s", row.host, row.service_disabled_reason or "not given")

@@ -21,7 +21,7 @@ _ARCHITECTURES = {"i386": "i686", "i486": "i686", "i586": "i686", "x86_32": "i68
                   "amd64": "x86_64"}  # fmt: skip
 _HYPERVISORS = {"xapi": "xen"}
 _MODES = {"pv": "xen", "hv": "hvm", "baremetal": "hvm"}
-_PART = re.compile(r"^\s*(<=|>=|==|!=|<|>)\s*([0-9]+(?:\.[0-9]+)*)\s*$")
+_COMPARISON = re.compile(r"^\s*(<=|>=|==|!=|<|>)\s*([0-9]+(?:\.[0-9]+)*)\s*$")
 Version = tuple[int, ...]
 _COMPARE: dict[str, Callable[[Version, Version], bool]] = {
     "<": lambda a, b: a < b,
@@ -35,13 +35,13 @@ _COMPARE: dict[str, Callable[[Version, Version], bool]] = {
 
 def _prepare(request: Request) -> Check | None:
     checks: list[Check] = []
-    architecture = _canonical(request.image_property("hw_architecture"), _ARCHITECTURES)
+    architecture = _normalise_name(request.image_property("hw_architecture"), _ARCHITECTURES)
     if architecture is None:
         architecture = request.settings.image_properties_default_architecture
     required = (
         architecture,
-        _canonical(request.image_property("img_hv_type"), _HYPERVISORS),
-        _canonical(request.image_property("hw_vm_mode"), _MODES),
+        _normalise_name(request.image_property("img_hv_type"), _HYPERVISORS),
+        _normalise_name(request.image_property("hw_vm_mode"), _MODES),
     )
     if any(required):
         checks.append(partial(_check_supported, required))
@@ -56,7 +56,7 @@ def _prepare(request: Request) -> Check | None:
     return lambda state: next((verdict for check in checks if not (verdict := check(state)).passed), PASS)
 
 
-def _canonical(value: Any, aliases: dict[str, str]) -> str | None:
+def _normalise_name(value: Any, aliases: dict[str, str]) -> str | None:
     if not value:
         return None
     text = str(value).lower()
@@ -73,13 +73,13 @@ def _check_supported(required: tuple[str | None, str | None, str | None], state:
 
 def _parse_predicate(text: str) -> list[tuple[Callable[[Version, Version], bool], Version]] | None:
     """Return the comparisons of a predicate like `>=2.6,<4`; None when it is malformed."""
-    parts = [_PART.match(part) for part in text.split(",")]
+    parts = [_COMPARISON.match(part) for part in text.split(",")]
     if not all(parts):
         return None
-    return [(_COMPARE[part[1]], _numbers(part[2])) for part in parts if part]
+    return [(_COMPARE[part[1]], _parse_version(part[2])) for part in parts if part]
 
 
-def _numbers(text: str) -> Version:
+def _parse_version(text: str) -> Version:
     return (*(int(part) for part in text.split(".")), 0, 0)[:3]
 
 

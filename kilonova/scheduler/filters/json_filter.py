@@ -23,7 +23,7 @@ Arguments = Sequence[Any]
 _MAX_DEPTH = 32
 
 
-def _compare(test: Callable[[Any, Any], bool]) -> Callable[[Arguments], bool]:
+def _build_comparison(test: Callable[[Any, Any], bool]) -> Callable[[Arguments], bool]:
     def holds(arguments: Arguments) -> bool:
         if len(arguments) < 2:
             return False
@@ -36,11 +36,11 @@ def _compare(test: Callable[[Any, Any], bool]) -> Callable[[Arguments], bool]:
 
 
 _OPERATORS: dict[str, Callable[[Arguments], Any]] = {
-    "=": _compare(operator.eq),
-    "<": _compare(operator.lt),
-    ">": _compare(operator.gt),
-    "<=": _compare(operator.le),
-    ">=": _compare(operator.ge),
+    "=": _build_comparison(operator.eq),
+    "<": _build_comparison(operator.lt),
+    ">": _build_comparison(operator.gt),
+    "<=": _build_comparison(operator.le),
+    ">=": _build_comparison(operator.ge),
     "in": lambda arguments: len(arguments) > 1 and arguments[0] in arguments[1:],
     "not": lambda arguments: [not argument for argument in arguments],
     "or": any,
@@ -60,7 +60,7 @@ def _prepare(request: Request) -> Check | None:
         raise NoValidHost(reason="The hint query is not a JSON array.")
     _check_operators(query, 0)
     verdict = fail("it does not satisfy the hint query")
-    return lambda state: PASS if _true(_evaluate(query, state)) else verdict
+    return lambda state: PASS if _is_true(_evaluate(query, state)) else verdict
 
 
 def _check_operators(query: list[Any], depth: int) -> None:
@@ -76,11 +76,11 @@ def _check_operators(query: list[Any], depth: int) -> None:
 def _evaluate(query: list[Any], state: HostState) -> Any:
     if not query:
         return True
-    arguments = [_argument(part, state) for part in query[1:]]
+    arguments = [_evaluate_argument(part, state) for part in query[1:]]
     return _OPERATORS[query[0]]([value for value in arguments if value is not MISSING and value != ""])
 
 
-def _argument(part: Any, state: HostState) -> Any:
+def _evaluate_argument(part: Any, state: HostState) -> Any:
     if isinstance(part, list):
         return _evaluate(part, state)
     if isinstance(part, str) and part.startswith("$"):
@@ -89,7 +89,7 @@ def _argument(part: Any, state: HostState) -> Any:
     return part
 
 
-def _true(result: Any) -> bool:
+def _is_true(result: Any) -> bool:
     return any(result) if isinstance(result, list) else bool(result)
 
 

@@ -15,7 +15,7 @@ from kilonova.scheduler.request import Request
 from kilonova.scheduler.verdict import PASS, Verdict, fail
 
 
-def _below_limit(
+def _build_limit_filter(
     option: str, count: Callable[[HostState], int], unit: str, *, by_aggregate: bool
 ) -> Callable[[Request], Check]:
     """Return a filter function that passes hosts whose count is below the value of the option.
@@ -37,21 +37,25 @@ def _below_limit(
     return prepare
 
 
-def _io_ops(state: HostState) -> int:
+def _count_io_ops(state: HostState) -> int:
     return state.num_io_ops
 
 
-def _servers(state: HostState) -> int:
+def _count_servers(state: HostState) -> int:
     return state.num_instances
 
 
 _IO, _COUNT = "max_io_ops_per_host", "max_instances_per_host"
 
-IO_OPS = Filter("IoOpsFilter", _below_limit(_IO, _io_ops, "servers at work", by_aggregate=False), once=False)
-NUM_INSTANCES = Filter("NumInstancesFilter", _below_limit(_COUNT, _servers, "servers", by_aggregate=False), once=False)
+IO_OPS = Filter(
+    "IoOpsFilter", _build_limit_filter(_IO, _count_io_ops, "servers at work", by_aggregate=False), once=False
+)
+NUM_INSTANCES = Filter(
+    "NumInstancesFilter", _build_limit_filter(_COUNT, _count_servers, "servers", by_aggregate=False), once=False
+)
 AGGREGATE_IO_OPS = Filter(
-    "AggregateIoOpsFilter", _below_limit(_IO, _io_ops, "servers at work", by_aggregate=True), once=False
+    "AggregateIoOpsFilter", _build_limit_filter(_IO, _count_io_ops, "servers at work", by_aggregate=True), once=False
 )
 AGGREGATE_NUM_INSTANCES = Filter(
-    "AggregateNumInstancesFilter", _below_limit(_COUNT, _servers, "servers", by_aggregate=True), once=False
+    "AggregateNumInstancesFilter", _build_limit_filter(_COUNT, _count_servers, "servers", by_aggregate=True), once=False
 )

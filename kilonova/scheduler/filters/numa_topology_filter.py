@@ -20,7 +20,7 @@ from kilonova.scheduler.request import Request
 from kilonova.scheduler.topology import requested_hardware
 from kilonova.scheduler.verdict import PASS, Verdict, fail
 
-_CACHED = 16384
+_CACHE_SIZE = 16384
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -35,11 +35,11 @@ def _prepare(request: Request) -> Check | None:
     hardware, pack = requested_hardware(request.spec), request.settings.packing_host_numa_cells_allocation_strategy
     if hardware.topology is None:
         return None
-    key = _CacheKey(hardware, pack) if hardware.requests else _shared_key(hardware.topology, pack)
+    key = _CacheKey(hardware, pack) if hardware.requests else _get_shared_key(hardware.topology, pack)
 
     def check(state: HostState) -> Verdict:
         if state.left is not None or state.offers:
-            return _verdict(fit_guest(state, hardware, pack=pack)[0])
+            return _to_verdict(fit_guest(state, hardware, pack=pack)[0])
         row = state.row
         return _fit_reported(key, row.numa_topology, row.pci_stats, row.cpu_allocation_ratio, row.ram_allocation_ratio)
 
@@ -47,20 +47,20 @@ def _prepare(request: Request) -> Check | None:
 
 
 @lru_cache(maxsize=64)
-def _shared_key(topology: GuestTopology, pack: bool) -> _CacheKey:
+def _get_shared_key(topology: GuestTopology, pack: bool) -> _CacheKey:
     """Return the cache key shared by all requests with this topology and no PCI devices."""
     return _CacheKey(HardwareRequest(topology), pack)
 
 
-@lru_cache(maxsize=_CACHED)
+@lru_cache(maxsize=_CACHE_SIZE)
 def _fit_reported(
     key: _CacheKey, topology: str | None, pools: str | None, cpu_ratio: float, ram_ratio: float
 ) -> Verdict:
     """Return the verdict for a host whose free NUMA cells and devices are as its compute node last reported."""
-    return _verdict(fit(read_room(topology, pools), key.wanted, Limits(cpu_ratio, ram_ratio), pack=key.pack))
+    return _to_verdict(fit(read_room(topology, pools), key.wanted, Limits(cpu_ratio, ram_ratio), pack=key.pack))
 
 
-def _verdict(result: Fitted | Misfit | NoDevice) -> Verdict:
+def _to_verdict(result: Fitted | Misfit | NoDevice) -> Verdict:
     return PASS if isinstance(result, Fitted) else fail(result.reason, *result.numbers)
 
 

@@ -7,11 +7,11 @@ from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.verdict import PASS, Verdict, fail
 
-AWAY, TOGETHER = "different_host", "same_host"
+DIFFERENT_HOST_HINT, SAME_HOST_HINT = "different_host", "same_host"
 
 
-def _away(request: Request) -> Check | None:
-    servers = request.spec.scheduler_hints.get(AWAY)
+def _prepare_different_host(request: Request) -> Check | None:
+    servers = request.spec.scheduler_hints.get(DIFFERENT_HOST_HINT)
     if not servers:
         return None
     server_by_host = {request.hosts_of[server]: server for server in servers if server in request.hosts_of}
@@ -23,8 +23,8 @@ def _away(request: Request) -> Check | None:
     return check
 
 
-def _together(request: Request) -> Check | None:
-    servers = request.spec.scheduler_hints.get(TOGETHER)
+def _prepare_same_host(request: Request) -> Check | None:
+    servers = request.spec.scheduler_hints.get(SAME_HOST_HINT)
     if not servers:
         return None
     hosts = {request.hosts_of[server] for server in servers if server in request.hosts_of}
@@ -32,5 +32,5 @@ def _together(request: Request) -> Check | None:
     return lambda state: PASS if state.host in hosts else verdict
 
 
-DIFFERENT_HOST = Filter("DifferentHostFilter", _away)
-SAME_HOST = Filter("SameHostFilter", _together)
+DIFFERENT_HOST = Filter("DifferentHostFilter", _prepare_different_host)
+SAME_HOST = Filter("SameHostFilter", _prepare_same_host)

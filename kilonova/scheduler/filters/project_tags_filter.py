@@ -27,12 +27,12 @@ def _prepare(request: Request) -> Check | None:
         offered = state.merged_metadata(KEY)
         if tags & offered:
             return PASS
-        return fail("its aggregates have the tags {}, the project has {}", _listed(offered), _listed(tags))
+        return fail("its aggregates have the tags {}, the project has {}", _format_tags(offered), _format_tags(tags))
 
     return check
 
 
-def _listed(names: Iterable[str]) -> str:
+def _format_tags(names: Iterable[str]) -> str:
     return ", ".join(sorted(names)) or "none"
 
 

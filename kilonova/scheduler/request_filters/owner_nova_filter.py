@@ -13,7 +13,7 @@ from kilonova.scheduler.request import Request
 
 LOG = logging.getLogger(__name__)
 
-NEEDED: Final = 73
+MIN_SERVICE_VERSION: Final = 73
 TRAIT: Final = "OWNER_NOVA"
 _ADDITIONS = Additions(required=frozenset({TRAIT}))
 
@@ -22,11 +22,11 @@ def _apply(request: Request) -> Additions | None:
     lowest = request.around.lowest_compute
     if lowest is None:
         return None
-    if lowest < NEEDED:
+    if lowest < MIN_SERVICE_VERSION:
         LOG.warning(
             "request filter owner_nova_filter adds nothing: the lowest compute service version is %d, needed is %d",
             lowest,
-            NEEDED,
+            MIN_SERVICE_VERSION,
         )
         return None
     LOG.debug("request filter owner_nova_filter added trait %s", TRAIT)

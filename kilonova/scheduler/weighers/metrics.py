@@ -16,10 +16,10 @@ from kilonova.scheduler.request import Request
 
 def _weigh(request: Request, states: Sequence[HostState]) -> Sequence[float] | None:
     ratios = request.settings.metrics_weight_setting
-    return [_sum(request, state, ratios) for state in states] if ratios else None
+    return [_sum_metrics(request, state, ratios) for state in states] if ratios else None
 
 
-def _sum(request: Request, state: HostState, ratios: Sequence[tuple[str, float]]) -> float:
+def _sum_metrics(request: Request, state: HostState, ratios: Sequence[tuple[str, float]]) -> float:
     values = metrics_of(state)
     missing = [name for name, _ in ratios if name not in values]
     if not missing:

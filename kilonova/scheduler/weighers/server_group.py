@@ -9,19 +9,21 @@ from kilonova.scheduler.plugins import Weigher
 from kilonova.scheduler.request import Request
 
 
-def _near(request: Request, states: Sequence[HostState]) -> Sequence[float] | None:
+def _weigh_soft_affinity(request: Request, states: Sequence[HostState]) -> Sequence[float] | None:
     group = request.group
     if group is None or group.policy != "soft-affinity":
         return None
     return [group.count.get(state.host, 0) for state in states]
 
 
-def _away(request: Request, states: Sequence[HostState]) -> Sequence[float] | None:
+def _weigh_soft_anti_affinity(request: Request, states: Sequence[HostState]) -> Sequence[float] | None:
     group = request.group
     if group is None or group.policy != "soft-anti-affinity":
         return None
     return [-group.count.get(state.host, 0) for state in states]
 
 
-SOFT_AFFINITY = Weigher("ServerGroupSoftAffinityWeigher", _near, "soft_affinity_weight_multiplier")
-SOFT_ANTI_AFFINITY = Weigher("ServerGroupSoftAntiAffinityWeigher", _away, "soft_anti_affinity_weight_multiplier")
+SOFT_AFFINITY = Weigher("ServerGroupSoftAffinityWeigher", _weigh_soft_affinity, "soft_affinity_weight_multiplier")
+SOFT_ANTI_AFFINITY = Weigher(
+    "ServerGroupSoftAntiAffinityWeigher", _weigh_soft_anti_affinity, "soft_anti_affinity_weight_multiplier"
+)

@@ -8,7 +8,7 @@ A rule raises `Skipped` if the driver does not implement its protocol, or the ha
 See `docs/extend/drivers.md`.
 """
 
-from kilonova.virt.conformance.harness import Bench, NotTried, Rule
+from kilonova.virt.conformance.harness import DriverHarness, Rule, Skipped
 from kilonova.virt.conformance.rules import RULES
 
-__all__ = ["RULES", "Bench", "NotTried", "Rule"]
+__all__ = ["RULES", "DriverHarness", "Skipped", "Rule"]

@@ -8,43 +8,43 @@ import msgspec
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import ids, states
-from kilonova.virt.conformance.harness import Bench
-from kilonova.virt.driver import Inventory, Moving, need
+from kilonova.virt.conformance.harness import DriverHarness
+from kilonova.virt.driver import ColdMigration, Inventory, need
 
 
-def a_guest_goes_back_to_its_original(harness: Bench) -> None:
+def a_guest_goes_back_to_its_original(harness: DriverHarness) -> None:
     """Check that reverting a resize leaves only the original guest, also if each call is repeated."""
-    migrator = need(harness.driver, Moving)
-    for spec, destination, migration in _copies(harness):
+    migrator = need(harness.driver, ColdMigration)
+    for spec, destination, migration in _resize_guests(harness):
         harness.lifecycle.power(destination, spec.uuid, "shutdown", 0)
         for _ in range(2):
             migrator.activate(harness.host, spec.uuid, migration, "original")
             harness.lifecycle.start(harness.host, spec)
             migrator.discard(destination, spec.uuid, migration, "copy", spec.disks)
-        assert _guests(harness, spec) == [(harness.host, spec.name, states.RUNNING)], "the original is not alone"
+        assert _list_guests(harness, spec) == [(harness.host, spec.name, states.RUNNING)], "the original is not alone"
         harness.clean(spec)
 
 
-def a_copy_outlives_its_original(harness: Bench) -> None:
+def a_copy_outlives_its_original(harness: DriverHarness) -> None:
     """Check that confirming a resize leaves only the resized guest.
 
     A late `discard` for another migration must delete nothing.
     """
-    migrator = need(harness.driver, Moving)
-    for spec, destination, migration in _copies(harness):
+    migrator = need(harness.driver, ColdMigration)
+    for spec, destination, migration in _resize_guests(harness):
         for _ in range(2):
             migrator.discard(harness.host, spec.uuid, migration, "original", ())
         migrator.discard(destination, spec.uuid, ids.new_uuid(), "copy", spec.disks)
-        assert _guests(harness, spec) == [(destination, "the copy", states.RUNNING)], "the copy is not alone"
+        assert _list_guests(harness, spec) == [(destination, "the copy", states.RUNNING)], "the copy is not alone"
         harness.lifecycle.remove(destination, spec.uuid, spec.disks)
 
 
-def _copies(harness: Bench) -> Iterator[tuple[GuestSpec, str, str]]:
+def _resize_guests(harness: DriverHarness) -> Iterator[tuple[GuestSpec, str, str]]:
     """Resize a new guest on the same host, then to a second host if the driver has one.
 
     Yields (original spec, destination host, migration id) while the resized guest runs.
     """
-    migrator = need(harness.driver, Moving)
+    migrator = need(harness.driver, ColdMigration)
     others = [host for host in need(harness.driver, Inventory).hosts() if host != harness.host]
     for destination in (harness.host, *others[:1]):
         spec, migration = harness.started(), ids.new_uuid()
@@ -58,7 +58,7 @@ def _copies(harness: Bench) -> Iterator[tuple[GuestSpec, str, str]]:
         yield spec, destination, migration
 
 
-def _guests(harness: Bench, spec: GuestSpec) -> list[tuple[str, str, int]]:
+def _list_guests(harness: DriverHarness, spec: GuestSpec) -> list[tuple[str, str, int]]:
     return [
         (host, guest.name, guest.power_state)
         for host in need(harness.driver, Inventory).hosts()

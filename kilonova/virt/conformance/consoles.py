@@ -6,13 +6,13 @@ import socket
 
 from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAddress
 from kilonova.core.errors import KilonovaError
-from kilonova.virt.conformance.harness import Bench
+from kilonova.virt.conformance.harness import DriverHarness
 from kilonova.virt.driver import ConsoleUnavailable, GuestNotFound, GuestOff, RemoteConsoles, need
 
-_SECONDS = 10.0
+_CONNECT_TIMEOUT = 10.0
 
 
-def a_running_guest_has_a_console_that_listens(harness: Bench) -> None:
+def a_running_guest_has_a_console_that_listens(harness: DriverHarness) -> None:
     """Check that a running guest has a console that accepts connections, and a stopped guest has none."""
     spec, consoles = harness.started(), need(harness.driver, RemoteConsoles)
     offered = 0
@@ -24,24 +24,24 @@ def a_running_guest_has_a_console_that_listens(harness: Bench) -> None:
         offered += 1
         _connect(address).close()
         harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
-        assert _error(consoles, harness.host, spec.uuid) is GuestOff
+        assert _get_error_type(consoles, harness.host, spec.uuid) is GuestOff
         harness.lifecycle.power(harness.host, spec.uuid, "running", 0)
     assert offered, "no kind of console is offered"
     harness.clean(spec)
-    assert _error(consoles, harness.host, spec.uuid) is GuestNotFound
+    assert _get_error_type(consoles, harness.host, spec.uuid) is GuestNotFound
 
 
 def _connect(address: ConsoleAddress) -> socket.socket:
     """Return a connection to a console. Raises OSError if it does not listen."""
     if not address.host.startswith("/"):
-        return socket.create_connection((address.host, address.port or address.tls_port or 0), _SECONDS)
+        return socket.create_connection((address.host, address.port or address.tls_port or 0), _CONNECT_TIMEOUT)
     sock = socket.socket(socket.AF_UNIX)
-    sock.settimeout(_SECONDS)
+    sock.settimeout(_CONNECT_TIMEOUT)
     sock.connect(address.host)
     return sock
 
 
-def _error(consoles: RemoteConsoles, host: str, server: str) -> type[KilonovaError] | None:
+def _get_error_type(consoles: RemoteConsoles, host: str, server: str) -> type[KilonovaError] | None:
     """Return the class of the error that `console_address` raises for the first supported console type."""
     for kind in sorted(set(CONSOLE_TYPES.values())):
         try:

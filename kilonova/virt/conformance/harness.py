@@ -18,12 +18,12 @@ from kilonova.virt.driver import (
 )
 
 
-class NotTried(Exception):
+class Skipped(Exception):
     """The conformance rule does not apply to this driver; the message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
-class Bench:
+class DriverHarness:
     """A driver under test, and the fixtures that the conformance rules need.
 
     guest: builds the spec of a new guest that boots within `patience` seconds. reopen: returns a second driver object
@@ -78,19 +78,19 @@ class Rule:
     name: str
     protocol: Callable[..., Any]
     needs: tuple[str, ...]
-    run: Callable[[Bench], None]
+    run: Callable[[DriverHarness], None]
 
-    def check(self, bench: Bench) -> None:
+    def check(self, bench: DriverHarness) -> None:
         """Run the rule. Raises AssertionError if the driver violates it, and Skipped if it does not apply."""
         if not offers(bench.driver, self.protocol):
-            raise NotTried(f"the {bench.driver.name} driver does not offer {self.protocol.__name__}")
+            raise Skipped(f"the {bench.driver.name} driver does not offer {self.protocol.__name__}")
         for name in self.needs:
             if getattr(bench, name) is None:
-                raise NotTried(f"the bench has no {name}")
+                raise Skipped(f"the bench has no {name}")
         self.run(bench)
 
 
-def refused(call: Callable[[], object], error: type[Exception]) -> bool:
+def raises(call: Callable[[], object], error: type[Exception]) -> bool:
     """Return whether `call` raises an exception of the given class."""
     try:
         call()

@@ -12,13 +12,14 @@ import os_traits
 from kilonova.core import clock, ids, states
 from kilonova.core.concurrency import threads
 from kilonova.virt.conformance import cold_migration, consoles, live_migration, running_guests, snapshots
-from kilonova.virt.conformance.harness import Bench, Rule
+from kilonova.virt.conformance.harness import DriverHarness, Rule
 from kilonova.virt.driver import (
+    ColdMigration,
     Console,
     CrashDumps,
     Device,
     Devices,
-    Growing,
+    GuestDiagnostics,
     GuestNotFound,
     GuestNotRunning,
     GuestState,
@@ -26,10 +27,8 @@ from kilonova.virt.driver import (
     Health,
     HostUnknown,
     ImageCache,
-    Insight,
     Inventory,
     Lifecycle,
-    Moving,
     Passwords,
     Pinning,
     PowerTarget,
@@ -38,8 +37,9 @@ from kilonova.virt.driver import (
     Rescue,
     Shares,
     Snapshots,
-    Swapping,
+    VolumeExtend,
     VolumeSnapshots,
+    VolumeSwap,
     Watch,
     need,
     silent_hosts,
@@ -49,15 +49,17 @@ from kilonova.virt.live_migration import LiveMigration
 _rules: list[Rule] = []
 
 
-def _rule(protocol: Callable[..., Any], *needs: str) -> Callable[[Callable[[Bench], None]], Callable[[Bench], None]]:
-    def add(run: Callable[[Bench], None]) -> Callable[[Bench], None]:
+def _rule(
+    protocol: Callable[..., Any], *needs: str
+) -> Callable[[Callable[[DriverHarness], None]], Callable[[DriverHarness], None]]:
+    def add(run: Callable[[DriverHarness], None]) -> Callable[[DriverHarness], None]:
         _rules.append(Rule(run.__name__, protocol, needs, run))
         return run
 
     return add
 
 
-def _refuses(error: type[Exception], call: Callable[[], object]) -> None:
+def _assert_raises(error: type[Exception], call: Callable[[], object]) -> None:
     try:
         call()
     except error:
@@ -69,7 +71,7 @@ def _refuses(error: type[Exception], call: Callable[[], object]) -> None:
 
 
 @_rule(Inventory)
-def hosts_have_a_lasting_identity_and_a_size(harness: Bench) -> None:
+def hosts_have_a_lasting_identity_and_a_size(harness: DriverHarness) -> None:
     inventory = need(harness.driver, Inventory)
     assert harness.host in inventory.hosts()
     assert list(inventory.hosts()) == list(inventory.hosts())
@@ -81,26 +83,26 @@ def hosts_have_a_lasting_identity_and_a_size(harness: Bench) -> None:
 
 
 @_rule(Inventory)
-def a_host_that_is_not_served_is_unknown(harness: Bench) -> None:
+def a_host_that_is_not_served_is_unknown(harness: DriverHarness) -> None:
     inventory, lifecycle = need(harness.driver, Inventory), harness.lifecycle
     for call in (inventory.identity, inventory.state, inventory.connector, lifecycle.guests):
-        _refuses(HostUnknown, lambda call=call: call("no-such-host"))  # type: ignore[misc]
+        _assert_raises(HostUnknown, lambda call=call: call("no-such-host"))  # type: ignore[misc]
 
 
 @_rule(Inventory)
-def a_connector_names_its_host(harness: Bench) -> None:
+def a_connector_names_its_host(harness: DriverHarness) -> None:
     assert need(harness.driver, Inventory).connector(harness.host)["host"] == harness.host
 
 
 @_rule(Inventory)
-def traits_are_standard_traits(harness: Bench) -> None:
+def traits_are_standard_traits(harness: DriverHarness) -> None:
     known = set(os_traits.get_traits())
     assert harness.driver.capabilities() <= {name for name in known if name.startswith("COMPUTE_")}
     assert set(need(harness.driver, Inventory).state(harness.host).traits) <= known
 
 
 @_rule(Inventory)
-def usage_counts_guests(harness: Bench) -> None:
+def usage_counts_guests(harness: DriverHarness) -> None:
     inventory = need(harness.driver, Inventory)
 
     def get_usage() -> tuple[int, int]:
@@ -118,7 +120,7 @@ def usage_counts_guests(harness: Bench) -> None:
 
 
 @_rule(Lifecycle)
-def a_start_repeated_changes_nothing(harness: Bench) -> None:
+def a_start_repeated_changes_nothing(harness: DriverHarness) -> None:
     spec = harness.started()
     assert harness.lifecycle.start(harness.host, spec) == harness.lifecycle.guest(harness.host, spec.uuid)
     assert [guest.server for guest in harness.lifecycle.guests(harness.host)].count(spec.uuid) == 1
@@ -126,7 +128,7 @@ def a_start_repeated_changes_nothing(harness: Bench) -> None:
 
 
 @_rule(Lifecycle)
-def a_guest_started_paused_waits_until_it_may_run(harness: Bench) -> None:
+def a_guest_started_paused_waits_until_it_may_run(harness: DriverHarness) -> None:
     spec = harness.guest()
     assert harness.lifecycle.start(harness.host, spec, paused=True).power_state == states.POWER_PAUSED
     assert harness.lifecycle.start(harness.host, spec, paused=True).power_state == states.POWER_PAUSED
@@ -135,7 +137,7 @@ def a_guest_started_paused_waits_until_it_may_run(harness: Bench) -> None:
 
 
 @_rule(Lifecycle)
-def a_guest_reaches_every_power_state_twice(harness: Bench) -> None:
+def a_guest_reaches_every_power_state_twice(harness: DriverHarness) -> None:
     spec = harness.started()
     targets: tuple[tuple[PowerTarget, int], ...] = (
         ("paused", states.POWER_PAUSED),
@@ -154,27 +156,27 @@ def a_guest_reaches_every_power_state_twice(harness: Bench) -> None:
 
 
 @_rule(Lifecycle)
-def a_guest_that_is_off_starts_from_its_spec_and_does_not_pause(harness: Bench) -> None:
+def a_guest_that_is_off_starts_from_its_spec_and_does_not_pause(harness: DriverHarness) -> None:
     spec = harness.started()
     assert harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0).power_state == states.SHUTDOWN
-    _refuses(GuestNotRunning, lambda: harness.lifecycle.power(harness.host, spec.uuid, "paused", 60))
+    _assert_raises(GuestNotRunning, lambda: harness.lifecycle.power(harness.host, spec.uuid, "paused", 60))
     assert harness.lifecycle.guest(harness.host, spec.uuid).power_state == states.SHUTDOWN
     assert harness.lifecycle.start(harness.host, spec).power_state == states.RUNNING
     harness.clean(spec)
 
 
 @_rule(Lifecycle)
-def a_removed_guest_whose_disks_were_kept_starts_again(harness: Bench) -> None:
+def a_removed_guest_whose_disks_were_kept_starts_again(harness: DriverHarness) -> None:
     spec = harness.started()
     for _ in range(2):
         harness.lifecycle.remove(harness.host, spec.uuid, spec.disks, keep="all")
-    _refuses(GuestNotFound, lambda: harness.lifecycle.guest(harness.host, spec.uuid))
+    _assert_raises(GuestNotFound, lambda: harness.lifecycle.guest(harness.host, spec.uuid))
     assert harness.lifecycle.start(harness.host, spec).power_state == states.RUNNING
     harness.clean(spec)
 
 
 @_rule(Lifecycle)
-def a_guest_gets_a_new_root_disk_and_keeps_its_ephemeral_ones(harness: Bench) -> None:
+def a_guest_gets_a_new_root_disk_and_keeps_its_ephemeral_ones(harness: DriverHarness) -> None:
     spec = harness.started()
     for _ in range(2):
         harness.lifecycle.remove(harness.host, spec.uuid, spec.disks, keep="ephemeral")
@@ -183,7 +185,7 @@ def a_guest_gets_a_new_root_disk_and_keeps_its_ephemeral_ones(harness: Bench) ->
 
 
 @_rule(Lifecycle)
-def removing_what_is_not_there_is_done(harness: Bench) -> None:
+def removing_what_is_not_there_is_done(harness: DriverHarness) -> None:
     spec = harness.started()
     for _ in range(2):
         harness.clean(spec)
@@ -191,14 +193,14 @@ def removing_what_is_not_there_is_done(harness: Bench) -> None:
 
 
 @_rule(Lifecycle)
-def a_guest_that_is_not_there_is_not_found(harness: Bench) -> None:
+def a_guest_that_is_not_there_is_not_found(harness: DriverHarness) -> None:
     unknown_server = ids.new_uuid()
-    _refuses(GuestNotFound, lambda: harness.lifecycle.guest(harness.host, unknown_server))
-    _refuses(GuestNotFound, lambda: harness.lifecycle.power(harness.host, unknown_server, "running", 60))
+    _assert_raises(GuestNotFound, lambda: harness.lifecycle.guest(harness.host, unknown_server))
+    _assert_raises(GuestNotFound, lambda: harness.lifecycle.power(harness.host, unknown_server, "running", 60))
 
 
 @_rule(Lifecycle)
-def a_removal_does_not_wait_for_a_start(harness: Bench) -> None:
+def a_removal_does_not_wait_for_a_start(harness: DriverHarness) -> None:
     """Check that `remove` does not block on a concurrent `start` of the same guest.
 
     The start may fail. The agent repeats the removal after the start has ended, which must leave nothing behind.
@@ -219,7 +221,7 @@ def a_removal_does_not_wait_for_a_start(harness: Bench) -> None:
 
 
 @_rule(Lifecycle, "reopen")
-def guests_outlive_their_agent(harness: Bench) -> None:
+def guests_outlive_their_agent(harness: DriverHarness) -> None:
     spec = harness.started()
     assert harness.reopen is not None
     second = harness.reopen()
@@ -229,7 +231,7 @@ def guests_outlive_their_agent(harness: Bench) -> None:
 
 
 @_rule(Pinning, "pinned")
-def guests_hold_what_their_spec_names_until_they_are_removed(harness: Bench) -> None:
+def guests_hold_what_their_spec_names_until_they_are_removed(harness: DriverHarness) -> None:
     spec, pinning = harness.pinned, need(harness.driver, Pinning)
     assert spec is not None
     harness.lifecycle.start(harness.host, spec)
@@ -243,44 +245,44 @@ def guests_hold_what_their_spec_names_until_they_are_removed(harness: Bench) -> 
 
 
 @_rule(Devices, "disk")
-def disks_are_attached_and_detached_once(harness: Bench) -> None:
+def disks_are_attached_and_detached_once(harness: DriverHarness) -> None:
     assert harness.disk is not None
-    _attached_and_detached(harness, harness.disk)
+    _check_attach_and_detach(harness, harness.disk)
 
 
-@_rule(Growing, "disk")
-def an_attached_disk_grows(harness: Bench) -> None:
+@_rule(VolumeExtend, "disk")
+def an_attached_disk_grows(harness: DriverHarness) -> None:
     assert harness.disk is not None
     spec, larger = harness.started(), msgspec.structs.replace(harness.disk, size=(harness.disk.size or 1) + 1)
-    _refuses(GuestUnharmed, lambda: need(harness.driver, Growing).grow(harness.host, spec.uuid, larger))
+    _assert_raises(GuestUnharmed, lambda: need(harness.driver, VolumeExtend).grow(harness.host, spec.uuid, larger))
     need(harness.driver, Devices).attach(harness.host, spec.uuid, harness.disk)
     for state in ("running", "shutdown"):
         harness.lifecycle.power(harness.host, spec.uuid, state, 0)
         for _ in range(2):
-            need(harness.driver, Growing).grow(harness.host, spec.uuid, larger)
+            need(harness.driver, VolumeExtend).grow(harness.host, spec.uuid, larger)
     harness.clean(spec)
-    _refuses(GuestNotFound, lambda: need(harness.driver, Growing).grow(harness.host, spec.uuid, larger))
+    _assert_raises(GuestNotFound, lambda: need(harness.driver, VolumeExtend).grow(harness.host, spec.uuid, larger))
 
 
-@_rule(Swapping, "disk", "moved_disk")
-def a_disk_is_replaced_by_another_one(harness: Bench) -> None:
+@_rule(VolumeSwap, "disk", "moved_disk")
+def a_disk_is_replaced_by_another_one(harness: DriverHarness) -> None:
     assert harness.disk is not None
     assert harness.moved_disk is not None
     old, new, spec = harness.disk, harness.moved_disk, harness.started()
-    _refuses(GuestUnharmed, lambda: need(harness.driver, Swapping).swap(harness.host, spec.uuid, old, new))
+    _assert_raises(GuestUnharmed, lambda: need(harness.driver, VolumeSwap).swap(harness.host, spec.uuid, old, new))
     need(harness.driver, Devices).attach(harness.host, spec.uuid, old)
     for _ in range(2):
-        need(harness.driver, Swapping).swap(harness.host, spec.uuid, old, new)
+        need(harness.driver, VolumeSwap).swap(harness.host, spec.uuid, old, new)
     harness.clean(spec)
 
 
 @_rule(Devices, "vif")
-def interfaces_are_attached_and_detached_once(harness: Bench) -> None:
+def interfaces_are_attached_and_detached_once(harness: DriverHarness) -> None:
     assert harness.vif is not None
-    _attached_and_detached(harness, harness.vif)
+    _check_attach_and_detach(harness, harness.vif)
 
 
-def _attached_and_detached(harness: Bench, device: Device) -> None:
+def _check_attach_and_detach(harness: DriverHarness, device: Device) -> None:
     spec, devices = harness.started(), need(harness.driver, Devices)
     for state in ("running", "shutdown"):
         harness.lifecycle.power(harness.host, spec.uuid, state, 0)
@@ -289,19 +291,19 @@ def _attached_and_detached(harness: Bench, device: Device) -> None:
         for _ in range(2):
             devices.detach(harness.host, spec.uuid, device, int(harness.patience))
     harness.clean(spec)
-    _refuses(GuestNotFound, lambda: devices.attach(harness.host, spec.uuid, device))
-    _refuses(GuestNotFound, lambda: devices.detach(harness.host, spec.uuid, device, 1))
+    _assert_raises(GuestNotFound, lambda: devices.attach(harness.host, spec.uuid, device))
+    _assert_raises(GuestNotFound, lambda: devices.detach(harness.host, spec.uuid, device, 1))
 
 
 @_rule(Shares, "share")
-def shares_are_mounted_before_the_start_and_unmounted_after_the_end(harness: Bench) -> None:
+def shares_are_mounted_before_the_start_and_unmounted_after_the_end(harness: DriverHarness) -> None:
     spec, shares, share = harness.guest(), need(harness.driver, Shares), harness.share
     assert share is not None
     for _ in range(2):
         shares.mount(harness.host, spec.uuid, share)
     spec = msgspec.structs.replace(spec, shares=(share,))
     assert harness.lifecycle.start(harness.host, spec).power_state == states.RUNNING
-    _refuses(GuestUnharmed, lambda: shares.unmount(harness.host, spec.uuid, share))
+    _assert_raises(GuestUnharmed, lambda: shares.unmount(harness.host, spec.uuid, share))
     harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
     for _ in range(2):
         shares.unmount(harness.host, spec.uuid, share)
@@ -310,7 +312,7 @@ def shares_are_mounted_before_the_start_and_unmounted_after_the_end(harness: Ben
 
 
 @_rule(Rescue, "rescue_image")
-def a_guest_is_rescued_and_comes_back(harness: Bench) -> None:
+def a_guest_is_rescued_and_comes_back(harness: DriverHarness) -> None:
     spec, rescue, image = harness.started(), need(harness.driver, Rescue), harness.rescue_image
     assert image is not None
     for _ in range(2):
@@ -320,14 +322,14 @@ def a_guest_is_rescued_and_comes_back(harness: Bench) -> None:
     harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
     assert rescue.rescue(harness.host, spec, image, "disk", "virtio").power_state == states.RUNNING
     harness.clean(spec)
-    _refuses(GuestNotFound, lambda: rescue.unrescue(harness.host, spec))
+    _assert_raises(GuestNotFound, lambda: rescue.unrescue(harness.host, spec))
 
 
 @_rule(VolumeSnapshots, "disk")
-def snapshots_of_a_volume_are_taken_and_merged(harness: Bench) -> None:
+def snapshots_of_a_volume_are_taken_and_merged(harness: DriverHarness) -> None:
     assert harness.disk is not None
     spec, snapshots, volume = harness.started(), need(harness.driver, VolumeSnapshots), str(harness.disk.volume_id)
-    _refuses(GuestUnharmed, lambda: snapshots.take_snapshot(harness.host, spec.uuid, volume, "volume.1"))
+    _assert_raises(GuestUnharmed, lambda: snapshots.take_snapshot(harness.host, spec.uuid, volume, "volume.1"))
     need(harness.driver, Devices).attach(harness.host, spec.uuid, harness.disk)
     for _ in range(2):
         snapshots.take_snapshot(harness.host, spec.uuid, volume, "volume.1")
@@ -335,12 +337,12 @@ def snapshots_of_a_volume_are_taken_and_merged(harness: Bench) -> None:
         snapshots.merge_snapshot(harness.host, spec.uuid, volume, "volume.1", "volume")
     snapshots.merge_snapshot(harness.host, spec.uuid, volume, None, None)
     harness.clean(spec)
-    _refuses(GuestNotFound, lambda: snapshots.take_snapshot(harness.host, spec.uuid, volume, "volume.1"))
-    _refuses(GuestNotFound, lambda: snapshots.merge_snapshot(harness.host, spec.uuid, volume, None, None))
+    _assert_raises(GuestNotFound, lambda: snapshots.take_snapshot(harness.host, spec.uuid, volume, "volume.1"))
+    _assert_raises(GuestNotFound, lambda: snapshots.merge_snapshot(harness.host, spec.uuid, volume, None, None))
 
 
 @_rule(ImageCache, "rescue_image")
-def a_cached_image_stays_on_its_host(harness: Bench) -> None:
+def a_cached_image_stays_on_its_host(harness: DriverHarness) -> None:
     assert harness.rescue_image is not None
     cache, image = need(harness.driver, ImageCache), harness.rescue_image.id
     for _ in range(2):
@@ -349,30 +351,30 @@ def a_cached_image_stays_on_its_host(harness: Bench) -> None:
 
 
 @_rule(Console)
-def the_console_has_what_the_guest_wrote(harness: Bench) -> None:
+def the_console_has_what_the_guest_wrote(harness: DriverHarness) -> None:
     spec, console = harness.started(), need(harness.driver, Console)
     deadline = clock.monotonic() + harness.patience
     while not console.console_output(harness.host, spec.uuid) and clock.monotonic() < deadline:
         clock.sleep(0.1)
     assert console.console_output(harness.host, spec.uuid), f"nothing on the console within {harness.patience} seconds"
     harness.clean(spec)
-    _refuses(GuestNotFound, lambda: console.console_output(harness.host, spec.uuid))
+    _assert_raises(GuestNotFound, lambda: console.console_output(harness.host, spec.uuid))
 
 
-@_rule(Insight)
-def diagnostics_describe_a_running_guest(harness: Bench) -> None:
-    spec, source = harness.started(), need(harness.driver, Insight)
+@_rule(GuestDiagnostics)
+def diagnostics_describe_a_running_guest(harness: DriverHarness) -> None:
+    spec, source = harness.started(), need(harness.driver, GuestDiagnostics)
     result = source.diagnostics(harness.host, spec.uuid)
     assert result.power_state == states.RUNNING
     assert result.driver in ("libvirt", "ironic", "vmwareapi", "hyperv", "xenapi"), "clients refuse other names"
     assert (len(result.cpus), result.config_drive) == (spec.vcpus, spec.config_drive)
     assert {nic.mac_address for nic in result.nics} == {vif.mac for vif in spec.vifs}
     harness.clean(spec)
-    _refuses(GuestNotFound, lambda: source.diagnostics(harness.host, spec.uuid))
+    _assert_raises(GuestNotFound, lambda: source.diagnostics(harness.host, spec.uuid))
 
 
 @_rule(Watch, "shut_down")
-def a_guest_that_shuts_down_by_itself_is_told_of(harness: Bench) -> None:
+def a_guest_that_shuts_down_by_itself_is_told_of(harness: DriverHarness) -> None:
     events, received = list[tuple[str, GuestState]](), threading.Event()
 
     def changed(host: str, guest: GuestState, reason: str) -> None:
@@ -391,15 +393,15 @@ def a_guest_that_shuts_down_by_itself_is_told_of(harness: Bench) -> None:
 
 
 @_rule(Health)
-def a_host_that_answers_is_not_silent(harness: Bench) -> None:
+def a_host_that_answers_is_not_silent(harness: DriverHarness) -> None:
     harness.lifecycle.guests(harness.host)
     assert harness.host not in silent_hosts(harness.driver)
 
 
 _rule(Snapshots, "empty_image")(snapshots.a_snapshot_keeps_the_power_state_and_can_be_started)
 _rule(Quiescing)(snapshots.only_a_running_guest_freezes_its_file_systems)
-_rule(Moving)(cold_migration.a_guest_goes_back_to_its_original)
-_rule(Moving)(cold_migration.a_copy_outlives_its_original)
+_rule(ColdMigration)(cold_migration.a_guest_goes_back_to_its_original)
+_rule(ColdMigration)(cold_migration.a_copy_outlives_its_original)
 _rule(Passwords)(running_guests.only_a_running_guest_changes_its_password)
 _rule(CrashDumps)(running_guests.only_a_running_guest_writes_a_crash_dump)
 _rule(RemoteConsoles)(consoles.a_running_guest_has_a_console_that_listens)

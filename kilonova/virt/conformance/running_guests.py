@@ -4,27 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kilonova.virt.conformance.harness import Bench, refused
+from kilonova.virt.conformance.harness import DriverHarness, raises
 from kilonova.virt.driver import CrashDumps, GuestNotFound, GuestUnharmed, Passwords, need
 
 
-def only_a_running_guest_changes_its_password(harness: Bench) -> None:
+def only_a_running_guest_changes_its_password(harness: DriverHarness) -> None:
     """Check that `set_password` can be repeated on a running guest, and fails on a stopped or removed guest."""
     passwords = need(harness.driver, Passwords)
-    _only_while_it_runs(harness, lambda server: passwords.set_password(harness.host, server, "a new one"))
+    _check_requires_running_guest(harness, lambda server: passwords.set_password(harness.host, server, "a new one"))
 
 
-def only_a_running_guest_writes_a_crash_dump(harness: Bench) -> None:
+def only_a_running_guest_writes_a_crash_dump(harness: DriverHarness) -> None:
     """Check that `crash_dump` can be repeated on a running guest, and fails on a stopped or removed guest."""
     dumps = need(harness.driver, CrashDumps)
-    _only_while_it_runs(harness, lambda server: dumps.crash_dump(harness.host, server))
+    _check_requires_running_guest(harness, lambda server: dumps.crash_dump(harness.host, server))
 
 
-def _only_while_it_runs(harness: Bench, command: Callable[[str], object]) -> None:
+def _check_requires_running_guest(harness: DriverHarness, command: Callable[[str], object]) -> None:
     spec = harness.started()
     for _ in range(2):
         command(spec.uuid)
     harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
-    assert refused(lambda: command(spec.uuid), GuestUnharmed), "a guest that is off carries out an order"
+    assert raises(lambda: command(spec.uuid), GuestUnharmed), "a guest that is off carries out an order"
     harness.clean(spec)
-    assert refused(lambda: command(spec.uuid), GuestNotFound), "a guest that is gone carries out an order"
+    assert raises(lambda: command(spec.uuid), GuestNotFound), "a guest that is gone carries out an order"

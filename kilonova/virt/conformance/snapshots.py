@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from kilonova.bus.guest import Image
-from kilonova.virt.conformance.harness import Bench, refused
+from kilonova.virt.conformance.harness import DriverHarness, raises
 from kilonova.virt.driver import GuestNotFound, GuestUnharmed, Quiescing, Snapshots, need
 
 
-def a_snapshot_keeps_the_power_state_and_can_be_started(harness: Bench) -> None:
+def a_snapshot_keeps_the_power_state_and_can_be_started(harness: DriverHarness) -> None:
     """Check that a snapshot can be repeated, preserves the power state, and yields a bootable image."""
     assert harness.empty_image is not None
     spec, snapshots = harness.started(), need(harness.driver, Snapshots)
@@ -19,16 +19,16 @@ def a_snapshot_keeps_the_power_state_and_can_be_started(harness: Bench) -> None:
     harness.clean(spec)
     harness.clean(harness.started(image=Image(image, {"instance_uuid": spec.uuid})))
     image = harness.empty_image()
-    assert refused(lambda: snapshots.snapshot(harness.host, spec.uuid, image), GuestNotFound)
+    assert raises(lambda: snapshots.snapshot(harness.host, spec.uuid, image), GuestNotFound)
 
 
-def only_a_running_guest_freezes_its_file_systems(harness: Bench) -> None:
+def only_a_running_guest_freezes_its_file_systems(harness: DriverHarness) -> None:
     """Check that quiescing is idempotent, and that a stopped guest cannot be quiesced."""
     spec, quiescing = harness.started(), need(harness.driver, Quiescing)
     for on in (False, True, True, False, False):
         quiescing.quiesce(harness.host, spec.uuid, on)
     harness.lifecycle.power(harness.host, spec.uuid, "shutdown", 0)
-    assert refused(lambda: quiescing.quiesce(harness.host, spec.uuid, True), GuestUnharmed)
+    assert raises(lambda: quiescing.quiesce(harness.host, spec.uuid, True), GuestUnharmed)
     quiescing.quiesce(harness.host, spec.uuid, False)
     harness.clean(spec)
-    assert refused(lambda: quiescing.quiesce(harness.host, spec.uuid, True), GuestNotFound)
+    assert raises(lambda: quiescing.quiesce(harness.host, spec.uuid, True), GuestNotFound)

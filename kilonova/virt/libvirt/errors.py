@@ -10,22 +10,22 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from kilonova.core.errors import KilonovaError
-from kilonova.virt.driver import GuestFailed, GuestNotFound, HypervisorSilent
+from kilonova.virt.driver import GuestFailed, GuestNotFound, HypervisorUnreachable
 from kilonova.virt.libvirt.host.binding import libvirt
 
 LOG = logging.getLogger(__name__)
 
-_PLACE: Final = re.compile(
+_PATH_OR_ADDRESS: Final = re.compile(
     r"""(?<=')/[^']*(?=') | (?<=")/[^"]*(?=")   # a quoted path, which may have spaces
     | [\w+]+://[^\s'"]+ | (?<![\w/])/[^\s'":,]+ # a URI, a path
     | \b\d{1,3}(\.\d{1,3}){3}\b""",
     re.VERBOSE,
 )
-_LONGEST_REASON: Final = 300
+_MAX_REASON_LENGTH: Final = 300
 
 
 @contextmanager
-def translated(server: str, failure: type[KilonovaError] = GuestFailed) -> Iterator[None]:
+def translate(server: str, failure: type[KilonovaError] = GuestFailed) -> Iterator[None]:
     """Translate libvirt, subprocess and OS errors that the block raises into driver errors.
 
     Raises HypervisorUnreachable for a lost connection, GuestNotFound for a missing domain, and `failure` otherwise.
@@ -33,16 +33,16 @@ def translated(server: str, failure: type[KilonovaError] = GuestFailed) -> Itera
     try:
         yield
     except (libvirt.libvirtError, OSError, subprocess.SubprocessError) as error:
-        if connection_lost(error):
-            raise HypervisorSilent from error
+        if is_connection_lost(error):
+            raise HypervisorUnreachable from error
         if isinstance(error, libvirt.libvirtError) and error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
             raise GuestNotFound(server=server) from error
         LOG.warning("The hypervisor failed for %s: %s %s", server, error, getattr(error, "stderr", None) or "")
-        raise failure(reason=reason(error)) from error
+        raise failure(reason=format_reason(error)) from error
 
 
 @contextmanager
-def ignoring(*codes: int) -> Iterator[None]:
+def ignore(*codes: int) -> Iterator[None]:
     """Suppress the errors of libvirt that have one of these codes."""
     try:
         yield
@@ -51,16 +51,16 @@ def ignoring(*codes: int) -> Iterator[None]:
             raise
 
 
-def connection_lost(error: Any) -> bool:
+def is_connection_lost(error: Any) -> bool:
     """Return whether the error means that libvirtd died or hung. The call may still have taken effect."""
     if not isinstance(error, libvirt.libvirtError):
-        return isinstance(error, HypervisorSilent)
+        return isinstance(error, HypervisorUnreachable)
     from_transport = error.get_error_domain() in (libvirt.VIR_FROM_RPC, libvirt.VIR_FROM_REMOTE)
     broken = (libvirt.VIR_ERR_SYSTEM_ERROR, libvirt.VIR_ERR_INTERNAL_ERROR, libvirt.VIR_ERR_RPC)
     return from_transport and error.get_error_code() in broken
 
 
-def reason(error: BaseException) -> str:
+def format_reason(error: BaseException) -> str:
     """Return the error's text for the server's owner, with host paths and addresses removed."""
     text = getattr(error, "stderr", None) or getattr(error, "strerror", None) or error
-    return _PLACE.sub("…", " ".join(str(text).split()))[:_LONGEST_REASON]
+    return _PATH_OR_ADDRESS.sub("…", " ".join(str(text).split()))[:_MAX_REASON_LENGTH]

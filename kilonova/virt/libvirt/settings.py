@@ -92,13 +92,13 @@ class LibvirtSettings:
         """Whether QEMU emulates the CPUs of guests."""
         return self.virt_type == "qemu"
 
-    def peer_uri(self, address: str) -> str:
+    def get_peer_uri(self, address: str) -> str:
         """Return the libvirt URI that other hosts use to reach this host at `address`."""
         template = self.live_migration_uri or f"qemu+{self.live_migration_scheme or 'tcp'}://%s/system"
-        return template.replace("%s", bracketed(address))
+        return template.replace("%s", format_uri_host(address))
 
 
-def bracketed(address: str) -> str:
+def format_uri_host(address: str) -> str:
     """Format an address for use in a URI, with brackets around an IPv6 address."""
     return f"[{address}]" if ":" in address else address
 

@@ -20,21 +20,21 @@ _DEVICES = (
 )
 
 
-def boot_log(guest: GuestSpec, boots: int, started_at: str, rescue: str | None = None) -> str:
+def build_boot_log(guest: GuestSpec, boots: int, started_at: str, rescue: str | None = None) -> str:
     """Return the console log of the guest's latest boot, ending with the login prompt.
 
     boots: how often the guest has booted. rescue: the id of its rescue image, if it is in rescue.
     """
-    lines = [f"[{0.000001 + 0.0413 * number:12.6f}] {text}" for number, text in enumerate(_kernel_lines(guest))]
-    lines += ["", "Starting init system...", f"boot {boots} at {started_at} UTC", *_network_lines(guest)]
-    lines += _user_lines(guest)
+    lines = [f"[{0.000001 + 0.0413 * number:12.6f}] {text}" for number, text in enumerate(_format_kernel_lines(guest))]
+    lines += ["", "Starting init system...", f"boot {boots} at {started_at} UTC", *_format_network_lines(guest)]
+    lines += _format_user_lines(guest)
     if rescue is not None:
         lines.append(f"rescue system: started from image {rescue}, the server's own root disk is attached")
     lines += ["", f"=== {guest.name}: id {guest.uuid} ===", ""]
     return "\n".join(lines) + f"\n{guest.hostname} login: \n"
 
 
-def _kernel_lines(guest: GuestSpec) -> Iterator[str]:
+def _format_kernel_lines(guest: GuestSpec) -> Iterator[str]:
     yield from _KERNEL
     yield f"Memory: {guest.memory_mb * 1024 - 40960}K/{guest.memory_mb * 1024}K available"
     yield f"smpboot: Allowing {guest.vcpus} CPUs, 0 hotplug CPUs"
@@ -42,14 +42,14 @@ def _kernel_lines(guest: GuestSpec) -> Iterator[str]:
     yield from _DEVICES
     for number, disk in enumerate(guest.disks or (Disk(source="image", device="/dev/vda"),)):
         name = (disk.device or f"vd{chr(97 + number % 26)}").removeprefix("/dev/")
-        yield f"virtio_blk virtio{number}: [{name}] {_sectors(guest, disk)} 512-byte logical blocks"
+        yield f"virtio_blk virtio{number}: [{name}] {_count_sectors(guest, disk)} 512-byte logical blocks"
     for number, vif in enumerate(guest.vifs):
         yield f"virtio_net virtio{number} eth{number}: MAC {vif.mac}"
     yield "EXT4-fs (vda1): mounted filesystem with ordered data mode"
     yield "Run /sbin/init as init process"
 
 
-def _network_lines(guest: GuestSpec) -> Iterator[str]:
+def _format_network_lines(guest: GuestSpec) -> Iterator[str]:
     for number, vif in enumerate(guest.vifs):
         for fixed in vif.fixed_ips:
             yield f"eth{number}: lease of {fixed.address} obtained"
@@ -57,7 +57,7 @@ def _network_lines(guest: GuestSpec) -> Iterator[str]:
         yield "no network interface found"
 
 
-def _user_lines(guest: GuestSpec) -> Iterator[str]:
+def _format_user_lines(guest: GuestSpec) -> Iterator[str]:
     yield f"hostname: {guest.hostname}"
     if guest.key_data:
         yield "authorized_keys: 1 key installed from instance metadata"
@@ -67,7 +67,7 @@ def _user_lines(guest: GuestSpec) -> Iterator[str]:
         yield "config drive: found on /dev/sr0"
 
 
-def _sectors(guest: GuestSpec, disk: Disk) -> int:
+def _count_sectors(guest: GuestSpec, disk: Disk) -> int:
     """Return a disk's size in sectors of 512 bytes."""
     if disk.format == "swap":
         return (disk.size or guest.swap_mb) * 2048

@@ -31,7 +31,7 @@ def pack(store: GuestStore, guest: Guest, migration: str) -> dict[str, Any]:
 def unpack(store: GuestStore, host: str, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
     """Create the resized copy of a guest on the destination, shut off."""
     with store.file.transaction() as db:
-        if _key(db, host, guest.uuid, migration, "original") == guest.uuid:
+        if _find_key(db, host, guest.uuid, migration, "original") == guest.uuid:
             _swap(db, host, guest.uuid)
         db.execute(_MARK, (host, guest.uuid, migration, "copy"))
     spec = msgspec.structs.replace(guest, admin_password=None)
@@ -41,7 +41,7 @@ def unpack(store: GuestStore, host: str, guest: GuestSpec, migration: str, packe
 def activate(store: GuestStore, host: str, server: str, migration: str, version: Version) -> None:
     """Make the migration's original or copy the guest's current version. Raises GuestNotFound."""
     with store.file.transaction() as db:
-        key = _key(db, host, server, migration, version)
+        key = _find_key(db, host, server, migration, version)
         if key == server + ASIDE:
             _swap(db, host, server)
     if key is None:
@@ -51,14 +51,14 @@ def activate(store: GuestStore, host: str, server: str, migration: str, version:
 def discard(store: GuestStore, host: str, server: str, migration: str, version: Version) -> None:
     """Delete the migration's original or copy, and make the other version current if this host has it."""
     with store.file.transaction() as db:
-        key = _key(db, host, server, migration, version)
+        key = _find_key(db, host, server, migration, version)
         if key is not None:
             _delete(db, host, key)
         if key == server:
             _swap(db, host, server)
 
 
-def _key(db: sqlite3.Connection, host: str, server: str, migration: str, version: Version) -> str | None:
+def _find_key(db: sqlite3.Connection, host: str, server: str, migration: str, version: Version) -> str | None:
     """Return the store's key for the guest's original or copy, or None if the host does not have it."""
     sql = "SELECT server FROM versions WHERE host = ? AND server IN (?, ?) AND migration = ? AND version = ?"
     row = db.execute(sql, (host, server, server + ASIDE, migration, version)).fetchone()

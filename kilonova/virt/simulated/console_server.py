@@ -24,18 +24,18 @@ from kilonova.virt.simulated.shell import Shell
 
 LOG = logging.getLogger(__name__)
 
-Open = Callable[[str, str], Shell | None]
+ShellFactory = Callable[[str, str], Shell | None]
 """Callback `open(host, server)` that returns a new shell session, or None if the guest is not running."""
 
-_GREETING_SECONDS: Final = 10.0
-_LOOK_EACH: Final = 3.0  # seconds between checks whether the guest still runs
-_MOST_CONNECTIONS: Final = 500
+_HANDSHAKE_TIMEOUT: Final = 10.0
+_POLL_INTERVAL: Final = 3.0  # seconds between checks whether the guest still runs
+_MAX_CONNECTIONS: Final = 500
 
 
 async def _serve_serial(reader: StreamReader, writer: StreamWriter, shell: Shell) -> None:
-    writer.write(shell.greeting().encode())
+    writer.write(shell.format_banner().encode())
     while data := await reader.read(4096):
-        writer.write(shell.typed(data.decode(errors="replace")).encode())
+        writer.write(shell.handle_input(data.decode(errors="replace")).encode())
         await writer.drain()
 
 
@@ -53,7 +53,7 @@ class ConsoleServer:
     address: the address to listen on. open_shell: returns a new session for a running guest, else None.
     """
 
-    def __init__(self, address: str, open_shell: Open) -> None:
+    def __init__(self, address: str, open_shell: ShellFactory) -> None:
         self._address, self._open_shell = address, open_shell
         self._secret = ids.new_secret_uuid()
         self._lock = threading.Lock()
@@ -63,11 +63,11 @@ class ConsoleServer:
         self._closed = False
         self._connections = 0
 
-    def path(self, host: str, server: str, kind: ConsoleKind) -> str:
+    def get_path(self, host: str, server: str, kind: ConsoleKind) -> str:
         """Return the path that a client must send in its CONNECT request to open a console."""
         return f"/{self._secret}/{kind}/{host}/{server}"
 
-    def port(self) -> int:
+    def get_port(self) -> int:
         """Return the port on which the consoles listen; the first call opens it. Raises OSError."""
         with self._lock:
             if self._socket is None:
@@ -104,22 +104,22 @@ class ConsoleServer:
             if self._closed:
                 return
             self._loop = asyncio.get_running_loop()
-        async with await asyncio.start_server(self._connected, sock=listening) as server:
+        async with await asyncio.start_server(self._on_connect, sock=listening) as server:
             await server.serve_forever()
 
-    async def _connected(self, reader: StreamReader, writer: StreamWriter) -> None:
+    async def _on_connect(self, reader: StreamReader, writer: StreamWriter) -> None:
         self._connections += 1
         try:
-            if self._connections <= _MOST_CONNECTIONS:
-                await self._greet(reader, writer)
+            if self._connections <= _MAX_CONNECTIONS:
+                await self._run_session(reader, writer)
         except (OSError, EOFError, ValueError, asyncio.LimitOverrunError, KilonovaError) as error:
             LOG.debug("Console connection of a simulated guest closed: %s", error)
         finally:
             self._connections -= 1
             writer.close()
 
-    async def _greet(self, reader: StreamReader, writer: StreamWriter) -> None:
-        async with asyncio.timeout(_GREETING_SECONDS):
+    async def _run_session(self, reader: StreamReader, writer: StreamWriter) -> None:
+        async with asyncio.timeout(_HANDSHAKE_TIMEOUT):
             head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
         method, path, *_ = [*head.split(" ", 2), ""]
         _, secret, kind, host, server, *_ = [*path.split("/"), "", "", "", "", ""]
@@ -132,7 +132,7 @@ class ConsoleServer:
         writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
         session = asyncio.ensure_future(serve(reader, writer, shell))
         try:
-            while not (await asyncio.wait((session,), timeout=_LOOK_EACH))[0]:
+            while not (await asyncio.wait((session,), timeout=_POLL_INTERVAL))[0]:
                 now = self._open_shell(host, server)
                 if now is None or now.guest.boots != shell.guest.boots:
                     return

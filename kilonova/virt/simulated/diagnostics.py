@@ -10,7 +10,7 @@ from kilonova.core import clock
 from kilonova.virt.simulated.store import Guest
 
 
-def diagnostics(guest: Guest) -> Diagnostics:
+def build_diagnostics(guest: Guest) -> Diagnostics:
     """Build a simulated guest's diagnostics from its spec and its last start time."""
     spec = guest.spec
     return Diagnostics(

@@ -39,17 +39,17 @@ from kilonova.virt.driver import (
     ShareFailed,
     Sources,
 )
-from kilonova.virt.host import Held, HostIdentity, HostState, Usage
+from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage
 from kilonova.virt.live_migration import Intervention
 from kilonova.virt.simulated import cold_migration, snapshots
 from kilonova.virt.simulated import hardware as simulated_hardware
-from kilonova.virt.simulated.boot_log import boot_log
+from kilonova.virt.simulated.boot_log import build_boot_log
 from kilonova.virt.simulated.console_server import KINDS as CONSOLE_KINDS
 from kilonova.virt.simulated.console_server import ConsoleServer
-from kilonova.virt.simulated.diagnostics import diagnostics
+from kilonova.virt.simulated.diagnostics import build_diagnostics
 from kilonova.virt.simulated.faults import FaultPlan
 from kilonova.virt.simulated.live_migration import SimulatedMigrations
-from kilonova.virt.simulated.settings import SimulatedSettings, host_names
+from kilonova.virt.simulated.settings import SimulatedSettings, generate_host_names
 from kilonova.virt.simulated.shell import Shell
 from kilonova.virt.simulated.store import Guest, GuestStore, Incident
 
@@ -63,7 +63,7 @@ _CPU_INFO: dict[str, Any] = {
     "topology": {"cells": 1, "sockets": 2, "cores": 8, "threads": 2},
     "features": [],
 }
-_RUNS = tuple(("x86_64", kind, "hvm") for kind in ("fake", "qemu", "kvm"))
+_SUPPORTED_INSTANCES = tuple(("x86_64", kind, "hvm") for kind in ("fake", "qemu", "kvm"))
 _CAPABILITIES = frozenset({
     "COMPUTE_ACCELERATORS", "COMPUTE_DEVICE_TAGGING", "COMPUTE_IMAGE_TYPE_AKI", "COMPUTE_IMAGE_TYPE_AMI",
     "COMPUTE_IMAGE_TYPE_ARI", "COMPUTE_IMAGE_TYPE_ISO", "COMPUTE_IMAGE_TYPE_QCOW2", "COMPUTE_IMAGE_TYPE_RAW",
@@ -74,26 +74,26 @@ _CAPABILITIES = frozenset({
     "COMPUTE_VOLUME_ATTACH_WITH_TAG", "COMPUTE_VOLUME_EXTEND", "COMPUTE_VOLUME_MULTI_ATTACH",
 })  # fmt: skip
 
-_WITH_CELLS = frozenset({"COMPUTE_SOCKET_PCI_NUMA_AFFINITY"})
+_NUMA_CAPABILITIES = frozenset({"COMPUTE_SOCKET_PCI_NUMA_AFFINITY"})
 _DEFAULTS = SimulatedSettings()
 _OFF = frozenset({states.SHUTDOWN, states.CRASHED, states.NOSTATE})
-_LOOK_EACH: Final = 0.2  # seconds between polls for incidents that another process has injected
+_POLL_INTERVAL: Final = 0.2  # seconds between polls for incidents that another process has injected
 
 
 @dataclass(frozen=True, slots=True)
-class _Reached:
+class _TargetState:
     """A target power state: its `core.states` constant, and whether a stopped guest can reach it."""
 
     number: int
     from_off: bool
 
 
-_TARGETS: Mapping[str, _Reached] = {
-    "running": _Reached(states.RUNNING, True),
-    "paused": _Reached(states.POWER_PAUSED, False),
-    "suspended": _Reached(states.POWER_SUSPENDED, False),
-    "shutdown": _Reached(states.SHUTDOWN, True),
-    "reboot-soft": _Reached(states.RUNNING, True),
+_TARGETS: Mapping[str, _TargetState] = {
+    "running": _TargetState(states.RUNNING, True),
+    "paused": _TargetState(states.POWER_PAUSED, False),
+    "suspended": _TargetState(states.POWER_SUSPENDED, False),
+    "shutdown": _TargetState(states.SHUTDOWN, True),
+    "reboot-soft": _TargetState(states.RUNNING, True),
 }
 
 
@@ -114,23 +114,23 @@ class SimulatedDriver:
         sources: Sources | None = None,
     ) -> None:
         self._settings = settings if hosts is None else replace(settings, hosts=hosts)
-        self._hosts = dict.fromkeys(host_names(self._settings.hosts, self._settings.prefix))
+        self._hosts = dict.fromkeys(generate_host_names(self._settings.hosts, self._settings.prefix))
         self._faults = FaultPlan(self._settings.faults)
         self._store = GuestStore(path, self._settings.synchronous)
         self._sources = sources
         self.quick = self._settings.delays.none
         hardware, sizes = self._settings.hardware, self._settings.sizes
-        cells = simulated_hardware.cells(hardware, sizes.vcpus, sizes.memory_mb)
-        devices = simulated_hardware.devices(hardware)
+        cells = simulated_hardware.build_cells(hardware, sizes.vcpus, sizes.memory_mb)
+        devices = simulated_hardware.build_devices(hardware)
         self._state = HostState(sizes.vcpus, sizes.memory_mb, sizes.local_gb, cells=cells, devices=devices)
         self._consoles = ConsoleServer(self._settings.consoles.listen, self._open_shell)
         self._migrations = SimulatedMigrations(self._store, self._settings.link, self._faults.check)
-        self.look_each = _LOOK_EACH
+        self.look_each = _POLL_INTERVAL
         self._closing = threading.Event()
         self._watcher: threading.Thread | None = None
 
     def capabilities(self) -> frozenset[str]:
-        return _CAPABILITIES | _WITH_CELLS if self._state.cells else _CAPABILITIES
+        return _CAPABILITIES | _NUMA_CAPABILITIES if self._state.cells else _CAPABILITIES
 
     def end_delays(self) -> None:
         """Cut short the simulated delays of running calls, because the driver is about to be closed."""
@@ -149,7 +149,7 @@ class SimulatedDriver:
         return tuple(self._hosts)
 
     def identity(self, host: str) -> HostIdentity:
-        self._check(host)
+        self._check_host(host)
         return HostIdentity(
             host=host,
             node=host,
@@ -158,16 +158,16 @@ class SimulatedDriver:
             hypervisor_version=1000,
             host_ip=self._settings.host_ip,
             cpu_info=_CPU_INFO,
-            supported_instances=_RUNS,
+            supported_instances=_SUPPORTED_INSTANCES,
             booted_at=self._store.created_at,
         )
 
     def state(self, host: str) -> HostState:
-        self._check(host)
+        self._check_host(host)
         return self._state
 
     def connector(self, host: str) -> Mapping[str, Any]:
-        self._check(host)
+        self._check_host(host)
         return {
             "host": host,
             "ip": self._settings.host_ip or "127.0.0.1",
@@ -177,9 +177,9 @@ class SimulatedDriver:
         }
 
     def usage(self, hosts: Iterable[str]) -> Mapping[str, Usage]:
-        return self._store.usage(hosts)
+        return self._store.get_usage(hosts)
 
-    def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[Held]]:
+    def held(self, hosts: Iterable[str]) -> Mapping[str, Sequence[DedicatedResources]]:
         return self._store.held(hosts)
 
     # -- lifecycle
@@ -188,7 +188,7 @@ class SimulatedDriver:
         self._begin("spawn", host, self._settings.delays.spawn)
         known = self._store.get(host, guest.uuid)
         if known is not None and known.power_state not in _OFF:
-            return _state(known)
+            return _to_guest_state(known)
         return self._boot(host, guest, known, paused=paused)
 
     def _boot(
@@ -196,14 +196,14 @@ class SimulatedDriver:
     ) -> GuestState:
         if guest.config_drive and self._sources is not None:
             self._sources.config_drive(guest)
-        if not {share.id for share in guest.shares} <= self._store.mounted(host, guest.uuid):
+        if not {share.id for share in guest.shares} <= self._store.list_mounted_shares(host, guest.uuid):
             raise GuestFailed(reason="a share of the guest is not mounted")
-        boots = known.boots if known is not None else self._store.boots_of_kept_disks(host, guest.uuid)
-        boots = boots or snapshots.boots_in(self._sources, guest.image)
+        boots = known.boots if known is not None else self._store.get_preserved_boot_count(host, guest.uuid)
+        boots = boots or snapshots.read_boot_count(self._sources, guest.image)
         spec = msgspec.structs.replace(guest, admin_password=None)
         started = Guest(host, spec, states.POWER_PAUSED if paused else states.RUNNING, boots + 1, _now())
         self._store.put(started, rescue)
-        return _state(started)
+        return _to_guest_state(started)
 
     def remove(self, host: str, server: str, disks: Sequence[Disk], *, keep: Keep = "nothing") -> None:
         self._begin("destroy", host, self._settings.delays.destroy)
@@ -211,11 +211,11 @@ class SimulatedDriver:
 
     def power(self, host: str, server: str, state: PowerTarget, timeout: int) -> GuestState:
         delay = min(self._settings.delays.power, float(timeout))
-        boots = self._guest(host, server).boots if delay else None
+        boots = self._get_guest(host, server).boots if delay else None
         self._begin("power", host, delay)
-        guest = self._guest(host, server)
+        guest = self._get_guest(host, server)
         if boots not in (None, guest.boots):  # it was restarted meanwhile, which takes precedence
-            return _state(guest)
+            return _to_guest_state(guest)
         target = _TARGETS[state]
         off = guest.power_state in _OFF
         if off and not target.from_off:
@@ -225,21 +225,21 @@ class SimulatedDriver:
             guest = replace(guest, boots=guest.boots + 1, started_at=_now())
         if starts or guest.power_state != target.number:
             guest = replace(guest, power_state=target.number)
-            self._store.change(guest)
-        return _state(guest)
+            self._store.update(guest)
+        return _to_guest_state(guest)
 
     def guest(self, host: str, server: str) -> GuestState:
-        return _state(self._guest(host, server))
+        return _to_guest_state(self._get_guest(host, server))
 
     def guests(self, host: str) -> Sequence[GuestState]:
-        self._check(host)
-        return [_state(guest) for guest in self._store.on(host)]
+        self._check_host(host)
+        return [_to_guest_state(guest) for guest in self._store.list_guests(host)]
 
     # -- resize and cold migration
 
     def pack(self, host: str, server: str, migration: str) -> Mapping[str, Any]:
         self._begin("pack", host, 0.0)
-        return cold_migration.pack(self._store, self._guest(host, server), migration)
+        return cold_migration.pack(self._store, self._get_guest(host, server), migration)
 
     def unpack(self, host: str, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
         self._begin("unpack", host, self._settings.delays.disk)
@@ -256,41 +256,41 @@ class SimulatedDriver:
     def rescue(self, host: str, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
         self._begin("rescue", host, self._settings.delays.spawn)
         known = self._store.get(host, guest.uuid)
-        if known is not None and self._store.rescue_image(host, guest.uuid) == with_image.id:
-            return _state(known)
+        if known is not None and self._store.get_rescue_image(host, guest.uuid) == with_image.id:
+            return _to_guest_state(known)
         return self._boot(host, guest, known, rescue=with_image.id)
 
     def unrescue(self, host: str, guest: GuestSpec) -> GuestState:
         self._begin("rescue", host, self._settings.delays.spawn)
-        known = self._guest(host, guest.uuid)
-        if self._store.rescue_image(host, guest.uuid) is None:
-            return _state(known)
+        known = self._get_guest(host, guest.uuid)
+        if self._store.get_rescue_image(host, guest.uuid) is None:
+            return _to_guest_state(known)
         return self._boot(host, guest, known)
 
     # -- snapshots
 
     def snapshot(self, host: str, server: str, image: str) -> None:
         self._begin("snapshot", host, self._settings.delays.snapshot)
-        snapshots.upload(self._sources, self._guest(host, server), image)
+        snapshots.upload(self._sources, self._get_guest(host, server), image)
 
     def quiesce(self, host: str, server: str, on: bool) -> None:
         self._begin("order", host, 0.0)
-        snapshots.quiesce(self._store, self._guest(host, server), on)
+        snapshots.quiesce(self._store, self._get_guest(host, server), on)
 
     # -- commands to the guest's operating system
 
     def set_password(self, host: str, server: str, password: str) -> None:
-        self._tell(host, server, "the administrator's password was changed")
+        self._run_in_guest(host, server, "the administrator's password was changed")
 
     def crash_dump(self, host: str, server: str) -> None:
-        self._tell(host, server, "NMI received: the kernel has written a crash dump")
+        self._run_in_guest(host, server, "NMI received: the kernel has written a crash dump")
 
-    def _tell(self, host: str, server: str, line: str) -> None:
+    def _run_in_guest(self, host: str, server: str, line: str) -> None:
         """Simulate a command to an active guest by writing `line` to its console log."""
         self._begin("order", host, 0.0)
-        if self._guest(host, server).power_state in _OFF:
+        if self._get_guest(host, server).power_state in _OFF:
             raise GuestUnharmed(reason=f"guest {server} is not running")
-        self._store.write_line(host, server, line)
+        self._store.append_console_line(host, server, line)
 
     # -- shares
 
@@ -299,9 +299,13 @@ class SimulatedDriver:
         self._store.mount(host, server, share.id)
 
     def unmount(self, host: str, server: str, share: Share) -> None:
-        self._check(host)
+        self._check_host(host)
         known = self._store.get(host, server)
-        if known is not None and known.power_state not in _OFF and share.id in self._store.mounted(host, server):
+        if (
+            known is not None
+            and known.power_state not in _OFF
+            and share.id in self._store.list_mounted_shares(host, server)
+        ):
             raise GuestUnharmed(reason=f"guest {server} is not off and uses share {share.id}")
         self._change_mount(host, share, "unmounted")
         self._store.unmount(host, server, share.id)
@@ -315,12 +319,12 @@ class SimulatedDriver:
     # -- images
 
     def cache_image(self, host: str, image: str) -> None:
-        self._check(host)
+        self._check_host(host)
         self._store.add_image(host, image)
 
     def cached_images(self, host: str) -> Collection[str]:
-        self._check(host)
-        return self._store.images_on(host)
+        self._check_host(host)
+        return self._store.list_images(host)
 
     # -- devices, console
 
@@ -333,30 +337,30 @@ class SimulatedDriver:
     def _change(self, host: str, server: str, device: Device, *, present: bool) -> None:
         if isinstance(device, Disk):
             self._begin("disk", host, self._settings.delays.disk)
-            guest = self._guest(host, server)
+            guest = self._get_guest(host, server)
             disks = tuple(disk for disk in guest.spec.disks if disk.volume_id != device.volume_id)
             spec = msgspec.structs.replace(guest.spec, disks=(*disks, device) if present else disks)
         else:
             self._begin("vif", host, 0.0)
-            guest = self._guest(host, server)
+            guest = self._get_guest(host, server)
             vifs = tuple(vif for vif in guest.spec.vifs if vif.id != device.id)
             spec = msgspec.structs.replace(guest.spec, vifs=(*vifs, device) if present else vifs)
-        self._store.change(replace(guest, spec=spec))
+        self._store.update(replace(guest, spec=spec))
 
     def grow(self, host: str, server: str, disk: Disk) -> None:
         self._change_disk(host, server, disk.volume_id, lambda known: msgspec.structs.replace(known, size=disk.size))
 
     def swap(self, host: str, server: str, old: Disk, new: Disk) -> None:
-        if not any(disk.connection == new.connection for disk in self._guest(host, server).spec.disks):
+        if not any(disk.connection == new.connection for disk in self._get_guest(host, server).spec.disks):
             self._change_disk(host, server, old.volume_id, lambda known: new)
 
     def take_snapshot(self, host: str, server: str, volume: str, file: str) -> None:
-        self._write_to(host, server, volume, lambda _now: file)
+        self._set_active_file(host, server, volume, lambda _now: file)
 
     def merge_snapshot(self, host: str, server: str, volume: str, file: str | None, into: str | None) -> None:
-        self._write_to(host, server, volume, lambda now: into if now == file else now)
+        self._set_active_file(host, server, volume, lambda now: into if now == file else now)
 
-    def _write_to(self, host: str, server: str, volume: str, chosen: Callable[[str | None], str | None]) -> None:
+    def _set_active_file(self, host: str, server: str, volume: str, chosen: Callable[[str | None], str | None]) -> None:
         """Change a volume's active file to `chosen(current file name)`."""
 
         def update(disk: Disk) -> Disk:
@@ -370,41 +374,41 @@ class SimulatedDriver:
 
     def _change_disk(self, host: str, server: str, volume: str | None, changed: Callable[[Disk], Disk]) -> None:
         self._begin("disk", host, self._settings.delays.disk)
-        guest = self._guest(host, server)
+        guest = self._get_guest(host, server)
         disk = next((disk for disk in guest.spec.disks if disk.volume_id == volume), None)
         if disk is None:
             raise GuestUnharmed(reason=f"it has no volume {volume}")
         disks = tuple(changed(other) if other is disk else other for other in guest.spec.disks)
-        self._store.change(replace(guest, spec=msgspec.structs.replace(guest.spec, disks=disks)))
+        self._store.update(replace(guest, spec=msgspec.structs.replace(guest.spec, disks=disks)))
 
     def console_output(self, host: str, server: str) -> str:
         self._begin("console", host, 0.0)
-        guest = self._guest(host, server)
-        log = boot_log(guest.spec, guest.boots, guest.started_at, self._store.rescue_image(host, server))
-        return log + "".join(f"{line}\n" for line in self._store.written_lines(host, server))
+        guest = self._get_guest(host, server)
+        log = build_boot_log(guest.spec, guest.boots, guest.started_at, self._store.get_rescue_image(host, server))
+        return log + "".join(f"{line}\n" for line in self._store.list_console_lines(host, server))
 
     def console_address(self, host: str, server: str, kind: ConsoleKind) -> ConsoleAddress:
         if kind not in CONSOLE_KINDS:
             raise ConsoleUnavailable(type=kind)
-        if self._guest(host, server).power_state in _OFF:
+        if self._get_guest(host, server).power_state in _OFF:
             raise GuestOff(server=server)
         address = getattr(self._settings.consoles, kind)
-        return ConsoleAddress(address, self._consoles.port(), path=self._consoles.path(host, server, kind))
+        return ConsoleAddress(address, self._consoles.get_port(), path=self._consoles.get_path(host, server, kind))
 
     def _open_shell(self, host: str, server: str) -> Shell | None:
         guest = self._store.get(host, server)
         if guest is None or guest.power_state in _OFF:
             return None
         off = Incident(server, states.SHUTDOWN, "shut down by the guest")
-        return Shell(guest, self._store.rescue_image(host, server), partial(self._store.order, off))
+        return Shell(guest, self._store.get_rescue_image(host, server), partial(self._store.add_incident, off))
 
     def diagnostics(self, host: str, server: str) -> Diagnostics:
-        return diagnostics(self._guest(host, server))
+        return build_diagnostics(self._get_guest(host, server))
 
     # -- live migration
 
     def describe(self, host: str, server: str) -> DriverData:
-        self._guest(host, server)
+        self._get_guest(host, server)
         return {}  # the spec fully describes a simulated guest
 
     def offer(self, host: str, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
@@ -412,20 +416,20 @@ class SimulatedDriver:
         return self._migrations.offer(host, migration, guest)
 
     def check(self, host: str, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
-        return self._migrations.check(self._guest(host, server), migration, offer, block)
+        return self._migrations.check(self._get_guest(host, server), migration, offer, block)
 
     def migrate(self, host: str, server: str, plan: Plan) -> Progress:
-        return self._migrations.migrate(self._guest(host, server), plan)
+        return self._migrations.migrate(self._get_guest(host, server), plan)
 
     def outgoing(self, host: str) -> Mapping[str, Phase]:
         return self._migrations.outgoing(host)
 
     def steer(self, host: str, server: str, migration: str, how: Intervention) -> None:
-        self._migrations.steer(self._guest(host, server), migration, how)
+        self._migrations.steer(self._get_guest(host, server), migration, how)
 
     def land(self, host: str, server: str, migration: str, handover: DriverData) -> GuestState:
         self._begin("land", host, 0.0)
-        return _state(self._migrations.land(self._guest(host, server), migration, handover))
+        return _to_guest_state(self._migrations.land(self._get_guest(host, server), migration, handover))
 
     def withdraw(self, host: str, server: str, migration: str, disks: Sequence[Disk]) -> bool:
         return self._migrations.withdraw(host, server, migration)
@@ -438,42 +442,42 @@ class SimulatedDriver:
     def _watch(self, changed: Changed) -> None:
         while not self._closing.wait(self.look_each):
             try:
-                for number, incident in self._store.ordered():
-                    self._happen(incident, changed)
-                    self._store.settle(number)
+                for number, incident in self._store.list_incidents():
+                    self._apply_incident(incident, changed)
+                    self._store.remove_incident(number)
             except TryAgain as error:
                 LOG.debug("Failed to apply incidents of simulated guests; will retry: %s", error.text)
 
-    def _happen(self, incident: Incident, changed: Changed) -> None:
-        for host in self._store.hosts_of(incident.server):
+    def _apply_incident(self, incident: Incident, changed: Changed) -> None:
+        for host in self._store.find_hosts(incident.server):
             guest = self._store.get(host, incident.server)
             if host in self._hosts and guest is not None and guest.power_state not in _OFF:
                 guest = replace(guest, power_state=incident.power_state)
-                self._store.change(guest)
-                changed(host, _state(guest), incident.reason)
+                self._store.update(guest)
+                changed(host, _to_guest_state(guest), incident.reason)
 
     # -- common to all commands
 
     def _begin(self, command: str, host: str, delay: float) -> None:
-        self._check(host)
+        self._check_host(host)
         if delay:
             with run_token.interrupted():
                 clock.sleep_unless(self._closing, delay)
         self._faults.check(command, host)
 
-    def _check(self, host: str) -> None:
+    def _check_host(self, host: str) -> None:
         if host not in self._hosts:
             raise HostUnknown(host=host)
 
-    def _guest(self, host: str, server: str) -> Guest:
-        self._check(host)
+    def _get_guest(self, host: str, server: str) -> Guest:
+        self._check_host(host)
         guest = self._store.get(host, server)
         if guest is None:
             raise GuestNotFound(server=server, host=host)
         return guest
 
 
-def _state(guest: Guest) -> GuestState:
+def _to_guest_state(guest: Guest) -> GuestState:
     return GuestState(guest.spec.uuid, guest.spec.name, guest.power_state)
 
 

@@ -20,7 +20,7 @@ COMMANDS = (
     "pack", "unpack", "offer", "transfer", "land",
 )  # fmt: skip
 _ERRORS: dict[str, type[KilonovaError]] = {"": GuestFailed, "!": GuestAborted, "~": GuestUnharmed}
-_FORM = re.compile(r"(?P<command>[a-z]+)@(?P<first>\d+)(-(?P<last>\d+))?(:(?P<host>[\w.-]+))?(?P<error>[!~]?)")
+_PATTERN = re.compile(r"(?P<command>[a-z]+)@(?P<first>\d+)(-(?P<last>\d+))?(:(?P<host>[\w.-]+))?(?P<error>[!~]?)")
 
 
 class FaultInvalid(Invalid):
@@ -43,7 +43,7 @@ class InjectedFault:
 
 def parse(text: str) -> InjectedFault:
     """Parse a fault from its notation in the configuration. Raises FaultInvalid."""
-    match = _FORM.fullmatch(text.strip())
+    match = _PATTERN.fullmatch(text.strip())
     if match is None or match["command"] not in COMMANDS:
         raise FaultInvalid(text=text)
     first = int(match["first"])
@@ -62,13 +62,13 @@ class FaultPlan:
         """Count a call, and raise GuestFailed, GuestAborted or GuestUnharmed if a fault is due."""
         assert command in COMMANDS, f"add {command} to COMMANDS in virt/simulated/faults.py"
         if self._faults:
-            fault = self._due(command, host)
+            fault = self._find_due_fault(command, host)
             if fault is not None:
                 raise fault.error(
                     host=host, reason=f"a fault was ordered for {command} calls {fault.first} to {fault.last}"
                 )
 
-    def _due(self, command: str, host: str) -> InjectedFault | None:
+    def _find_due_fault(self, command: str, host: str) -> InjectedFault | None:
         due = None
         with self._lock:
             for number, fault in enumerate(self._faults):

@@ -59,7 +59,7 @@ _LETTERS: Final = """
 """The characters from `!` on in their order, 16 side by side."""
 
 
-def _read() -> dict[str, tuple[int, ...]]:
+def _parse_glyphs() -> dict[str, tuple[int, ...]]:
     glyphs = {}
     code = ord("!")
     for group in _LETTERS.strip("\n").split("\n\n"):
@@ -69,5 +69,5 @@ def _read() -> dict[str, tuple[int, ...]]:
     return glyphs
 
 
-GLYPHS: Final = _read()
+GLYPHS: Final = _parse_glyphs()
 """Seven row bitmaps for each printable character except the space."""

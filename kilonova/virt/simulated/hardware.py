@@ -59,7 +59,7 @@ PRESETS = {
 
 def from_conf(group: Any) -> Hardware:
     """Parse the hardware options of `[simulated]`. Raises HardwareInvalid."""
-    pages = tuple(_pair("hugepages", text) for text in group.hugepages)
+    pages = tuple(_parse_pair("hugepages", text) for text in group.hugepages)
     devices = []
     for text in group.pci_devices:
         name, _, number = text.partition(":")
@@ -67,18 +67,18 @@ def from_conf(group: Any) -> Hardware:
             raise HardwareInvalid(option="pci_devices", value=text, why=f"it is preset:number of {', '.join(PRESETS)}")
         devices.append((name, int(number or 1)))
     hardware = Hardware(group.numa_cells, group.cpu_threads, group.cpu_sockets, pages, tuple(devices))
-    cells(hardware, group.vcpus, group.memory_mb)
+    build_cells(hardware, group.vcpus, group.memory_mb)
     return hardware
 
 
-def _pair(option: str, text: str) -> tuple[int, int]:
+def _parse_pair(option: str, text: str) -> tuple[int, int]:
     match = re.fullmatch(r"(\d+):(\d+)", text)
     if match is None or not int(match[1]):
         raise HardwareInvalid(option=option, value=text, why="it is KiB:number")
     return int(match[1]), int(match[2])
 
 
-def cells(hardware: Hardware, cpus: int, memory_mb: int) -> tuple[CellFacts, ...]:
+def build_cells(hardware: Hardware, cpus: int, memory_mb: int) -> tuple[CellFacts, ...]:
     """Build the NUMA nodes of a host with the given CPU count and memory.
 
     Raises HardwareInvalid if the CPUs cannot be divided evenly, or the huge pages exceed a node's memory.
@@ -101,8 +101,8 @@ def cells(hardware: Hardware, cpus: int, memory_mb: int) -> tuple[CellFacts, ...
     return tuple(
         CellFacts(
             number,
-            of(cpu for core in _cores(number, cores, count, hardware.threads) for cpu in core),
-            tuple(of(core) for core in _cores(number, cores, count, hardware.threads)),
+            of(cpu for core in _list_cores(number, cores, count, hardware.threads) for cpu in core),
+            tuple(of(core) for core in _list_cores(number, cores, count, hardware.threads)),
             memory,
             ((SMALL_KB, small), *sorted(hardware.pages)),
             number * sockets // count,
@@ -111,13 +111,13 @@ def cells(hardware: Hardware, cpus: int, memory_mb: int) -> tuple[CellFacts, ...
     )
 
 
-def _cores(cell: int, cores: int, cells_: int, threads: int) -> Iterable[list[int]]:
+def _list_cores(cell: int, cores: int, cells_: int, threads: int) -> Iterable[list[int]]:
     for core in range(cores):
         first = cell * cores + core
         yield [first + thread * cores * cells_ for thread in range(threads)]
 
 
-def devices(hardware: Hardware) -> tuple[PciDevice, ...]:
+def build_devices(hardware: Hardware) -> tuple[PciDevice, ...]:
     """Build the host's PCI devices, with each card on its own bus."""
     pci_devices: list[PciDevice] = []
     cards = [name for name, number in hardware.devices for _ in range(number)]

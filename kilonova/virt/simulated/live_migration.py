@@ -27,7 +27,7 @@ _MIB: Final = 2**20
 _ON: Final = (states.RUNNING, states.POWER_PAUSED)
 
 
-class _Memory(msgspec.Struct, frozen=True):
+class _Handover(msgspec.Struct, frozen=True):
     """The state of a simulated guest that is handed over to the destination. The defaults mean a lost guest."""
 
     boots: int = 0
@@ -36,14 +36,14 @@ class _Memory(msgspec.Struct, frozen=True):
     console: tuple[str, ...] = ()
 
 
-class _Incoming(msgspec.Struct, frozen=True, tag="incoming"):
+class _IncomingState(msgspec.Struct, frozen=True, tag="incoming"):
     """The destination's record of a migration."""
 
     migration: str
     landed: bool = False
 
 
-class _Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
+class _OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
     """The source's record of a migration.
 
     amounts: the progress at `seconds` after `begun`. memory: the guest's state when the migration began.
@@ -52,7 +52,7 @@ class _Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
     migration: str
     begun: datetime
     amounts: Amounts
-    memory: _Memory
+    memory: _Handover
     seconds: float = 0.0
     mode: Literal["pre-copy", "left"] | Intervention = "pre-copy"
 
@@ -61,7 +61,7 @@ class _Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
         return "left" if self.mode == "left" else "post-copy" if self.mode == "post-copy" else "pre-copy"
 
 
-_decode = msgspec.json.Decoder(_Incoming | _Outgoing).decode
+_decode = msgspec.json.Decoder(_IncomingState | _OutgoingState).decode
 
 
 class SimulatedMigrations:
@@ -78,14 +78,14 @@ class SimulatedMigrations:
         known = self._store.get(host, guest.uuid)
         if known is not None and known.power_state in _ON:
             raise CannotMigrate(reason="the destination already runs a guest of this server")
-        self._keep(host, guest.uuid, _Incoming(migration))
+        self._write_record(host, guest.uuid, _IncomingState(migration))
         self._store.put(Guest(host, guest, states.NOSTATE, 0, clock.utcnow().isoformat()))
         return {"storage": self._link.shared_storage}
 
     def check(self, guest: Guest, migration: str, offer: DriverData, block: bool | None) -> Plan:
         """Return the migration plan, or raise CannotMigrate. Hosts share disks if their storage names are equal."""
         shared = bool(self._link.shared_storage) and offer.get("storage") == self._link.shared_storage
-        disks = () if shared else _local_disks(guest.spec)
+        disks = () if shared else _get_local_disk_sizes(guest.spec)
         if guest.power_state not in _ON:
             raise CannotMigrate(reason="the guest is not running")
         if block and shared:
@@ -100,34 +100,36 @@ class SimulatedMigrations:
         The injected fault `transfer` simulates a lost network connection.
         """
         host, server = guest.host, guest.spec.uuid
-        job = self._record(host, server, plan.migration)
-        if not isinstance(job, _Outgoing):
+        job = self._read_record(host, server, plan.migration)
+        if not isinstance(job, _OutgoingState):
             amounts = Amounts(plan.memory, 0, plan.memory, sum(plan.disks), 0, sum(plan.disks))
-            console = tuple(self._store.written_lines(host, server))
-            memory = _Memory(guest.boots, guest.power_state, guest.started_at, console)
-            job = _Outgoing(plan.migration, clock.utcnow(), amounts, memory)
+            console = tuple(self._store.list_console_lines(host, server))
+            memory = _Handover(guest.boots, guest.power_state, guest.started_at, console)
+            job = _OutgoingState(plan.migration, clock.utcnow(), amounts, memory)
         if job.mode != "left":
-            job = self._advanced(guest, job)
-            self._keep(host, server, job)
+            job = self._advance(guest, job)
+            self._write_record(host, server, job)
         if job.mode != "left":
             return Progress(job.phase, job.amounts, job.seconds)
         self._set_power(guest, states.SHUTDOWN)
         return Progress("left", job.amounts, job.seconds, msgspec.to_builtins(job.memory))
 
-    def _advanced(self, guest: Guest, job: _Outgoing) -> _Outgoing:
-        failure = self._failure(guest, job)
+    def _advance(self, guest: Guest, job: _OutgoingState) -> _OutgoingState:
+        failure = self._find_failure(guest, job)
         if failure is not None and job.mode == "post-copy":
-            return replace(job, mode="left", memory=_Memory(guest.boots))
+            return replace(job, mode="left", memory=_Handover(guest.boots))
         if failure is not None:
             if guest.power_state == states.POWER_PAUSED:
                 self._set_power(guest, job.memory.power_state)
-            self._store.keep_migration(guest.host, guest.spec.uuid, None)
+            self._store.set_migration(guest.host, guest.spec.uuid, None)
             raise failure
         seconds = max(job.seconds, clock.age(job.begun))
-        amounts = _copied(job.amounts, seconds - job.seconds, self._link, running=guest.power_state == states.RUNNING)
+        amounts = _compute_progress(
+            job.amounts, seconds - job.seconds, self._link, running=guest.power_state == states.RUNNING
+        )
         return replace(job, amounts=amounts, seconds=seconds, mode=job.mode if amounts.memory_remaining else "left")
 
-    def _failure(self, guest: Guest, job: _Outgoing) -> KilonovaError | None:
+    def _find_failure(self, guest: Guest, job: _OutgoingState) -> KilonovaError | None:
         if job.mode == "abort":
             return MigrationAborted()
         if guest.power_state not in _ON or guest.boots != job.memory.boots:
@@ -140,30 +142,30 @@ class SimulatedMigrations:
 
     def outgoing(self, host: str) -> dict[str, Phase]:
         """Return the phase of each outgoing migration of the host, by migration id."""
-        records = map(_decode, self._store.migrations(host).values())
-        return {job.migration: job.phase for job in records if isinstance(job, _Outgoing)}
+        records = map(_decode, self._store.get_migrations(host).values())
+        return {job.migration: job.phase for job in records if isinstance(job, _OutgoingState)}
 
     def steer(self, guest: Guest, migration: str, how: Intervention) -> None:
         """Abort a migration, switch it to post-copy, or pause its guest. Post-copy also pauses the source guest."""
-        job = self._record(guest.host, guest.spec.uuid, migration)
-        if isinstance(job, _Outgoing) and job.mode in ("pre-copy", "pause"):
+        job = self._read_record(guest.host, guest.spec.uuid, migration)
+        if isinstance(job, _OutgoingState) and job.mode in ("pre-copy", "pause"):
             if how != "abort" and guest.power_state == states.RUNNING:
                 self._set_power(guest, states.POWER_PAUSED)
-            self._keep(guest.host, guest.spec.uuid, replace(job, mode=how))
+            self._write_record(guest.host, guest.spec.uuid, replace(job, mode=how))
 
     def land(self, guest: Guest, migration: str, handover: DriverData) -> Guest:
         """Complete a migration by applying the handed-over state to the destination's placeholder guest."""
         host, server = guest.host, guest.spec.uuid
-        record = self._record(host, server, migration)
-        if not isinstance(record, _Incoming):
+        record = self._read_record(host, server, migration)
+        if not isinstance(record, _IncomingState):
             raise GuestNotFound(server=server)
         if not record.landed:
-            memory = msgspec.convert(handover, _Memory)
+            memory = msgspec.convert(handover, _Handover)
             guest = Guest(host, guest.spec, memory.power_state, memory.boots, memory.started_at or guest.started_at)
             self._store.put(guest)
             for line in memory.console:
-                self._store.write_line(host, server, line)
-            self._keep(host, server, _Incoming(migration, landed=True))
+                self._store.append_console_line(host, server, line)
+            self._write_record(host, server, _IncomingState(migration, landed=True))
         return guest
 
     def withdraw(self, host: str, server: str, migration: str) -> bool:
@@ -171,10 +173,10 @@ class SimulatedMigrations:
 
         A guest that does not belong to this migration is left alone.
         """
-        record = self._record(host, server, migration)
+        record = self._read_record(host, server, migration)
         if record is None:
             return True
-        if record.landed if isinstance(record, _Incoming) else record.mode != "left":
+        if record.landed if isinstance(record, _IncomingState) else record.mode != "left":
             return False
         guest = self._store.get(host, server)
         if guest is None or guest.power_state not in _ON:
@@ -182,25 +184,25 @@ class SimulatedMigrations:
         return True
 
     def _set_power(self, guest: Guest, power_state: int) -> None:
-        self._store.change(dataclasses.replace(guest, power_state=power_state))
+        self._store.update(dataclasses.replace(guest, power_state=power_state))
 
-    def _record(self, host: str, server: str, migration: str) -> _Incoming | _Outgoing | None:
-        stored = self._store.migrations(host).get(server)
+    def _read_record(self, host: str, server: str, migration: str) -> _IncomingState | _OutgoingState | None:
+        stored = self._store.get_migrations(host).get(server)
         record = None if stored is None else _decode(stored)
         return record if record is not None and record.migration == migration else None
 
-    def _keep(self, host: str, server: str, record: _Incoming | _Outgoing) -> None:
-        self._store.keep_migration(host, server, msgspec.json.encode(record))
+    def _write_record(self, host: str, server: str, record: _IncomingState | _OutgoingState) -> None:
+        self._store.set_migration(host, server, msgspec.json.encode(record))
 
 
-def _local_disks(spec: GuestSpec) -> tuple[int, ...]:
+def _get_local_disk_sizes(spec: GuestSpec) -> tuple[int, ...]:
     """Return the sizes of a guest's local disks in bytes."""
     on_volume = any(disk.source == "volume" and disk.boot_index == 0 for disk in spec.disks)
     sizes = (0 if on_volume else max(1, spec.root_gb) * 1024, spec.ephemeral_gb * 1024, spec.swap_mb)
     return tuple(size * _MIB for size in sizes if size)
 
 
-def _copied(before: Amounts, seconds: float, link: MigrationLink, *, running: bool) -> Amounts:
+def _compute_progress(before: Amounts, seconds: float, link: MigrationLink, *, running: bool) -> Amounts:
     """Return the migration's progress after `seconds` more.
 
     Disks are copied first. A running guest dirties part of the copied memory again.

@@ -44,7 +44,7 @@ class PixelFormat:
         """Encode the pixel format as the 16 bytes of the RFB protocol."""
         return self._PACKED.pack(self.bits, min(self.bits, 24), self.big_endian, True, *self.maxima, *self.shifts)
 
-    def pixel(self, colour: tuple[int, int, int]) -> bytes:
+    def encode_pixel(self, colour: tuple[int, int, int]) -> bytes:
         """Encode an RGB colour as one pixel in this format."""
         parts = zip(colour, self.maxima, self.shifts, strict=True)
         value = sum((part * most // 255) << shift for part, most, shift in parts) & ((1 << self.bits) - 1)
@@ -87,13 +87,13 @@ class Screen:
             self._lines = [*self._lines[1:], [" "] * COLUMNS]
             self.changed = set(range(LINES))
 
-    def text(self) -> str:
+    def get_text(self) -> str:
         """Return the screen's content as text."""
         return "\n".join("".join(line).rstrip() for line in self._lines)
 
-    def pixels(self, line: int, form: PixelFormat) -> bytes:
+    def render_line(self, line: int, form: PixelFormat) -> bytes:
         """Return the pixels of one line of text, from left to right and top to bottom."""
-        ink, paper = form.pixel(_TEXT), form.pixel(_BACKGROUND)
+        ink, paper = form.encode_pixel(_TEXT), form.encode_pixel(_BACKGROUND)
         cells = {
             dots: paper + b"".join(ink if dots >> bit & 1 else paper for bit in reversed(range(font.WIDTH))) + 2 * paper
             for dots in range(1 << font.WIDTH)

@@ -86,6 +86,6 @@ class SimulatedSettings:
         )
 
 
-def host_names(count: int, prefix: str = "sim-") -> tuple[str, ...]:
+def generate_host_names(count: int, prefix: str = "sim-") -> tuple[str, ...]:
     """Return `count` host names from `sim-0001` on. Existing names are stable when the count grows."""
     return tuple(f"{prefix}{number:04d}" for number in range(1, count + 1))

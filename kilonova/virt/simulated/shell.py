@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kilonova.core import clock
-from kilonova.virt.simulated.boot_log import KERNEL_VERSION, boot_log
+from kilonova.virt.simulated.boot_log import KERNEL_VERSION, build_boot_log
 from kilonova.virt.simulated.store import Guest
 
-_LONGEST: Final = 1000  # characters of a line
+_MAX_LINE_LENGTH: Final = 1000  # characters of a line
 _KEYS_WITHOUT_EFFECT: Final = re.compile(r"\x1b(\[[0-9;?]*[ -/]*[@-~]|O.)?")
 """The escape sequences that terminals send for arrow keys and the like."""
 PROMPT: Final = "$ "
@@ -26,17 +26,17 @@ class Shell:
     power_off: Callable[[], None]
     _line: str = field(default="", init=False)
 
-    def greeting(self) -> str:
+    def format_banner(self) -> str:
         """Return the boot log and prompt that a newly opened console shows."""
-        log = boot_log(self.guest.spec, self.guest.boots, self.guest.started_at, self.rescue).rstrip("\n")
+        log = build_boot_log(self.guest.spec, self.guest.boots, self.guest.started_at, self.rescue).rstrip("\n")
         hint = "This is a simulated guest. Enter `help` to see its commands."
         return f"{log}cirros (automatic login)\n\n{hint}\n{PROMPT}".replace("\n", "\r\n")
 
-    def typed(self, text: str) -> str:
+    def handle_input(self, text: str) -> str:
         """Process typed text, and return the console's output: the echo and the results of commands."""
-        return "".join(map(self._key, _KEYS_WITHOUT_EFFECT.sub("", text).replace("\r\n", "\r")))
+        return "".join(map(self._handle_key, _KEYS_WITHOUT_EFFECT.sub("", text).replace("\r\n", "\r")))
 
-    def _key(self, key: str) -> str:
+    def _handle_key(self, key: str) -> str:
         if key in "\r\n":
             line, self._line = self._line, ""
             return "\r\n" + "".join(f"{text}\r\n" for text in self._run(line)) + PROMPT
@@ -47,7 +47,7 @@ class Shell:
         if key == "\x03":  # Ctrl-C
             self._line = ""
             return f"^C\r\n{PROMPT}"
-        if key.isprintable() and len(self._line) < _LONGEST:
+        if key.isprintable() and len(self._line) < _MAX_LINE_LENGTH:
             self._line += key
             return key
         return ""

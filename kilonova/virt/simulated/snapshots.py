@@ -24,7 +24,7 @@ def upload(sources: Sources | None, guest: Guest, image: str) -> None:
     sources.upload(image, ImageData("raw", "bare", len(disk), None, iter((disk,))))
 
 
-def boots_in(sources: Sources | None, image: Image) -> int:
+def read_boot_count(sources: Sources | None, image: Image) -> int:
     """Read the boot count from a snapshot of a simulated guest; return 0 for any other image.
 
     Only snapshots of servers, and images that differ from the server's base image, are downloaded. Raises Unavailable.
@@ -43,7 +43,7 @@ def boots_in(sources: Sources | None, image: Image) -> int:
 
 def is_frozen(store: GuestStore, guest: Guest) -> bool:
     """Return whether the file systems of a guest are frozen, as its console says."""
-    lines = [line for line in store.written_lines(guest.host, guest.spec.uuid) if line in (_FROZEN, _THAWED)]
+    lines = [line for line in store.list_console_lines(guest.host, guest.spec.uuid) if line in (_FROZEN, _THAWED)]
     return lines[-1:] == [_FROZEN]
 
 
@@ -52,4 +52,4 @@ def quiesce(store: GuestStore, guest: Guest, on: bool) -> None:
     if on and guest.power_state != states.RUNNING:
         raise GuestUnharmed(reason=f"guest {guest.spec.uuid} is not running")
     if on != is_frozen(store, guest):
-        store.write_line(guest.host, guest.spec.uuid, _FROZEN if on else _THAWED)
+        store.append_console_line(guest.host, guest.spec.uuid, _FROZEN if on else _THAWED)

@@ -15,7 +15,7 @@ import msgspec
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import clock
 from kilonova.sql.local_store import LocalStore
-from kilonova.virt.host import Held, Usage
+from kilonova.virt.host import DedicatedResources, Usage
 
 FORMAT = 1  # of guests.db; raise it with a change that earlier releases would misread
 _SCHEMA = """
@@ -101,14 +101,14 @@ class GuestStore:
         sql = f"SELECT {_COLUMNS} FROM guests WHERE server = ? AND host = ?"
         with self._file.connection() as db:
             row = db.execute(sql, (server, host)).fetchone()
-        return None if row is None else _guest(row)
+        return None if row is None else _to_guest(row)
 
-    def on(self, host: str) -> list[Guest]:
+    def list_guests(self, host: str) -> list[Guest]:
         """Return the guests of a host, ordered by id."""
         sql = f"SELECT {_COLUMNS} FROM guests WHERE host = ? ORDER BY server"
         with self._file.connection() as db:
             rows = db.execute(sql, (host,)).fetchall()
-        return [_guest(row) for row in rows if not row[0].endswith(ASIDE)]
+        return [_to_guest(row) for row in rows if not row[0].endswith(ASIDE)]
 
     def put(self, guest: Guest, rescue: str | None = None) -> None:
         """Store a starting guest, replacing any previous one. rescue: the id of its rescue image, if any."""
@@ -120,7 +120,7 @@ class GuestStore:
             guest.boots,
             spec.vcpus,
             spec.memory_mb,
-            disk_gb(spec),
+            compute_disk_gb(spec),
             guest.started_at,
             _encode(spec),
         )
@@ -134,7 +134,7 @@ class GuestStore:
             if rescue is not None:
                 db.execute("INSERT INTO rescues VALUES (?, ?, ?)", (guest.host, spec.uuid, rescue))
 
-    def change(self, guest: Guest) -> None:
+    def update(self, guest: Guest) -> None:
         """Update a guest's power state, boot count, start time and spec."""
         sql = "UPDATE guests SET power_state = ?, boots = ?, started_at = ?, spec = ? WHERE server = ? AND host = ?"
         values = (guest.power_state, guest.boots, guest.started_at, _encode(guest.spec), guest.spec.uuid, guest.host)
@@ -153,25 +153,25 @@ class GuestStore:
             if keep_disks and row is not None:
                 db.execute("INSERT OR REPLACE INTO kept_disks VALUES (?, ?, ?)", (*key, row[0]))
 
-    def boots_of_kept_disks(self, host: str, server: str) -> int:
+    def get_preserved_boot_count(self, host: str, server: str) -> int:
         """Return the boot count on the preserved disks of a removed guest, or 0 if there are none."""
         with self._file.connection() as db:
             sql = "SELECT boots FROM kept_disks WHERE host = ? AND server = ?"
             row = db.execute(sql, (host, server)).fetchone()
         return 0 if row is None else int(row[0])
 
-    def rescue_image(self, host: str, server: str) -> str | None:
+    def get_rescue_image(self, host: str, server: str) -> str | None:
         """Return the id of a guest's rescue image, or None if it is not in rescue."""
         with self._file.connection() as db:
             row = db.execute("SELECT image FROM rescues WHERE host = ? AND server = ?", (host, server)).fetchone()
         return None if row is None else str(row[0])
 
-    def write_line(self, host: str, server: str, line: str) -> None:
+    def append_console_line(self, host: str, server: str, line: str) -> None:
         """Append a line to a guest's console log."""
         with self._file.connection() as db:
             db.execute("INSERT INTO console_lines (host, server, line) VALUES (?, ?, ?)", (host, server, line))
 
-    def written_lines(self, host: str, server: str) -> list[str]:
+    def list_console_lines(self, host: str, server: str) -> list[str]:
         """Return the lines appended to a guest's console log since its start, oldest first."""
         sql = "SELECT line FROM console_lines WHERE host = ? AND server = ? ORDER BY number"
         with self._file.connection() as db:
@@ -187,7 +187,7 @@ class GuestStore:
         with self._file.connection() as db:
             db.execute("DELETE FROM mounts WHERE host = ? AND server = ? AND share = ?", (host, server, share))
 
-    def mounted(self, host: str, server: str) -> set[str]:
+    def list_mounted_shares(self, host: str, server: str) -> set[str]:
         """Return the shares that are mounted for a guest."""
         with self._file.connection() as db:
             sql = "SELECT share FROM mounts WHERE host = ? AND server = ?"
@@ -198,17 +198,17 @@ class GuestStore:
         with self._file.connection() as db:
             db.execute("INSERT OR IGNORE INTO cached_images VALUES (?, ?)", (host, image))
 
-    def images_on(self, host: str) -> list[str]:
+    def list_images(self, host: str) -> list[str]:
         """Return the images in the cache of a host."""
         with self._file.connection() as db:
             return [row[0] for row in db.execute("SELECT image FROM cached_images WHERE host = ?", (host,))]
 
-    def migrations(self, host: str) -> dict[str, bytes]:
+    def get_migrations(self, host: str) -> dict[str, bytes]:
         """Return the records of the last live migration of a host's guests, by server."""
         with self._file.connection() as db:
             return dict(db.execute("SELECT server, record FROM live_migrations WHERE host = ?", (host,)))
 
-    def keep_migration(self, host: str, server: str, record: bytes | None) -> None:
+    def set_migration(self, host: str, server: str, record: bytes | None) -> None:
         """Replace the record of a guest's live migration. None deletes it."""
         with self._file.connection() as db:
             if record is None:
@@ -216,44 +216,44 @@ class GuestStore:
             else:
                 db.execute("INSERT OR REPLACE INTO live_migrations VALUES (?, ?, ?)", (host, server, record))
 
-    def hosts_of(self, server: str) -> list[str]:
+    def find_hosts(self, server: str) -> list[str]:
         """Return the hosts with a guest of this server."""
         with self._file.connection() as db:
             return [row[0] for row in db.execute("SELECT host FROM guests WHERE server = ?", (server,))]
 
     # -- incidents: another process queues them, and the driver applies them
 
-    def order(self, incident: Incident) -> None:
+    def add_incident(self, incident: Incident) -> None:
         """Queue an incident, such as a crash of a guest, for the driver to apply."""
         with self._file.connection() as db:
             sql = "INSERT INTO incidents (server, power_state, reason) VALUES (?, ?, ?)"
             db.execute(sql, (incident.server, incident.power_state, incident.reason))
 
-    def ordered(self) -> list[tuple[int, Incident]]:
+    def list_incidents(self) -> list[tuple[int, Incident]]:
         """List the pending incidents with their sequence numbers, oldest first."""
         with self._file.connection() as db:
             rows = db.execute("SELECT number, server, power_state, reason FROM incidents ORDER BY number").fetchall()
         return [(row[0], Incident(*row[1:])) for row in rows]
 
-    def settle(self, number: int) -> None:
+    def remove_incident(self, number: int) -> None:
         """Remove an incident from the queue after it has been applied."""
         with self._file.connection() as db:
             db.execute("DELETE FROM incidents WHERE number = ?", (number,))
 
-    def held(self, hosts: Iterable[str]) -> dict[str, list[Held]]:
+    def held(self, hosts: Iterable[str]) -> dict[str, list[DedicatedResources]]:
         """Return the dedicated resources of the guests on these hosts, by host and ordered by server."""
-        by_host: dict[str, list[Held]] = {}
+        by_host: dict[str, list[DedicatedResources]] = {}
         for chunk in _chunks(list(hosts)):
             sql = f"SELECT * FROM held WHERE host IN ({','.join('?' * len(chunk))}) ORDER BY host, server"
             with self._file.connection() as db:
                 rows = db.execute(sql, chunk).fetchall()
             for host, server, topology, devices in rows:
                 by_host.setdefault(host, []).append(
-                    Held(server, topology, tuple(devices.split(",")) if devices else ())
+                    DedicatedResources(server, topology, tuple(devices.split(",")) if devices else ())
                 )
         return by_host
 
-    def usage(self, hosts: Iterable[str]) -> dict[str, Usage]:
+    def get_usage(self, hosts: Iterable[str]) -> dict[str, Usage]:
         """Return the resources that guests use on each of these hosts. Omits hosts without guests."""
         by_host: dict[str, Usage] = {}
         for chunk in _chunks(list(hosts)):
@@ -268,12 +268,12 @@ class GuestStore:
         self._file.close()
 
 
-def disk_gb(spec: GuestSpec) -> int:
+def compute_disk_gb(spec: GuestSpec) -> int:
     """Return a guest's local disk size in GiB: root, ephemeral, and swap rounded up."""
     return spec.root_gb + spec.ephemeral_gb + -(-spec.swap_mb // 1024)
 
 
-def _guest(row: tuple[Any, ...]) -> Guest:
+def _to_guest(row: tuple[Any, ...]) -> Guest:
     _, host, power_state, boots, started_at, spec = row
     return Guest(host, _decode(spec), power_state, boots, started_at)
 

@@ -15,10 +15,10 @@ _RAW: Final = 0
 _CONTROL_KEYS: Final = (0xFFE3, 0xFFE4)
 _KEYS: Final = {0xFF08: "\b", 0xFF09: "\t", 0xFF0D: "\r", 0xFF8D: "\r"}
 """The control characters of X11 key symbols that are not printable."""
-_LONGEST_CLIP: Final = 1 << 20
+_MAX_CLIPBOARD_BYTES: Final = 1 << 20
 
 
-class ProtocolBroken(ValueError):
+class ProtocolViolation(ValueError):
     """The VNC client has violated the RFB protocol."""
 
 
@@ -27,18 +27,18 @@ async def serve(reader: StreamReader, writer: StreamWriter, shell: Shell) -> Non
 
     Raises ProtocolViolation, IncompleteReadError or OSError.
     """
-    await _greet(reader, writer, shell.guest.spec.name)
+    await _handshake(reader, writer, shell.guest.spec.name)
     await _Session(reader, writer, shell).run()
 
 
-async def _greet(reader: StreamReader, writer: StreamWriter, name: str) -> None:
+async def _handshake(reader: StreamReader, writer: StreamWriter, name: str) -> None:
     writer.write(_VERSION)
     chosen = await reader.readexactly(len(_VERSION))
     if chosen != _VERSION:
-        raise ProtocolBroken(f"RFB version {chosen!r}")
+        raise ProtocolViolation(f"RFB version {chosen!r}")
     writer.write(bytes((1, _NO_PASSWORD)))
     if await reader.readexactly(1) != bytes((_NO_PASSWORD,)):
-        raise ProtocolBroken("security type")
+        raise ProtocolViolation("security type")
     writer.write(struct.pack(">I", 0))
     await reader.readexactly(1)  # whether the client shares the screen: it always does
     title = name.encode()[:64]
@@ -51,23 +51,23 @@ class _Session:
     def __init__(self, reader: StreamReader, writer: StreamWriter, shell: Shell) -> None:
         self._reader, self._writer, self._shell = reader, writer, shell
         self._screen, self._format = Screen(), PixelFormat()
-        self._screen.write(shell.greeting())
-        self._wanted = self._control = False
+        self._screen.write(shell.format_banner())
+        self._update_requested = self._control = False
         self._messages = {
             0: self._set_format,
             2: self._set_encodings,
             3: self._request_update,
-            4: self._key,
-            5: self._pointer,
-            6: self._clip,
+            4: self._handle_key,
+            5: self._handle_pointer,
+            6: self._handle_clipboard,
         }
 
     async def run(self) -> None:
         while kind := await self._reader.read(1):
             if kind[0] not in self._messages:
-                raise ProtocolBroken(f"message {kind[0]}")
+                raise ProtocolViolation(f"message {kind[0]}")
             await self._messages[kind[0]]()
-            if self._wanted and self._screen.changed:
+            if self._update_requested and self._screen.changed:
                 self._send_update()
             await self._writer.drain()
 
@@ -83,9 +83,9 @@ class _Session:
         if not incremental:
             lines = range(top // CELL_HEIGHT, min(LINES, -(-(top + height) // CELL_HEIGHT)))
             self._screen.changed.update(lines)
-        self._wanted = True
+        self._update_requested = True
 
-    async def _key(self) -> None:
+    async def _handle_key(self) -> None:
         down, symbol = struct.unpack(">?xxI", await self._reader.readexactly(7))
         if symbol in _CONTROL_KEYS:
             self._control = down
@@ -93,15 +93,15 @@ class _Session:
             text = _KEYS.get(symbol) or (chr(symbol) if 0x20 <= symbol < 0x7F else "")
             if self._control and text.isalpha():
                 text = chr(ord(text.lower()) - 0x60)
-            self._screen.write(self._shell.typed(text))
+            self._screen.write(self._shell.handle_input(text))
 
-    async def _pointer(self) -> None:
+    async def _handle_pointer(self) -> None:
         await self._reader.readexactly(5)  # the screen has nothing to click on
 
-    async def _clip(self) -> None:
+    async def _handle_clipboard(self) -> None:
         (length,) = struct.unpack(">3xI", await self._reader.readexactly(7))
-        if length > _LONGEST_CLIP:
-            raise ProtocolBroken("clipboard text")
+        if length > _MAX_CLIPBOARD_BYTES:
+            raise ProtocolViolation("clipboard text")
         await self._reader.readexactly(length)  # the guest has no clipboard
 
     def _send_update(self) -> None:
@@ -109,6 +109,6 @@ class _Session:
         self._writer.write(struct.pack(">BxH", 0, len(changed)))
         for line in changed:
             self._writer.write(struct.pack(">4Hi", 0, line * CELL_HEIGHT, WIDTH, CELL_HEIGHT, _RAW))
-            self._writer.write(self._screen.pixels(line, self._format))
+            self._writer.write(self._screen.render_line(line, self._format))
         self._screen.changed.clear()
-        self._wanted = False
+        self._update_requested = False

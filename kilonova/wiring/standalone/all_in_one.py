@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.sources import AgentSources
-from kilonova.agent.state import agent_identity
+from kilonova.agent.state import load_agent_id
 from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.bus import notifications
@@ -29,10 +29,10 @@ from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.reports import AgentReports, NewHosts
+from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
-from kilonova.conductor.volume_usage import VolumeUsage
+from kilonova.conductor.volume_usage import VolumeUsagePoller
 from kilonova.conf import databases
 from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOne
 from kilonova.conf.load import ConfigError
@@ -51,11 +51,11 @@ from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
 from kilonova.placement import app as placement
-from kilonova.placement.placement_context import settings as placement_settings
+from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.prepare import prepare as prepare_placement
 from kilonova.scheduler.request_context import ExternalServices
-from kilonova.scheduler.resource_request import resource_amounts
+from kilonova.scheduler.resource_request import sum_resources
 from kilonova.sql import connectivity
 from kilonova.sql import derived_tables as sql_derived_tables
 from kilonova.sql.migrate import prepare
@@ -199,7 +199,7 @@ def _api_context(
         baremetal=clients.baremetal,
         shares=clients.shares,
         agent_of=directory.find_agent,
-        resources_of=resource_amounts,
+        resources_of=sum_resources,
         passwords=passwords,
         notifications=notifications.from_conf(conf),
     )
@@ -255,8 +255,8 @@ def _control_plane(
         cells.api,
         cell1,
         bus,
-        NewHosts.from_conf(conf, all_in_one=True),
-        conductor.agent_seen,
+        NewHostPolicy.from_conf(conf, all_in_one=True),
+        conductor.on_heartbeat,
         directory,
         resume_guests=api.settings.resume_guests_state_on_host_boot,
     )
@@ -273,7 +273,7 @@ def _control_plane(
         Part(lambda: conductor.start(bus, more), conductor.close),
         reconcilers,
         *([UsageAuditor(cells.database(cell1), period, notifier)] if conf.instance_usage_audit else []),
-        *([VolumeUsage(api, cells.database(cell1), notifier, polled)] if polled > 0 else []),
+        *([VolumeUsagePoller(api, cells.database(cell1), notifier, polled)] if polled > 0 else []),
         *used,
         Part(conductor.engine.poll, lambda: None),  # workflows that were journaled just before the last process ended
     ]
@@ -293,7 +293,7 @@ def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext, real: RealHosts
     driver = real.driver if real else open_driver(conf, directory, AgentSources(api.bus, api.images))
     if settings.temporary and isinstance(driver, SimulatedDriver):
         driver.look_each = _LAB_INCIDENTS_EACH
-    identity = agent_identity(directory, "all-in-one", conf.sqlite_synchronous)
+    identity = load_agent_id(directory, "all-in-one", conf.sqlite_synchronous)
     agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
     return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver))
 

@@ -19,7 +19,7 @@ from kilonova.sql import migrate
 _SCHEMAS: Final = {
     "api": (api_schema.metadata, "kilonova.db.migrations.api", None),
     "cell": (cell_schema.metadata, "kilonova.db.migrations.cell", None),
-    "placement": (placement_schema.metadata, placement.REVISIONS, placement.first_rows),
+    "placement": (placement_schema.metadata, placement.REVISIONS, placement.insert_initial_rows),
     "identity": (identity.metadata, "kilonova.embedded.identity.migrations", None),
     "images": (images.metadata, "kilonova.embedded.images.migrations", None),
     "network": (network.METADATA, "kilonova.embedded.network.migrations", None),

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from kilonova.conf.all_in_one import YARD_DIR, AllInOne
 from kilonova.core.concurrency import threads
 from kilonova.http.server.server import HttpServer
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 LOG = logging.getLogger(__name__)
 
@@ -29,14 +29,14 @@ class YardWatch:
     def __init__(
         self, settings: AllInOne, serve: Callable[[socket.socket], HttpServer], renewed: Callable[[], None]
     ) -> None:
-        self._yard, self._settings, self._serve = Yard(settings.state_dir / YARD_DIR), settings, serve
+        self._yard, self._settings, self._serve = RootlessNamespace(settings.state_dir / YARD_DIR), settings, serve
         self._renewed, self._stopped = renewed, threading.Event()
         self._thread: threading.Thread | None = None
         self._server: HttpServer | None = None
         self._served_in = ""  # the identity of a yard
 
     def start(self) -> None:
-        """Raises YardError."""
+        """Raises NamespaceError."""
         self._repair()
         self._thread = threads.start("yard-watch", self._watch)
 
@@ -61,7 +61,7 @@ class YardWatch:
 
     def _repair(self) -> None:
         self._yard.repair()
-        if (identity := self._yard.identity()) != self._served_in:
+        if (identity := self._yard.get_identity()) != self._served_in:
             if self._server:
                 LOG.warning("All processes in the namespace of the guests had died; it was made again")
                 self._server.stop()

@@ -19,8 +19,8 @@ from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.service import DataPlane
 from kilonova.metadata.lookup import sign
 from kilonova.rootless import libvirtd, machine
-from kilonova.rootless.client import KeeperDied, Yard
-from kilonova.virt.driver import HypervisorSilent, Sources
+from kilonova.rootless.client import RootlessNamespace, SupervisorUnreachable
+from kilonova.virt.driver import HypervisorUnreachable, Sources
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.host import all_guests
 from kilonova.virt.libvirt.host.connection import Connection
@@ -31,12 +31,12 @@ from kilonova.wiring.parts import Part, WsgiApp
 
 
 class RealHosts:
-    """Starts the yard and the daemons, or takes them over. Raises YardError."""
+    """Starts the yard and the daemons, or takes them over. Raises NamespaceError."""
 
     def __init__(self, settings: AllInOne, conf: Any, sources: Sources) -> None:
-        self.yard = Yard(settings.state_dir / YARD_DIR).open()
+        self.yard = RootlessNamespace(settings.state_dir / YARD_DIR).open()
         options = LibvirtSettings.from_conf(conf)
-        kvm = options.virt_type == "kvm" and machine.has_kvm(self.yard) and machine.kvm_works()
+        kvm = options.virt_type == "kvm" and machine.has_kvm(self.yard) and machine.is_kvm_usable()
         options = replace(options, virt_type="kvm" if kvm else "qemu")
         self._hosts = [self._host(number + 1, settings.hosts, options, sources) for number in range(settings.hosts)]
         self.start_daemons()
@@ -44,7 +44,7 @@ class RealHosts:
 
     def start_daemons(self) -> None:
         """Have one libvirt daemon run for each host, and no other."""
-        libvirtd.keep_only(self.yard, [host.name for host in self._hosts])
+        libvirtd.stop_others(self.yard, [host.name for host in self._hosts])
         for number, host in enumerate(self._hosts, 1):
             home = host.instances_path.parent
             libvirtd.start(self.yard, host.name, number, home, kvm=host.settings.virt_type == "kvm")
@@ -61,7 +61,7 @@ class RealHosts:
 
     def memory_in_use(self) -> int:
         """Return the bytes that `save_guests` writes at most."""
-        return sum(map(all_guests.memory_in_use, self._hosts))
+        return sum(map(all_guests.get_used_memory, self._hosts))
 
     def save_guests(self) -> None:
         """Put the whole state of the guests into files, after the agent has stopped."""
@@ -75,7 +75,7 @@ class RealHosts:
 
     def _host(self, number: int, count: int, options: LibvirtSettings, sources: Sources) -> Hypervisor:
         home = _home(self.yard.directory.parent, number)
-        daemon = libvirtd.of(self.yard, number)
+        daemon = libvirtd.get_daemon(self.yard, number)
         (home / "instances").mkdir(parents=True, exist_ok=True)
         return Hypervisor(
             name=home.name,
@@ -91,15 +91,15 @@ class RealHosts:
             run=self._run,
             tap_prefix=f"t{number:03}",
             tap_owner=0,
-            memory_mb=machine.guest_memory_mb() // count,
+            memory_mb=machine.get_guest_memory_mb() // count,
             disk_gb=max(1, (shutil.disk_usage(home).total >> 30) // count),
         )
 
     def _run(self, argv: Sequence[str]) -> str:
         try:
             return self.yard.run(argv)
-        except KeeperDied as error:
-            raise HypervisorSilent from error
+        except SupervisorUnreachable as error:
+            raise HypervisorUnreachable from error
 
 
 def check(settings: AllInOne, conf: Any) -> None:
@@ -116,14 +116,14 @@ def check(settings: AllInOne, conf: Any) -> None:
 
 def discard(state_dir: Path) -> None:
     """End the guests at once, because their files are about to be replaced. Programs of `kilonova inside` go on."""
-    libvirtd.end_all(Yard(state_dir / YARD_DIR).open())
+    libvirtd.stop_all(RootlessNamespace(state_dir / YARD_DIR).open())
 
 
-def shut_down(yard: Yard, hosts: int, timeout: float) -> None:
+def shut_down(yard: RootlessNamespace, hosts: int, timeout: float) -> None:
     """Ask the guests of a stopped cloud to shut down, and wait for them."""
     with suppress(OSError):  # the caller switches off what is left
         yard.repair()
-    all_guests.shut_down([Connection(libvirtd.of(yard, number + 1).uri) for number in range(hosts)], timeout)
+    all_guests.shut_down([Connection(libvirtd.get_daemon(yard, number + 1).uri) for number in range(hosts)], timeout)
 
 
 def _home(state_dir: Path, number: int) -> Path:

@@ -48,11 +48,11 @@ from kilonova.workflows.steps.request_guard import RequestLost
 
 LOG = logging.getLogger(__name__)
 
-_OLD_S: Final = 30.0
+_OLD_REQUEST_AGE_S: Final = 30.0
 """Build requests older than this many seconds may come from a restored backup, so they are looked up in the cells."""
 
 
-class ClaimedTwice(Unavailable):
+class DuplicateClaim(Unavailable):
     """A stalled scheduler has claimed a host for an earlier try of the same boot. The retry releases both claims."""
 
     code, message = "claimed_twice", "An earlier request has claimed a host for the same server: {reason}"
@@ -95,7 +95,7 @@ def boot() -> Workflow[BootParams, BootState]:
                 tries=5,
             ),
         ),
-        on_failed=failed,
+        on_failed=on_failed,
     )
 
 
@@ -111,7 +111,7 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
         return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
     run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
     pending = requests.get_many(api.cells.api, uuids)
-    placed = _in_cells(api, pending)
+    placed = _find_in_cells(api, pending)
     if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them
         _release_claims(api, [uuid for uuid in uuids if uuid not in placed])
     unplaced = [uuid for uuid in uuids if uuid in pending and uuid not in placed]
@@ -122,7 +122,7 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
         return Done(BootState(placed))
     spec = next(iter(specs.values()))
     if spec.group is not None:
-        spec = msgspec.structs.replace(spec, group=_with_hosts(api, spec.group))
+        spec = msgspec.structs.replace(spec, group=_add_member_hosts(api, spec.group))
     request = SelectDestinations(msgspec.structs.replace(spec, num_instances=len(unplaced)), tuple(unplaced))
     started_at = clock.monotonic()
     try:
@@ -132,7 +132,7 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
         details = str(error.details.get("explanation", ""))
         return Done(BootState(placed, fault={"code": 500, "text": error.text, "details": details}))
     except ConsumerConflict as error:
-        raise ClaimedTwice(reason=error.text) from error
+        raise DuplicateClaim(reason=error.text) from error
     LOG.debug("Took %.2f seconds to select hosts for %d instances", clock.monotonic() - started_at, len(unplaced))
     for uuid, (first, *alternates) in zip(unplaced, response.selections, strict=True):
         LOG.debug(
@@ -145,12 +145,12 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
     return Done(BootState(placed | dict(zip(unplaced, response.selections, strict=True))))
 
 
-def _in_cells(api: ApiContext, pending: Mapping[str, requests.BuildRequest]) -> dict[str, tuple[Selection, ...]]:
+def _find_in_cells(api: ApiContext, pending: Mapping[str, requests.BuildRequest]) -> dict[str, tuple[Selection, ...]]:
     """Return the hosts of servers that already exist in a cell, even as deleted, although a build request remains.
 
     Only old build requests are checked.
     """
-    old = [uuid for uuid, request in pending.items() if request.server.created_at < clock.after(-_OLD_S)]
+    old = [uuid for uuid, request in pending.items() if request.server.created_at < clock.after(-_OLD_REQUEST_AGE_S)]
     placed: dict[str, tuple[Selection, ...]] = {}
     for cell in api.cells.list_all() if old else ():
         for server in servers.get_many(cell.database, old):
@@ -166,7 +166,7 @@ def _release_claims(api: ApiContext, uuids: Collection[str]) -> None:
     group_hosts.release(api.cells.api, uuids)
 
 
-def _with_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
+def _add_member_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
     """Return the group with the hosts of its members."""
     hosts = {host for _, host in group_hosts.list_member_hosts(api.cells, group.uuid)}
     return msgspec.structs.replace(group, hosts=tuple(sorted(hosts)))
@@ -180,7 +180,7 @@ def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
     by_cell: dict[str, list[requests.BuildRequest]] = {}
     for uuid, request in pending.items():
         if uuid in specs and (uuid in selections or fault is not None):  # else deleted meanwhile
-            by_cell.setdefault(_cell_of(selections.get(uuid)), []).append(request)
+            by_cell.setdefault(_get_cell(selections.get(uuid)), []).append(request)
     for request in by_cell.get(CELL0, ()):
         boot_volumes.release_volumes(api, run.ctx, request.server, request.devices)
     for cell, build_requests in by_cell.items():
@@ -188,15 +188,15 @@ def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
     mapped = _map_to_cells(api, run, selections)
     _remove_unmapped(api, run, selections, mapped)
     _release_claims(api, set(selections) - mapped)
-    _release_builds(api, run, {uuid: _cell_of(selections[uuid]) for uuid in selections if uuid in mapped})
+    _release_builds(api, run, {uuid: _get_cell(selections[uuid]) for uuid in selections if uuid in mapped})
     return Done()
 
 
-def _cell_of(selections: tuple[Selection, ...] | None) -> str:
+def _get_cell(selections: tuple[Selection, ...] | None) -> str:
     return selections[0].cell_uuid if selections else CELL0
 
 
-def build_id(run_id: str, server: str) -> str:
+def get_build_id(run_id: str, server: str) -> str:
     """Return the id of a server's `build` workflow. It is deterministic, so retries insert no duplicate."""
     return ids.derived_uuid(run_id, server)
 
@@ -212,7 +212,7 @@ def _insert_servers(
 ) -> None:
     """Insert servers with their workflows `build` into a cell, or in ERROR when they have no host."""
     database, tables = api.database(cell)
-    sealed = _sealed_password(api, run)
+    sealed = _get_sealed_password(api, run)
     zones = {
         request.server.uuid: get_host_zone(api, selections[request.server.uuid][0].host)
         for request in build_requests
@@ -241,7 +241,7 @@ def _insert_servers(
             block_devices.insert(connection, uuid, request.devices)
             actions.start(connection, uuid, "create", run.ctx)
             volumes = bool(device_volumes.select_volume_devices(request.devices))
-            row = _new_build(run, server, specs[uuid], selections[uuid], sealed, has_volumes=volumes)
+            row = _create_build_workflow(run, server, specs[uuid], selections[uuid], sealed, has_volumes=volumes)
             journal.insert(connection, tables, row, held=True)
 
     try:
@@ -255,7 +255,7 @@ def _insert_servers(
             insert(connection)
 
 
-def _new_build(
+def _create_build_workflow(
     run: BootRun,
     server: Server,
     spec: RequestSpec,
@@ -280,7 +280,7 @@ def _new_build(
         CREATE.name, CREATE.action, CREATE.event, selections[0].host, sealed_token=run.order.sealed_token
     )
     return NewWorkflow(
-        id=build_id(run.id, server.uuid),
+        id=get_build_id(run.id, server.uuid),
         name="build" if profile is None else "build_with_accelerators",
         subject=server.uuid,
         params=params,
@@ -289,7 +289,7 @@ def _new_build(
     )
 
 
-def _sealed_password(api: ApiContext, run: BootRun) -> str | None:
+def _get_sealed_password(api: ApiContext, run: BootRun) -> str | None:
     """Return the encrypted administrator password for the guests.
 
     A password that release 0.1.0 journaled in plain text is encrypted here.
@@ -336,7 +336,7 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
             mapping = mappings.get(uuid)
             if mapping is None:
                 continue
-            cell = _cell_of(selections.get(uuid))
+            cell = _get_cell(selections.get(uuid))
             if mapping.cell_uuid is not None:
                 if mapping.cell_uuid == cell:  # set by an earlier try
                     mapped.add(uuid)
@@ -354,13 +354,13 @@ def _remove_unmapped(
     """Delete the servers from their selected cells if the API database does not map them to those cells."""
     for uuid in run.params.servers:
         if uuid not in mapped:
-            _remove_from_cell(api, run, _cell_of(selections.get(uuid)), uuid)
+            _remove_from_cell(api, run, _get_cell(selections.get(uuid)), uuid)
 
 
 def _remove_from_cell(api: ApiContext, run: BootRun, cell: str, uuid: str) -> None:
     database, tables = api.database(cell)
     with database.write() as connection:
-        journal.discard(connection, tables, build_id(run.id, uuid))
+        journal.discard(connection, tables, get_build_id(run.id, uuid))
         if not servers.mark_deleted(connection, uuid, clock.utcnow()):
             return
         block_devices.delete_for_server(connection, uuid)
@@ -377,14 +377,14 @@ def _release_builds(api: ApiContext, run: BootRun, cells: dict[str, str]) -> Non
     """
     for cell in sorted(set(cells.values())):
         database, tables = api.database(cell)
-        held = [build_id(run.id, uuid) for uuid in cells if cells[uuid] == cell]
+        held = [get_build_id(run.id, uuid) for uuid in cells if cells[uuid] == cell]
         with database.write() as connection:
             released = [workflow for workflow in held if journal.release(connection, tables, workflow)]
         for workflow in released:
             wake(api, cell, workflow, run.ctx)
 
 
-def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
+def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
     """Put unmapped servers into cell0 in ERROR, and release their claims. Mapped servers continue to build."""
     fault = {"code": 500, "text": failure.text}
     uuids = run.params.servers
@@ -401,12 +401,12 @@ def failed(api: ApiContext, run: BootRun, failure: Any) -> None:
             api, run.ctx, server, block_devices.list_for_server(api.cells.database(CELL0), server.uuid)
         )
     for uuid in in_cell0 & set(selections):
-        _remove_from_cell(api, run, _cell_of(selections[uuid]), uuid)
-    _release_builds(api, run, _cells_of(api, uuids))
+        _remove_from_cell(api, run, _get_cell(selections[uuid]), uuid)
+    _release_builds(api, run, _get_mapped_cells(api, uuids))
     _release_unused_claims(api, uuids)
 
 
-def _cells_of(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
+def _get_mapped_cells(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
     """Return the cell uuid by server uuid, for the servers that are mapped to a cell other than cell0."""
     with api.cells.api.read() as connection:
         mappings = requests.get_mappings(connection, uuids)
@@ -415,5 +415,5 @@ def _cells_of(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
 
 def _release_unused_claims(api: ApiContext, uuids: Sequence[str]) -> None:
     """Release the claims of servers that are unmapped or in cell0."""
-    cells = _cells_of(api, uuids)
+    cells = _get_mapped_cells(api, uuids)
     _release_claims(api, [uuid for uuid in uuids if uuid not in cells])

@@ -22,8 +22,13 @@ from kilonova.core.server import ServerExtra
 from kilonova.db.queries import compute_nodes, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.create import group_hosts
-from kilonova.workflows.create.build_devices import devices, give_back_volumes, local_disks, undo_devices
-from kilonova.workflows.create.build_parameters import Build, BuildRun, BuildState, is_repeated, server_of
+from kilonova.workflows.create.build_devices import (
+    finish_without_volumes,
+    prepare_devices,
+    release_volumes,
+    undo_devices,
+)
+from kilonova.workflows.create.build_parameters import Build, BuildRun, BuildState, get_server, is_repeated
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
     NOTHING,
@@ -38,13 +43,13 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.steps import accelerators, guests, ports, user_token, vif_plugging
-from kilonova.workflows.steps.guest_spec import guest_of
+from kilonova.workflows.steps.guest_spec import build_guest
 
 
 @declare
 def build() -> Workflow[Build, BuildState]:
     """Build a server on its claimed host. If that host fails, retry on the next alternate host."""
-    return _workflow("build")
+    return _build_workflow("build")
 
 
 @declare
@@ -53,12 +58,12 @@ def build_with_accelerators() -> Workflow[Build, BuildState]:
 
     It is separate from workflow `build` because journals store the index of a step.
     """
-    return _workflow(
+    return _build_workflow(
         "build_with_accelerators",
         Step(
             "accelerators",
             lambda api, run: accelerators.bind(
-                api, run, run.params.device_profile, run.params.project_id, _selection(run)
+                api, run, run.params.device_profile, run.params.project_id, _get_selection(run)
             ),
             lambda api, run: accelerators.release(api, run, run.params.device_profile),
             why="Devices are bound to the provider that the claim has chosen.",
@@ -67,8 +72,8 @@ def build_with_accelerators() -> Workflow[Build, BuildState]:
     )
 
 
-def _workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflow[Build, BuildState]:
-    destroy = command(guest_destroy, build=_destroy, host=_host, seconds=600)
+def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflow[Build, BuildState]:
+    destroy = command(guest_destroy, build=_build_destroy_request, host=_get_host, seconds=600)
     steps = (
         Step("claim", claim, unclaim, why="First, so that no other server takes the capacity. Its undo runs last."),
         *after_claim,
@@ -83,46 +88,48 @@ def _workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflow[Buil
         ),
         Step(
             "block_devices",
-            guests.until_agent_answers(devices, _host),
+            guests.retry_while_unreachable(prepare_devices, _get_host),
             undo_devices,
             why="The undo detaches all volumes, and deletes only those that were made for this server.",
             task_state="block_device_mapping",
             tries=TRIES,
-            at_once=local_disks,
+            at_once=finish_without_volumes,
         ),
         Step(
             "spawn",
             guests.while_agent_up(
-                command(guest_spawn, build=_spawn, host=_host, done=_spawned), _host, guests.try_another_host
+                command(guest_spawn, build=_build_spawn_request, host=_get_host, done=_store_topology),
+                _get_host,
+                guests.try_another_host,
             ),
-            guests.while_agent_up(destroy, _host, guests.leave_guest),
+            guests.while_agent_up(destroy, _get_host, guests.leave_guest),
             why="The guest starts paused while its interfaces are not plugged: it must not boot without its network.",
             task_state="spawning",
         ),
         Step(
             "plug",
-            vif_plugging.until_plugged(_vifs, _resume),
+            vif_plugging.wait_until_plugged(_get_vifs, _resume),
             NOTHING,
             why="Lets the guest run once the network service says that its interfaces work.",
             tries=TRIES,
-            at_once=run_from_the_start,
+            at_once=skip_plug_if_running,
         ),
     )
-    alternates = Alternates(steps, next_candidate=next_candidate, retriable=retriable)
-    return Workflow(name, Build, BuildState, (alternates,), on_done=complete, on_failed=failed)
+    alternates = Alternates(steps, next_candidate=has_next_candidate, retriable=is_retriable)
+    return Workflow(name, Build, BuildState, (alternates,), on_done=complete, on_failed=on_failed)
 
 
 _BEING_DELETED = ("deleting", "soft-deleting")
 
 
-class NoMoreHosts(KilonovaError):
+class AlternateClaimFailed(KilonovaError):
     """The alternate host could not be claimed."""
 
     status, code, message = 500, "claim_failed", "The next host that was chosen has no room any more."
     retriable = True
 
 
-def _selection(run: BuildRun) -> Selection:
+def _get_selection(run: BuildRun) -> Selection:
     return run.params.selections[run.attempt - 1]
 
 
@@ -134,11 +141,11 @@ def claim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
     The scheduler has already claimed the first host.
     """
-    group_hosts.reserve(api, run, _host(run))
+    group_hosts.reserve(api, run, _get_host(run))
     if run.attempt == 1:
         return Done()
-    selection = _selection(run)
-    server = server_of(api, run)
+    selection = _get_selection(run)
+    server = get_server(api, run)
     request = json.loads(selection.allocation_request)
     if is_repeated(run):
         api.placement.delete_allocations(run.subject)
@@ -146,7 +153,7 @@ def claim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
         run.subject, request, server.project_id, server.user_id, version=selection.allocation_request_version
     )
     if not claimed:
-        raise NoMoreHosts(host=selection.host)
+        raise AlternateClaimFailed(host=selection.host)
     zone = get_host_zone(api, selection.host)
     values = {
         "host": selection.host,
@@ -155,25 +162,25 @@ def claim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
         "compute_id": selection.provider_uuid,
         "availability_zone": zone,
     }
-    return Done(write=lambda connection: _set(connection, run.subject, values))
+    return Done(write=lambda connection: _update_server(connection, run.subject, values))
 
 
 def unclaim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     """Delete the allocation, and remove the host from the server."""
-    group_hosts.release(api, run, _host(run))
+    group_hosts.release(api, run, _get_host(run))
     api.placement.delete_allocations(run.subject)
     values = {"host": None, "node": None, "compute_id": None}
 
     def write(connection: Connection) -> None:
         if run.failure is not None and run.failure.code not in group_hosts.NOT_HOST_FAULTS:
-            compute_nodes.count_build(connection, _selection(run).host, failed=True)
+            compute_nodes.count_build(connection, _get_selection(run).host, failed=True)
         servers.set_topology(connection, run.subject, None)
-        _set(connection, run.subject, values)
+        _update_server(connection, run.subject, values)
 
     return Done(write=write)
 
 
-def _set(connection: Connection, uuid: str, values: dict[str, Any]) -> None:
+def _update_server(connection: Connection, uuid: str, values: dict[str, Any]) -> None:
     servers.update(connection, uuid, values)
 
 
@@ -182,17 +189,19 @@ def _set(connection: Connection, uuid: str, values: dict[str, Any]) -> None:
 
 def networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     """Create the missing ports, and bind all ports to the host."""
-    server, interfaces = server_of(api, run), list(run.params.interfaces)
+    server, interfaces = get_server(api, run), list(run.params.interfaces)
     if any(entry.get("resource_request") for entry in interfaces):
-        mappings = json.loads(_selection(run).allocation_request)["mappings"]
+        mappings = json.loads(_get_selection(run).allocation_request)["mappings"]
         interfaces = [with_allocation(entry, mappings) for entry in interfaces]
     created: list[str] = []
     run.on_fenced(lambda: ports.delete_unused(api, created, run.state.vifs), at_end=True)
-    user = run.ctx.with_token(user_token.of(api, run))
+    user = run.ctx.with_token(user_token.get(api, run))
     vifs = ports.ensure(api, server, interfaces, run.params.groups, may_exist=is_repeated(run), made=created, ctx=user)
     if not vifs:
         return Done()
-    return Done(BuildState(vifs=tuple(vifs)), lambda connection: _set(connection, run.subject, {"network_info": vifs}))
+    return Done(
+        BuildState(vifs=tuple(vifs)), lambda connection: _update_server(connection, run.subject, {"network_info": vifs})
+    )
 
 
 def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
@@ -200,21 +209,21 @@ def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     interfaces = run.params.interfaces
     if interfaces:
         user_ports = [entry["port"] for entry in interfaces if entry["port"]]
-        run.on_fenced(lambda: ports.bind_again(api, run, user_ports))
+        run.on_fenced(lambda: ports.rebind(api, run, user_ports))
         ports.release(api, run.subject, run.ctx.project_id or "", user_ports, building=interfaces)
-    return Done(write=lambda connection: _set(connection, run.subject, {"network_info": []}))
+    return Done(write=lambda connection: _update_server(connection, run.subject, {"network_info": []}))
 
 
 # -- spawn -----------------------------------------------------------------------------------------------------------
 
 
-def _spawn(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spawn:
+def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spawn:
     database = api.cells.database(run.database)
-    server = server_of(api, run)
+    server = get_server(api, run)
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     vifs = run.state.vifs
-    guest = guest_of(server, extra, vifs, run.state.disks, _password(api, run))
-    selection = _selection(run)
+    guest = build_guest(server, extra, vifs, run.state.disks, _decrypt_password(api, run))
+    selection = _get_selection(run)
     if run.state.arqs:
         guest = msgspec.structs.replace(guest, accelerators=run.state.arqs)
     device_providers: dict[str, list[str]] = {}
@@ -225,23 +234,23 @@ def _spawn(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spawn:
     return Spawn(
         ticket,
         guest,
-        paused=vif_plugging.starts_paused(api, run.state.vifs),
+        paused=vif_plugging.should_start_paused(api, run.state.vifs),
         limits=selection.limits,
         devices_from=device_providers,
     )
 
 
-def _destroy(_api: ApiContext, run: BuildRun, ticket: Ticket) -> Destroy:
+def _build_destroy_request(_api: ApiContext, run: BuildRun, ticket: Ticket) -> Destroy:
     return Destroy(ticket, run.state.disks)
 
 
-def _password(api: ApiContext, run: BuildRun) -> str | None:
+def _decrypt_password(api: ApiContext, run: BuildRun) -> str | None:
     """Return the guest's administrator password, decrypted. Raises PasswordUnreadable."""
     sealed = run.params.sealed_password
     return api.passwords.open(sealed) if sealed else run.params.password
 
 
-def _spawned(_api: ApiContext, run: BuildRun, result: dict[str, Any]) -> Done[BuildState]:
+def _store_topology(_api: ApiContext, run: BuildRun, result: dict[str, Any]) -> Done[BuildState]:
     """Store the NUMA cells and PCI devices that the host has dedicated to the guest."""
     topology = result.get("numa_topology")
     if not topology:
@@ -249,30 +258,30 @@ def _spawned(_api: ApiContext, run: BuildRun, result: dict[str, Any]) -> Done[Bu
     return Done(write=lambda connection: servers.set_topology(connection, run.subject, topology))
 
 
-def _host(run: BuildRun) -> str:
-    return _selection(run).host
+def _get_host(run: BuildRun) -> str:
+    return _get_selection(run).host
 
 
 def _resume(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     seconds = api.settings.vif_plugging_timeout + 600  # counted from the start of the step, which includes the wait
-    act = command(guest_power, build=lambda api, run, ticket: Power(ticket, "running"), host=_host, seconds=seconds)
-    return guests.while_agent_up(act, _host, guests.try_another_host)(api, run)
+    act = command(guest_power, build=lambda api, run, ticket: Power(ticket, "running"), host=_get_host, seconds=seconds)
+    return guests.while_agent_up(act, _get_host, guests.try_another_host)(api, run)
 
 
-def _vifs(run: BuildRun) -> tuple[dict[str, Any], ...]:
+def _get_vifs(run: BuildRun) -> tuple[dict[str, Any], ...]:
     return run.state.vifs
 
 
-def run_from_the_start(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
+def skip_plug_if_running(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
     """Skip the step `plug` if the guest was not started paused and no volume attachment has to be completed."""
-    return None if run.state.attachments or vif_plugging.starts_paused(api, run.state.vifs) else Done()
+    return None if run.state.attachments or vif_plugging.should_start_paused(api, run.state.vifs) else Done()
 
 
 def complete(api: ApiContext, run: BuildRun) -> Write:
     """Set the volumes to "in-use" and the server to ACTIVE."""
     for attachment in run.state.attachments:
         api.volumes.complete_attachment(run.ctx, attachment)
-    host = _host(run)
+    host = _get_host(run)
 
     def write(connection: Connection) -> None:
         values = {
@@ -290,10 +299,10 @@ def complete(api: ApiContext, run: BuildRun) -> Write:
     return write
 
 
-def failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless the user has cancelled the build."""
-    group_hosts.keep_decision(api, run, failure)
-    clear_volume_ids = give_back_volumes(api, run)
+    group_hosts.store_decision(api, run, failure)
+    clear_volume_ids = release_volumes(api, run)
 
     def write(connection: Connection) -> None:
         clear_volume_ids(connection)
@@ -312,11 +321,11 @@ def failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
     return write
 
 
-def next_candidate(api: ApiContext, run: BuildRun) -> bool:
+def has_next_candidate(api: ApiContext, run: BuildRun) -> bool:
     """Return whether an untried alternate host is left."""
     return run.attempt < len(run.params.selections)
 
 
-def retriable(failure: Failure) -> bool:
+def is_retriable(failure: Failure) -> bool:
     """Return whether the build may be tried on another host after this failure."""
     return failure.retriable and failure.code != "cancelled"

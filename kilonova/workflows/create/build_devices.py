@@ -14,12 +14,12 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.create.build_parameters import BuildRun, BuildState, is_repeated, server_of
+from kilonova.workflows.create.build_parameters import BuildRun, BuildState, get_server, is_repeated
 from kilonova.workflows.engine.step import Done, Outcome, Parked, Write
 from kilonova.workflows.steps import disks, user_token
 
 
-class VolumeNotMade(KilonovaError):
+class VolumeCreationFailed(KilonovaError):
     """A volume that the server needs did not become available."""
 
     status, code, message = 500, "volume_not_made", "Build failed: volume {volume} is {state}, not available."
@@ -32,46 +32,48 @@ class NoUserToken(KilonovaError):
     message = "A new volume needs the request's token, which is not available. Create the server again."
 
 
-def local_disks(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
+def finish_without_volumes(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
     """Finish the step `block_devices` at once for a server without volumes. Returns None if it has volumes."""
     if run.params.has_volumes:
         return None
     mapped = block_devices.list_for_server(api.cells.database(run.database), run.subject)
-    return Done(BuildState(disks=tuple(disks.disk_of(device, None) for device in mapped)))
+    return Done(BuildState(disks=tuple(disks.to_disk(device, None) for device in mapped)))
 
 
-def devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
+def prepare_devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     """Create the missing volumes, wait until all are available, and attach them."""
     database = api.cells.database(run.database)
     mapped = block_devices.list_for_server(database, run.subject)
     volume_devices = device_volumes.select_volume_devices(mapped)
     if not volume_devices:
-        return Done(BuildState(disks=tuple(disks.disk_of(device, None) for device in mapped)))
-    server = server_of(api, run)
+        return Done(BuildState(disks=tuple(disks.to_disk(device, None) for device in mapped)))
+    server = get_server(api, run)
     may_exist = is_repeated(run) or "volumes" in run.notes or run.order.sealed_token is None
     if "volumes" not in run.notes:
         run.note("volumes", True)
     created: dict[str, str] = {}  # by the device's uuid
     attached: list[str] = []
     run.on_fenced(lambda: disks.delete_replaced(api, database, run.subject, created))
-    run.on_fenced(lambda: disks.delete_unused(api, run.ctx, created.values(), attached, _used(run)), at_end=True)
+    run.on_fenced(
+        lambda: disks.delete_unused(api, run.ctx, created.values(), attached, _get_used_ids(run)), at_end=True
+    )
     volumes: dict[str, dict[str, Any]] = {}
     for device in volume_devices:
-        volume = volumes[device.uuid] = _volume_of(api, run, server, device, may_exist=may_exist)
+        volume = volumes[device.uuid] = _get_or_create_volume(api, run, server, device, may_exist=may_exist)
         if device.volume_id is None:
             created[device.uuid] = volume["id"]
         if volume["status"] not in ("available", "in-use", "reserved", "attaching", *CREATING_STATUSES):
-            raise VolumeNotMade(volume=volume["id"], state=volume["status"])
+            raise VolumeCreationFailed(volume=volume["id"], state=volume["status"])
     for volume in volumes.values():
-        if volume["status"] in CREATING_STATUSES or not _reserve_shared(api, run, volume):
+        if volume["status"] in CREATING_STATUSES or not _reserve_multiattach(api, run, volume):
             interval = api.settings.block_device_allocate_retries_interval
             if run.elapsed > api.settings.block_device_allocate_retries * interval:
-                raise VolumeNotMade(volume=volume["id"], state=volume["status"])
-            return Parked((), min(interval, 0.05 + run.elapsed), disks.keep_choice(volume_devices, volumes))
+                raise VolumeCreationFailed(volume=volume["id"], state=volume["status"])
+            return Parked((), min(interval, 0.05 + run.elapsed), disks.store_volume_ids(volume_devices, volumes))
     return _attach_volumes(api, run, server, mapped, volumes, attached, may_exist=may_exist)
 
 
-def _volume_of(
+def _get_or_create_volume(
     api: ApiContext, run: BuildRun, server: Server, device: BlockDevice, *, may_exist: bool
 ) -> dict[str, Any]:
     """Return the volume of a block device, creating it if necessary.
@@ -88,7 +90,7 @@ def _volume_of(
         return device_volumes.create(api, user, server, device)
 
 
-def _reserve_shared(api: ApiContext, run: BuildRun, volume: dict[str, Any]) -> bool:
+def _reserve_multiattach(api: ApiContext, run: BuildRun, volume: dict[str, Any]) -> bool:
     """Reserve a multiattach volume. Returns False while the volume service attaches it to another server."""
     if not volume.get("multiattach") or device_volumes.list_attachments(api, volume["id"], run.subject):
         return True
@@ -120,7 +122,7 @@ def _attach_volumes(
         msgspec.structs.replace(device, volume_id=volumes[device.uuid]["id"]) if device.uuid in volumes else device
         for device in mapped
     ]
-    documents = [disks.disk_of(device, attachments.get(device.uuid)) for device in resolved]
+    documents = [disks.to_disk(device, attachments.get(device.uuid)) for device in resolved]
     summaries = [
         {"id": volumes[device.uuid]["id"], "delete_on_termination": device.delete_on_termination}
         for device in mapped
@@ -134,14 +136,14 @@ def _attach_volumes(
                 uuid,
                 volume_id=volumes[uuid]["id"],
                 attachment_id=attachment["id"],
-                connection_info=disks.connection_text(attachment),
+                connection_info=disks.dump_connection_info(attachment),
             )
         servers.update(connection, run.subject, {"attachments": summaries})
 
     return Done(BuildState(disks=tuple(documents), attachments=tuple(attached)), write)
 
 
-def _used(run: BuildRun) -> set[str | None]:
+def _get_used_ids(run: BuildRun) -> set[str | None]:
     """Return the ids of the volumes and attachments that the server uses."""
     return {*run.state.attachments, *(disk.volume_id for disk in run.state.disks)}
 
@@ -172,7 +174,7 @@ def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     return Done(write=write)
 
 
-def give_back_volumes(api: ApiContext, run: BuildRun) -> Write:
+def release_volumes(api: ApiContext, run: BuildRun) -> Write:
     """Release volumes after the last build attempt has failed.
 
     This covers the volumes that the API request reserved or created, and those that an undo could not delete.

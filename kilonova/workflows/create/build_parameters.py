@@ -51,16 +51,16 @@ class BuildState(msgspec.Struct, frozen=True, omit_defaults=True):
 BuildRun = Run[Build, BuildState]
 
 
-class ServerGone(KilonovaError):
+class ServerDeletedDuringBuild(KilonovaError):
     """The server was deleted during its build."""
 
     status, code, message = 404, "cancelled", "Server {server} is gone."
 
 
-def server_of(api: ApiContext, run: BuildRun) -> Server:
+def get_server(api: ApiContext, run: BuildRun) -> Server:
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
-        raise ServerGone(server=run.subject)
+        raise ServerDeletedDuringBuild(server=run.subject)
     return server
 
 

@@ -27,7 +27,7 @@ NOT_HOST_FAULTS: Final = ("cancelled", HostRefused.code)
 _FORBIDDEN_HOSTS, _FAILED_HOSTS = "group_forbids", "group_failed"  # notes: host to reason
 
 
-class GroupForbidsHosts(KilonovaError):
+class GroupPolicyViolation(KilonovaError):
     """The policy of the server's group forbids the next host."""
 
     status, code = 500, HostRefused.code
@@ -45,7 +45,7 @@ def reserve(api: ApiContext, run: AnyRun, host: str) -> None:
     except HostRefused as error:
         run.note(_FORBIDDEN_HOSTS, {**run.notes.get(_FORBIDDEN_HOSTS, {}), host: error.details["reason"]})
         policy = error.details["policy"]
-        raise GroupForbidsHosts(policy=policy, group=group, explanation=_explanation(run, policy)) from error
+        raise GroupPolicyViolation(policy=policy, group=group, explanation=_format_explanation(run, policy)) from error
 
 
 def release(api: ApiContext, run: AnyRun, host: str) -> None:
@@ -57,7 +57,7 @@ def release(api: ApiContext, run: AnyRun, host: str) -> None:
         run.note(_FAILED_HOSTS, {**run.notes.get(_FAILED_HOSTS, {}), host: run.failure.text[:300]})
 
 
-def keep_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
+def store_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
     """Store a scheduler decision for `kilonova explain` if a failed build had a host rejected by its group policy.
 
     Errors are logged and ignored. A retried closing hook stores the decision twice, which is harmless.
@@ -67,18 +67,18 @@ def keep_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
     try:
         spec = requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
         if spec is not None and spec.group is not None:
-            decisions.insert(api.cells.api, [_decision(run, failure, spec, spec.group.policy)])
+            decisions.insert(api.cells.api, [_build_decision(run, failure, spec, spec.group.policy)])
     except Exception:
         LOG.warning("The decision that left server %s without a host could not be stored", run.subject, exc_info=True)
 
 
-def _decision(run: AnyRun, failure: Failure, spec: RequestSpec, policy: str) -> Decision:
+def _build_decision(run: AnyRun, failure: Failure, spec: RequestSpec, policy: str) -> Decision:
     hosts = tuple(row.host for row in run.params.selections)
     failed, forbidden = run.notes.get(_FAILED_HOSTS, {}), run.notes[_FORBIDDEN_HOSTS]
     remaining = len(hosts) - len(failed)
     filters = (
-        _filtered("build", len(hosts), failed),
-        _filtered(f"server group policy {policy}", remaining, forbidden),
+        _build_filter_result("build", len(hosts), failed),
+        _build_filter_result(f"server group policy {policy}", remaining, forbidden),
     )
     dropped_by = bytes(1 if host in failed else 2 if host in forbidden else 0 for host in hosts)
     return Decision(
@@ -93,18 +93,18 @@ def _decision(run: AnyRun, failure: Failure, spec: RequestSpec, policy: str) -> 
         hosts=hosts,
         rounds=(Round(run.subject, filters, dropped_by),),
         failure=failure.text,
-        explanation=_explanation(run, policy),
+        explanation=_format_explanation(run, policy),
     )
 
 
-def _explanation(run: AnyRun, policy: str) -> str:
+def _format_explanation(run: AnyRun, policy: str) -> str:
     forbidden = [f"{host}: {reason}" for host, reason in run.notes.get(_FORBIDDEN_HOSTS, {}).items()]
     failed = [f"{host}: {reason}" for host, reason in run.notes.get(_FAILED_HOSTS, {}).items()]
     text = f"The policy {policy} of server group {run.params.group} forbids {'; '.join(forbidden)}."
     return f"{text} The build failed on {'; '.join(failed)}" if failed else text
 
 
-def _filtered(name: str, before: int, dropped: Mapping[str, Any]) -> Filtered:
+def _build_filter_result(name: str, before: int, dropped: Mapping[str, Any]) -> Filtered:
     reasons = tuple(Reason(hosts, text) for text, hosts in Counter(dropped.values()).most_common())
     first = tuple(Refusal(host, text) for host, text in dropped.items())
     return Filtered(name, before, before - len(dropped), reasons, first)

@@ -20,7 +20,7 @@ from kilonova.sql.transient_errors import to_try_again
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.compensations import Compensations
 from kilonova.workflows.engine.context import Recorder
-from kilonova.workflows.engine.journal import WriteFailed, attempt_started, commit
+from kilonova.workflows.engine.journal import WriteFailed, commit, record_attempt_start
 from kilonova.workflows.engine.run import ActiveRun, now_ms
 from kilonova.workflows.engine.state_machine import Checkpoint
 from kilonova.workflows.engine.step import CANCEL, Done, Failure, FailureHook, Outcome, Parked, Step, StepFailed, Write
@@ -39,7 +39,7 @@ class Cancelled(StepFailed):
 
 
 @dataclass(frozen=True, slots=True)
-class Services:
+class EngineServices:
     """The engine's components and callbacks that `run_step` uses.
 
     on_parked(run, waits, seconds, expired) wakes the run after `seconds`; `expired` says if that is its deadline.
@@ -56,14 +56,14 @@ class Services:
     unjournaled_s: float
 
 
-def run_step(services: Services, run: ActiveRun) -> bool:
+def run_step(services: EngineServices, run: ActiveRun) -> bool:
     """Advance a run by one step, undo, or closing hook."""
     run.entry.source = run.entry.source or seeds.source_for("workflow", run.id)
     with seeds.use(run.entry.source):
         return _run_step(services, run)
 
 
-def _run_step(services: Services, run: ActiveRun) -> bool:
+def _run_step(services: EngineServices, run: ActiveRun) -> bool:
     if run.checkpoint.log.end:
         return _run_closing_hook(services, run)
     if state_machine.needs_candidate(run.checkpoint):
@@ -77,9 +77,9 @@ def _run_step(services: Services, run: ActiveRun) -> bool:
         raise
 
 
-def _call_step(services: Services, run: ActiveRun, step: Step[Any, Any]) -> bool:
+def _call_step(services: EngineServices, run: ActiveRun, step: Step[Any, Any]) -> bool:
     try:
-        if _cancelled(run):
+        if _is_cancelled(run):
             raise Cancelled()
         outcome = (step.undo if run.undoing else step.do)(services.api, run)
         return _handle_outcome(services, run, step, outcome)
@@ -93,54 +93,56 @@ def _call_step(services: Services, run: ActiveRun, step: Step[Any, Any]) -> bool
         return _handle_failure(services, run, step, error)
 
 
-def start_failed(run: ActiveRun, error: Exception) -> Checkpoint:
+def fail_at_start(run: ActiveRun, error: Exception) -> Checkpoint:
     """Return the failed checkpoint of a new workflow whose start the recorder could not record."""
     step = run.plan.steps[0]
-    return state_machine.step_failed(
-        run.plan, state_machine.started(run.checkpoint, now_ms()), _to_failure(error, step), now_ms()
+    return state_machine.fail_step(
+        run.plan, state_machine.start(run.checkpoint, now_ms()), _to_failure(error, step), now_ms()
     )
 
 
-def _handle_outcome(services: Services, run: ActiveRun, step: Step[Any, Any], outcome: Outcome[Any]) -> bool:
+def _handle_outcome(services: EngineServices, run: ActiveRun, step: Step[Any, Any], outcome: Outcome[Any]) -> bool:
     if isinstance(outcome, Parked):
         return _park(services, run, outcome)
-    run.observe_reports()
+    run.record_report_phases()
     result: Done[Any] = outcome if isinstance(outcome, Done) else Done()
     if run.undoing:
         return _commit_undone(services, run, result.write)
-    checkpoint = state_machine.step_done(run.plan, run.checkpoint, result.state, now_ms())
+    checkpoint = state_machine.finish_step(run.plan, run.checkpoint, result.state, now_ms())
     writes, records = [result.write], [_record_step(services, run, step, None)]
     while not checkpoint.ended:
         next_step = run.plan.steps[checkpoint.step]
-        next_result = _done_at_once(services, run, next_step, checkpoint)
+        next_result = _try_at_once(services, run, next_step, checkpoint)
         if next_result is None:
             started = partial(services.recorder.step_started, run=run, step=next_step)
             return _commit_transition(services, run, checkpoint, (*writes, *records, started))
-        checkpoint = state_machine.step_done(run.plan, checkpoint, next_result.state, now_ms())
+        checkpoint = state_machine.finish_step(run.plan, checkpoint, next_result.state, now_ms())
         writes.append(next_result.write)
         records.append(_record_step(services, run, next_step, None))
     return _commit_done(services, run, checkpoint, writes, records)
 
 
-def _done_at_once(services: Services, run: ActiveRun, step: Step[Any, Any], checkpoint: Checkpoint) -> Done[Any] | None:
+def _try_at_once(
+    services: EngineServices, run: ActiveRun, step: Step[Any, Any], checkpoint: Checkpoint
+) -> Done[Any] | None:
     """Call the `at_once` shortcut of the next step. Returns its outcome, or None if the step must run normally."""
     if step.at_once is None:
         return None
     before = run.checkpoint
     run.checkpoint = checkpoint
     try:
-        return None if _cancelled(run) else step.at_once(services.api, run)
+        return None if _is_cancelled(run) else step.at_once(services.api, run)
     except Exception:
         return None  # do not fail the previous step: this step hits the error again when it runs normally
     finally:
         run.checkpoint = before
 
 
-def _park(services: Services, run: ActiveRun, parked: Parked) -> bool:
+def _park(services: EngineServices, run: ActiveRun, parked: Parked) -> bool:
     waits = tuple((name, key) for name, key in parked.waits)
     if run.has_new_event(waits):
         return True  # the event arrived during the call: call the step again
-    checkpoint = state_machine.parked(run.checkpoint, waits, now_ms())
+    checkpoint = state_machine.park(run.checkpoint, waits, now_ms())
     if parked.write is None and run.elapsed < services.unjournaled_s:
         # A conductor that adopts the workflow calls the step again, whether the journal says "running" or "parked".
         run.checkpoint = checkpoint
@@ -152,7 +154,7 @@ def _park(services: Services, run: ActiveRun, parked: Parked) -> bool:
 
 
 def _commit_parked(
-    services: Services,
+    services: EngineServices,
     run: ActiveRun,
     checkpoint: Checkpoint,
     waits: Sequence[tuple[str, str]],
@@ -165,7 +167,7 @@ def _commit_parked(
 
 
 def _commit_transition(
-    services: Services,
+    services: EngineServices,
     run: ActiveRun,
     checkpoint: Checkpoint,
     writes: Sequence[Write | None],
@@ -176,7 +178,7 @@ def _commit_transition(
 
     new_attempt: also delete the events of the previous attempt.
     """
-    consumed = run.consumed_events()
+    consumed = run.list_consumed_events()
     others = commit(
         services.journal(run.database), run, checkpoint, consume=consumed, keep_events=not new_attempt, writes=writes
     )
@@ -191,7 +193,11 @@ def _commit_transition(
 
 
 def _commit_done(
-    services: Services, run: ActiveRun, checkpoint: Checkpoint, writes: Sequence[Write | None], records: Sequence[Write]
+    services: EngineServices,
+    run: ActiveRun,
+    checkpoint: Checkpoint,
+    writes: Sequence[Write | None],
+    records: Sequence[Write],
 ) -> bool:
     """Call `on_done`, and commit the last step's SQL, the hook's and the end of the workflow in one transaction."""
     hook, before = run.plan.workflow.on_done, run.checkpoint
@@ -207,8 +213,8 @@ def _commit_done(
     return _commit_transition(services, run, checkpoint, (*writes, closing, *records, end))
 
 
-def _handle_failure(services: Services, run: ActiveRun, step: Step[Any, Any], error: Exception) -> bool:
-    run.observe_reports()
+def _handle_failure(services: EngineServices, run: ActiveRun, step: Step[Any, Any], error: Exception) -> bool:
+    run.record_report_phases()
     tries = run.checkpoint.log.tries + 1
     if run.undoing:
         if tries < step.undo_tries:
@@ -216,7 +222,7 @@ def _handle_failure(services: Services, run: ActiveRun, step: Step[Any, Any], er
             return _park_for_retry(services, run, error, 60.0)
         LOG.error("undo of %s in %s %s is given up", step.name, run.name, run.id, exc_info=error)
         return _commit_undone(services, run, None, abandoned=True)
-    if tries < _allowed_tries(services.api, step, error):
+    if tries < _get_max_tries(services.api, step, error):
         LOG.info("step %s of %s %s failed, trying again: %s", step.name, run.name, run.id, error)
         return _park_for_retry(services, run, error, 30.0)
     failure = _to_failure(error, step)
@@ -229,11 +235,11 @@ def _handle_failure(services: Services, run: ActiveRun, step: Step[Any, Any], er
         error,
         exc_info=None if isinstance(error, KilonovaError) else error,
     )
-    checkpoint = state_machine.step_failed(run.plan, run.checkpoint, failure, now_ms())
+    checkpoint = state_machine.fail_step(run.plan, run.checkpoint, failure, now_ms())
     return _commit_failure(services, run, checkpoint, _record_step(services, run, step, failure))
 
 
-def _allowed_tries(api: Any, step: Step[Any, Any], error: Exception) -> int:
+def _get_max_tries(api: Any, step: Step[Any, Any], error: Exception) -> int:
     """Return how many times a step may be tried in total when it fails with this error."""
     if getattr(error, "code", None) == state_machine.CANCELLED:
         return 1
@@ -241,7 +247,7 @@ def _allowed_tries(api: Any, step: Step[Any, Any], error: Exception) -> int:
     return max(1 + retries, step.tries if isinstance(error, Unavailable) else 1)
 
 
-def _commit_failure(services: Services, run: ActiveRun, checkpoint: Checkpoint, record: Write) -> bool:
+def _commit_failure(services: EngineServices, run: ActiveRun, checkpoint: Checkpoint, record: Write) -> bool:
     """Commit a failed step, also when the recorder cannot record it, for example because the server is deleted."""
     try:
         return _commit_transition(services, run, checkpoint, (record,))
@@ -251,21 +257,21 @@ def _commit_failure(services: Services, run: ActiveRun, checkpoint: Checkpoint, 
         return _commit_transition(services, run, checkpoint, ())
 
 
-def _park_for_retry(services: Services, run: ActiveRun, error: Exception, max_delay: float) -> bool:
+def _park_for_retry(services: EngineServices, run: ActiveRun, error: Exception, max_delay: float) -> bool:
     services.close_commands(run)  # the next try sends a new command
     seconds = min(max_delay, 2.0 ** min(run.tries, 10))
     failure, now = state_machine.to_failure(error, run.step), now_ms()
-    checkpoint = state_machine.awaiting_retry(run.checkpoint, failure, now, now + int(seconds * 1000))
+    checkpoint = state_machine.schedule_retry(run.checkpoint, failure, now, now + int(seconds * 1000))
     _commit_parked(services, run, checkpoint, (), seconds)
     return False
 
 
-def _commit_undone(services: Services, run: ActiveRun, write: Write | None, *, abandoned: bool = False) -> bool:
-    checkpoint = state_machine.step_undone(run.plan, run.checkpoint, now_ms(), abandoned=abandoned)
+def _commit_undone(services: EngineServices, run: ActiveRun, write: Write | None, *, abandoned: bool = False) -> bool:
+    checkpoint = state_machine.finish_undo(run.plan, run.checkpoint, now_ms(), abandoned=abandoned)
     return _commit_transition(services, run, checkpoint, (write,))
 
 
-def _try_next_candidate(services: Services, run: ActiveRun) -> bool:
+def _try_next_candidate(services: EngineServices, run: ActiveRun) -> bool:
     """Start the next attempt of `Alternates`, or undo the steps before it when there is no other candidate."""
     plan = run.plan
     try:
@@ -275,18 +281,18 @@ def _try_next_candidate(services: Services, run: ActiveRun) -> bool:
         LOG.exception("%s %s: asking for another candidate failed", run.name, run.id)
         another = False
     if not another:
-        return _commit_transition(services, run, state_machine.no_candidate(plan, run.checkpoint), ())
-    checkpoint = state_machine.next_attempt(plan, run.checkpoint, now_ms())
-    record = attempt_started(services.recorder, run, plan.steps[checkpoint.step])
+        return _commit_transition(services, run, state_machine.abandon_alternates(plan, run.checkpoint), ())
+    checkpoint = state_machine.start_next_attempt(plan, run.checkpoint, now_ms())
+    record = record_attempt_start(services.recorder, run, plan.steps[checkpoint.step])
     try:
         return _commit_transition(services, run, checkpoint, (record,), new_attempt=True)
     except WriteFailed as error:
         _raise_if_engine_retries(run, error.cause)
         LOG.warning("%s %s: another attempt could not be started: %s", run.name, run.id, error.cause)
-        return _commit_transition(services, run, state_machine.no_candidate(plan, run.checkpoint), ())
+        return _commit_transition(services, run, state_machine.abandon_alternates(plan, run.checkpoint), ())
 
 
-def _run_closing_hook(services: Services, run: ActiveRun) -> bool:
+def _run_closing_hook(services: EngineServices, run: ActiveRun) -> bool:
     """Call on_failed or on_error, and end the workflow."""
     workflow, log = run.plan.workflow, run.checkpoint.log
     failure = log.failure or Failure("", "internal", "The workflow failed.")
@@ -311,19 +317,19 @@ def _run_closing_hook(services: Services, run: ActiveRun) -> bool:
         return _commit_transition(services, run, checkpoint, ())
 
 
-def _cancelled(run: ActiveRun) -> bool:
-    if run.undoing or run.plan.past_last_return(run.checkpoint.step):
+def _is_cancelled(run: ActiveRun) -> bool:
+    if run.undoing or run.plan.is_past_last_return(run.checkpoint.step):
         return False
     return any(event.name == CANCEL and event.key == run.id for event in run.events)
 
 
 def _raise_if_engine_retries(run: ActiveRun, error: Exception) -> None:
     """Re-raise a transient error that the engine retries without counting it against the step."""
-    if engine_retries(error, run.entry.failures):
+    if should_retry(error, run.entry.failures):
         raise error
 
 
-def engine_retries(error: Exception, failures: int) -> bool:
+def should_retry(error: Exception, failures: int) -> bool:
     """Return whether the engine retries after this error without counting it as a failure of the step.
 
     The engine retries for as long as the machine is out of disk space or memory or the database is unreachable, and up
@@ -341,9 +347,9 @@ def _to_failure(error: Exception, step: Step[Any, Any]) -> Failure:
     return state_machine.to_failure(error, step.name, str(details)[-4000:])
 
 
-def _record_step(services: Services, run: ActiveRun, step: Step[Any, Any], failure: Failure | None) -> Write:
+def _record_step(services: EngineServices, run: ActiveRun, step: Step[Any, Any], failure: Failure | None) -> Write:
     return lambda connection: services.recorder.step_finished(connection, run, step, failure)
 
 
-def _record_end(services: Services, run: ActiveRun, failure: Failure | None) -> Write:
+def _record_end(services: EngineServices, run: ActiveRun, failure: Failure | None) -> Write:
     return lambda connection: services.recorder.workflow_finished(connection, run, run.plan.workflow, failure)

@@ -66,12 +66,12 @@ class CommandOutbox:
         *,
         limit: int = 500,
     ) -> None:
-        self._bus, self._agent_of, self._timers, self._pool, self._limit = bus, agent_of, timers, pool, limit
+        self._bus, self._find_agent, self._timers, self._pool, self._limit = bus, agent_of, timers, pool, limit
         self._lock = threading.Lock()
         self._commands: dict[str, OpenCommand] = {}
         self._sent: dict[str, OrderedDict[str, OpenCommand]] = {}  # by agent
         self._queued: dict[tuple[str, bool], deque[OpenCommand]] = {}  # by agent and urgency
-        self._of_workflow: dict[tuple[str, str], set[str]] = {}
+        self._by_workflow: dict[tuple[str, str], set[str]] = {}
 
     def open(
         self, workflow: tuple[str, str], host: str, id_: str, row: Call[Any, Any], request: Any, ctx: Context
@@ -80,7 +80,7 @@ class CommandOutbox:
 
         An open command with the same id and a request from an older epoch is replaced.
         """
-        address = self._agent_of(host)
+        address = self._find_agent(host)
         if address is None:
             return False
         with self._lock:
@@ -91,7 +91,7 @@ class CommandOutbox:
         command = OpenCommand(id_, workflow, host, row, request, ctx, address.agent)
         with self._lock:
             self._commands[id_] = command
-            self._of_workflow.setdefault(workflow, set()).add(id_)
+            self._by_workflow.setdefault(workflow, set()).add(id_)
             sent = self._sent.setdefault(command.agent, OrderedDict())
             if len(sent) >= self._limit:
                 self._queued.setdefault((command.agent, row.urgent), deque()).append(command)
@@ -106,11 +106,11 @@ class CommandOutbox:
             command = self._commands.pop(id_, None)
             if command is None:
                 return
-            ids = self._of_workflow.get(command.workflow)
+            ids = self._by_workflow.get(command.workflow)
             if ids is not None:
                 ids.discard(id_)
                 if not ids:
-                    del self._of_workflow[command.workflow]
+                    del self._by_workflow[command.workflow]
             if command.timer is not None:
                 command.timer.cancel()
             next_command = self._pop_next(command)
@@ -119,11 +119,11 @@ class CommandOutbox:
 
     def close_all(self, workflow: tuple[str, str]) -> None:
         """Close every command of a workflow."""
-        if workflow in self._of_workflow:
-            for id_ in list(self._of_workflow.get(workflow, ())):
+        if workflow in self._by_workflow:
+            for id_ in list(self._by_workflow.get(workflow, ())):
                 self.close(id_)
 
-    def agent_seen(self, agent: str, epoch: int, in_hand: Collection[str]) -> int:
+    def on_heartbeat(self, agent: str, epoch: int, in_hand: Collection[str]) -> int:
         """Process an agent's heartbeat, and resend the commands that it has lost. Returns how many were resent.
 
         in_hand: ids of the commands that the agent is working on.
@@ -139,7 +139,7 @@ class CommandOutbox:
             self._send(command, epoch)
         return len(lost)
 
-    def open_counts(self, agent: str) -> tuple[int, int]:
+    def count_open(self, agent: str) -> tuple[int, int]:
         """Return the numbers of sent and of queued commands of an agent."""
         with self._lock:
             waiting = [*self._queued.get((agent, True), ()), *self._queued.get((agent, False), ())]
@@ -163,7 +163,7 @@ class CommandOutbox:
         return None
 
     def _resend(self, command: OpenCommand) -> None:
-        address = self._agent_of(command.host)
+        address = self._find_agent(command.host)
         if address is not None and address.agent != command.agent:
             self._change_agent(command, address.agent)
         self._send(command, address.epoch if address else -1)

@@ -12,20 +12,20 @@ from kilonova.workflows.engine.step import (
     COMMAND,
     AnyRun,
     CommandFailed,
-    Delivered,
+    DeliveredEvent,
     Done,
     Outcome,
     Parked,
     StepFunction,
 )
 
-Build = Callable[[Any, AnyRun, Ticket], Any]
+RequestBuilder = Callable[[Any, AnyRun, Ticket], Any]
 
 
 def command(
     row: Call[Any, Any],
     *,
-    build: Build,
+    build: RequestBuilder,
     host: Callable[[AnyRun], str | None],
     seconds: float = 3600.0,
     done: Callable[[Any, AnyRun, dict[str, Any]], Done[Any]] | None = None,
@@ -52,7 +52,7 @@ def command(
         if report is not None:
             if run.undoing and report.payload["error_code"] == WORKFLOW_OVERRIDDEN:
                 return Done()  # the database was restored; the host did its part before the later workflow began
-            result = _result(report)
+            result = _get_result(report)
             return done(api, run, result) if done else Done()
         remaining = seconds - run.elapsed
         if remaining <= 0:
@@ -65,7 +65,7 @@ def command(
     return run_command
 
 
-def payload_of(report: CommandReport) -> dict[str, Any]:
+def to_event_payload(report: CommandReport) -> dict[str, Any]:
     """Return the payload of the event that carries an agent's report."""
     return {
         "ok": report.ok,
@@ -77,7 +77,7 @@ def payload_of(report: CommandReport) -> dict[str, Any]:
     }
 
 
-def _result(report: Delivered) -> dict[str, Any]:
+def _get_result(report: DeliveredEvent) -> dict[str, Any]:
     """Return the result in an agent's report. Raises CommandFailed if the command failed."""
     if report.payload["ok"]:
         return dict(report.payload["result"])

@@ -27,7 +27,7 @@ _MAX_DELAY_S: Final = 60.0
 
 
 @dataclass(slots=True, eq=False)
-class _Waiting:
+class _PendingCompensation:
     """A compensation that has not run successfully yet.
 
     due: the earliest monotonic time at which to call it.
@@ -44,7 +44,7 @@ class Compensations:
 
     def __init__(self, journal: Callable[[str], sql.Journal], pool: Executor) -> None:
         self._journal, self._pool = journal, pool
-        self._waiting: list[_Waiting] = []
+        self._pending: list[_PendingCompensation] = []
 
     def begin(self, run: ActiveRun, *, fenced: bool) -> None:
         """Queue or run the compensations of a step that an error has interrupted.
@@ -53,34 +53,34 @@ class Compensations:
         the workflow's end are queued. They are harmless if this conductor continues the workflow.
         """
         for compensation in run.compensations:
-            pending = _Waiting(run, compensation)
+            pending = _PendingCompensation(run, compensation)
             if compensation.at_end:
-                self._waiting.append(pending)
+                self._pending.append(pending)
             elif fenced:
                 self._call(pending)
 
     def poll(self) -> int:
         """Submit the due compensations of ended workflows to the thread pool. Returns how many were submitted."""
         now, called = clock.monotonic(), 0
-        for pending in [pending for pending in self._waiting if pending.due <= now]:
+        for pending in [pending for pending in self._pending if pending.due <= now]:
             journal = self._journal(pending.run.database)
             with journal.database.read() as connection:
                 row = journal.load(connection, pending.run.id)
             if row is None:  # already pruned from the journal, so the result is unknown
-                self._waiting.remove(pending)
+                self._pending.remove(pending)
             elif row.state in sql.ENDED:
-                self._waiting.remove(pending)
+                self._pending.remove(pending)
                 try:
                     log = state_machine.decode(row.log)
                 except state_machine.JournalNewer as error:
                     LOG.error("The result of workflow %s is unknown, so nothing is compensated: %s", row.id, error)
                     continue
-                pending.run.checkpoint = state_machine.result(Checkpoint(row.state, row.step, log))
+                pending.run.checkpoint = state_machine.drop_undone_outputs(Checkpoint(row.state, row.step, log))
                 self._pool.submit(self._call, pending)
                 called += 1
         return called
 
-    def _call(self, pending: _Waiting) -> None:
+    def _call(self, pending: _PendingCompensation) -> None:
         try:
             with preserved():
                 pending.run.ctx.update_store()
@@ -93,4 +93,4 @@ class Compensations:
                 return
             LOG.warning(f"{text}, trying again: %s", pending.run.name, pending.run.id, error)
             pending.due = clock.monotonic() + min(2.0**pending.tries, _MAX_DELAY_S)
-            self._waiting.append(pending)
+            self._pending.append(pending)

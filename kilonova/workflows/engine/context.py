@@ -57,7 +57,7 @@ class Recorder(Protocol):
     ) -> None: ...
 
 
-class SilentRecorder:
+class NullRecorder:
     """A recorder that records nothing, for workflows that users do not see."""
 
     def attempt_started(self, connection: Connection, run: Run[Any, Any]) -> None:

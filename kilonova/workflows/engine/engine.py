@@ -29,7 +29,7 @@ from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.transient_errors import log_failure, to_try_again
 from kilonova.workflows.engine import advance, state_machine
 from kilonova.workflows.engine.command_outbox import CommandOutbox
-from kilonova.workflows.engine.commands import payload_of
+from kilonova.workflows.engine.commands import to_event_payload
 from kilonova.workflows.engine.compensations import Compensations
 from kilonova.workflows.engine.context import EngineContext, Recorder
 from kilonova.workflows.engine.housekeeping import Housekeeper
@@ -37,7 +37,7 @@ from kilonova.workflows.engine.journal import WriteFailed, claim, commit, read_e
 from kilonova.workflows.engine.run import ActiveRun, EngineCallbacks, Entry
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.state_machine import Checkpoint, Plan
-from kilonova.workflows.engine.step import CANCEL, COMMAND, CommandFailed, Delivered, Workflow
+from kilonova.workflows.engine.step import CANCEL, COMMAND, CommandFailed, DeliveredEvent, Workflow
 from kilonova.workflows.engine.timers import Timers, TimerThread
 
 LOG = logging.getLogger(__name__)
@@ -82,7 +82,7 @@ class Engine:
         )
         self._callbacks = EngineCallbacks(self._read_events, self._commit_note, self._open_command)
         self._compensations = Compensations(self.journal, self._pool)
-        self._services = advance.Services(
+        self._services = advance.EngineServices(
             api,
             recorder,
             self.journal,
@@ -152,7 +152,7 @@ class Engine:
         If another conductor owns the workflow, store the report and notify that conductor.
         """
         ticket = report.ticket
-        event = Delivered(COMMAND, ticket.id, payload_of(report))
+        event = DeliveredEvent(COMMAND, ticket.id, to_event_payload(report))
         self.outbox.close(ticket.id)
         with self._lock:
             entry = self._entries.get((ticket.database, ticket.workflow))
@@ -162,12 +162,12 @@ class Engine:
                 return
         self._store_report(ticket.database, ticket.workflow, ticket.server, event)
 
-    def agent_seen(self, agent: str, epoch: int, in_hand: Sequence[str] = ()) -> None:
+    def on_heartbeat(self, agent: str, epoch: int, in_hand: Sequence[str] = ()) -> None:
         """Process an agent's heartbeat, and resend the commands that the agent seems to have lost.
 
         in_hand: ids of the commands that the agent is working on.
         """
-        self.outbox.agent_seen(agent, epoch, in_hand)
+        self.outbox.on_heartbeat(agent, epoch, in_hand)
 
     @property
     def live(self) -> int:
@@ -246,7 +246,7 @@ class Engine:
             except Exception as error:  # the cell is down; the lease lapses by itself
                 log_failure(LOG, error, "The lease in database %s could not be ended", name)
 
-    def _store_report(self, database: str, workflow: str, subject: str, event: Delivered) -> None:
+    def _store_report(self, database: str, workflow: str, subject: str, event: DeliveredEvent) -> None:
         """Store a report for a workflow that another conductor runs, and notify that conductor."""
         journal = self.journal(database)
         with journal.database.write() as connection:
@@ -326,7 +326,7 @@ class Engine:
     def _advance(self, entry: Entry) -> None:
         with preserved():
             while True:
-                run = self._owned_run(entry)
+                run = self._get_owned_run(entry)
                 if run is None:
                     return
                 run.ctx.update_store()
@@ -347,7 +347,7 @@ class Engine:
         journal = self.journal(entry.database)
         entry.stale = False  # before loading the row, whose `eventful` may set it again
         if entry.epoch is not None:
-            entry.run = reload(journal, entry, lambda row: self._new_run(entry, row))
+            entry.run = reload(journal, entry, lambda row: self._create_run(entry, row))
             return entry.run
         entry.run = self._claim(entry, journal)
         if entry.run is None:
@@ -356,26 +356,26 @@ class Engine:
 
     def _claim(self, entry: Entry, journal: sql.Journal) -> ActiveRun | None:
         try:
-            return claim(journal, entry, lambda row: self._new_run(entry, row), self._recorder)
+            return claim(journal, entry, lambda row: self._create_run(entry, row), self._recorder)
         except WriteFailed as error:
             entry.epoch, cause = None, error.cause
-            if advance.engine_retries(cause, entry.failures):
+            if advance.should_retry(cause, entry.failures):
                 raise cause from error
         except BaseException:
             entry.epoch = None
             raise
-        return claim(journal, entry, lambda row: self._new_failed_run(entry, row, cause), self._recorder)
+        return claim(journal, entry, lambda row: self._create_failed_run(entry, row, cause), self._recorder)
 
-    def _new_run(self, entry: Entry, row: sql.Row) -> ActiveRun | None:
+    def _create_run(self, entry: Entry, row: sql.Row) -> ActiveRun | None:
         decoded = read_entry(row, self._plans)
         if decoded is None:
             self._without_plan.add(entry.key)
         return None if decoded is None else ActiveRun(entry, row, *decoded, self._callbacks)
 
-    def _new_failed_run(self, entry: Entry, row: sql.Row, error: Exception) -> ActiveRun | None:
-        run = self._new_run(entry, row)
+    def _create_failed_run(self, entry: Entry, row: sql.Row, error: Exception) -> ActiveRun | None:
+        run = self._create_run(entry, row)
         if run is not None and run.checkpoint.fresh:
-            run.checkpoint = advance.start_failed(run, error)
+            run.checkpoint = advance.fail_at_start(run, error)
         return run
 
     def _hand_to_owner(self, entry: Entry, journal: sql.Journal) -> None:
@@ -466,7 +466,7 @@ class Engine:
         if not self.outbox.open(run.entry.key, ticket.host, ticket.id, row, request, run.ctx):
             raise CommandFailed("no_agent", "No agent serves the host of the server.", retriable=True)
 
-    def _owned_run(self, entry: Entry) -> ActiveRun | None:
+    def _get_owned_run(self, entry: Entry) -> ActiveRun | None:
         """Return the run of a workflow if this conductor owns it, else None.
 
         If the lease has expired in the meantime, the workflow is claimed again.

@@ -36,20 +36,20 @@ class Housekeeper:
             self._thread.join(10.0)
 
     def _run(self) -> None:
-        due = [clock.monotonic() + _jittered(seconds) for _, seconds in self._jobs]
+        due = [clock.monotonic() + _add_jitter(seconds) for _, seconds in self._jobs]
         while not self._stop.wait(max(0.0, min(due) - clock.monotonic())):
             clock.alive()
             for index, (job, seconds) in enumerate(self._jobs):
                 if due[index] <= clock.monotonic():
-                    self._do(job)
-                    due[index] = clock.monotonic() + _jittered(seconds)
+                    self._run_job(job)
+                    due[index] = clock.monotonic() + _add_jitter(seconds)
 
-    def _do(self, job: Callable[[], object]) -> None:
+    def _run_job(self, job: Callable[[], object]) -> None:
         try:
             job()
         except Exception as error:
             log_failure(LOG, error, "housekeeping %s failed", getattr(job, "__name__", job))
 
 
-def _jittered(seconds: float) -> float:
+def _add_jitter(seconds: float) -> float:
     return seconds * ids.uniform(0.8, 1.2)

@@ -74,9 +74,9 @@ def claim(
             return None
         first = run.checkpoint.fresh
         run.checkpoint = (
-            state_machine.started(run.checkpoint, now_ms())
+            state_machine.start(run.checkpoint, now_ms())
             if first
-            else state_machine.adopted(run.plan, run.checkpoint, now_ms())
+            else state_machine.adopt(run.plan, run.checkpoint, now_ms())
         )
         checkpoint = run.checkpoint
         epoch = journal.take_ownership(
@@ -84,7 +84,7 @@ def claim(
         )
         entry.epoch = epoch  # the recorder may read it; the caller resets it after an error
         if first:
-            _execute(attempt_started(recorder, run, run.plan.steps[0]), connection)
+            _execute(record_attempt_start(recorder, run, run.plan.steps[0]), connection)
     return run
 
 
@@ -112,7 +112,7 @@ def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoin
     return plans[row.name], Checkpoint(row.state, row.step, log)
 
 
-def attempt_started(recorder: Recorder, run: ActiveRun, first: Step[Any, Any]) -> Write:
+def record_attempt_start(recorder: Recorder, run: ActiveRun, first: Step[Any, Any]) -> Write:
     """Return the SQL callback that records the start of an attempt and of its first step."""
 
     def write(connection: Connection) -> None:

@@ -20,7 +20,7 @@ from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import ActionRecord
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.state_machine import Checkpoint, Plan
-from kilonova.workflows.engine.step import COMMAND, MOVED_TO, Delivered, Failure
+from kilonova.workflows.engine.step import COMMAND, MOVED_TO, DeliveredEvent, Failure
 from kilonova.workflows.engine.timers import Timer
 
 
@@ -51,7 +51,7 @@ class Entry:
     stale: bool = True
     expired: bool = False
     waits: frozenset[tuple[str, str]] = frozenset()
-    inbox: list[Delivered] = field(default_factory=list)
+    inbox: list[DeliveredEvent] = field(default_factory=list)
     timer: Timer | None = None
     failures: int = 0
     lapses: int = 0
@@ -123,7 +123,7 @@ class ActiveRun:
         self.inbox_seen = 0
         self.looked_up: set[tuple[str, str]] = set()
         self.compensations: list[Compensation] = []
-        self._stored: list[tuple[int, Delivered]] = []
+        self._stored: list[tuple[int, DeliveredEvent]] = []
         entry.stale = entry.stale or row.eventful
         self._callbacks = callbacks
 
@@ -192,11 +192,11 @@ class ActiveRun:
         return self.checkpoint.log.failure
 
     @property
-    def events(self) -> Sequence[Delivered]:
+    def events(self) -> Sequence[DeliveredEvent]:
         self.reload_events()
         return [event for _, event in self._stored] + self.entry.inbox
 
-    def event(self, name: str, key: str = "") -> Delivered | None:
+    def event(self, name: str, key: str = "") -> DeliveredEvent | None:
         matches = [event for event in self.events if event.name == name and event.key == key]
         if not matches:
             return None
@@ -204,7 +204,7 @@ class ActiveRun:
         return matches[-1]
 
     def note(self, key: str, value: Any) -> None:
-        self._callbacks.commit_note(self, state_machine.with_note(self.checkpoint, key, value))
+        self._callbacks.commit_note(self, state_machine.set_note(self.checkpoint, key, value))
 
     def ticket(self, host: str) -> Ticket:
         step = self.step + (".undo" if self.undoing else "") + (f".{self.tries}" if self.tries else "")
@@ -212,16 +212,16 @@ class ActiveRun:
         return Ticket(self.database, self.id, step, self.attempt, self.epoch, self.subject, host, overrides)
 
     def open_command(self, row: Call[Any, Any], request: Any, ticket: Ticket) -> None:
-        self.checkpoint = state_machine.observed(self.checkpoint, host=ticket.host)
+        self.checkpoint = state_machine.update_activity(self.checkpoint, host=ticket.host)
         self._callbacks.open_command(self, row, request, ticket)
 
     # -- for the engine ----------------------------------------------------------------------------------------------
 
-    def observe_reports(self) -> None:
+    def record_report_phases(self) -> None:
         """Copy the phase timings from the agent reports that the current step has read into the workflow's timeline."""
         for event in (*(event for _, event in self._stored), *self.entry.inbox):
             if (event.name, event.key) in self.looked_up and event.payload.get("phases"):
-                self.checkpoint = state_machine.observed(self.checkpoint, phases=event.payload["phases"])
+                self.checkpoint = state_machine.update_activity(self.checkpoint, phases=event.payload["phases"])
 
     def reload_events(self) -> bool:
         """Reload the subject's events from the database if they may be stale. Returns whether any were new."""
@@ -230,7 +230,7 @@ class ActiveRun:
         self.entry.stale = False  # before reading, so that an event that arrives meanwhile sets it again
         known = {id_ for id_, _ in self._stored}
         rows = self._callbacks.read_events(self)
-        self._stored = [(row.id, Delivered(row.name, row.key, json.loads(row.payload))) for row in rows]
+        self._stored = [(row.id, DeliveredEvent(row.name, row.key, json.loads(row.payload))) for row in rows]
         return any(id_ not in known for id_, _ in self._stored)
 
     def has_new_event(self, waits: Sequence[tuple[str, str]]) -> bool:
@@ -247,7 +247,7 @@ class ActiveRun:
         awaited = set(waits)
         return any((event.name, event.key) in awaited for event in self.events)
 
-    def consumed_events(self) -> list[int]:
+    def list_consumed_events(self) -> list[int]:
         """Return the ids of the stored events that the current step has waited for or looked up."""
         consumed = self.looked_up | set(self.checkpoint.log.waits)
         return [id_ for id_, event in self._stored if (event.name, event.key) in consumed]

@@ -15,7 +15,7 @@ import msgspec
 from kilonova.core.errors import Conflict, KilonovaError
 from kilonova.db.queries.journal import FORMAT
 from kilonova.workflows.engine.step import NOTHING, Alternates, Failure, Step, Workflow
-from kilonova.workflows.engine.timeline import MAX_PERIODS, POLLING, Activity, Period, brief, waiting
+from kilonova.workflows.engine.timeline import MAX_PERIODS, POLLING, Activity, Period, add_wait, shorten_failure
 
 CANCELLED = "cancelled"
 """Failure code of a cancelled workflow. No other candidate is tried after it."""
@@ -100,10 +100,10 @@ class Plan:
     alternates: Alternates[Any, Any] | None
     last_return: int
 
-    def in_alternates(self, step: int) -> bool:
+    def is_in_alternates(self, step: int) -> bool:
         return step in self.group
 
-    def past_last_return(self, step: int) -> bool:
+    def is_past_last_return(self, step: int) -> bool:
         """Return whether a failure of this step ends the workflow without undoing anything."""
         return step > self.last_return
 
@@ -139,30 +139,30 @@ def flatten(workflow: Workflow[Any, Any]) -> Plan:
     return Plan(workflow, tuple(steps), group, alternates, last)
 
 
-def started(checkpoint: Checkpoint, now: int) -> Checkpoint:
+def start(checkpoint: Checkpoint, now: int) -> Checkpoint:
     """Return the checkpoint at the start of the first step."""
     return Checkpoint("running", 0, msgspec.structs.replace(checkpoint.log, since=now))
 
 
-def adopted(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
+def adopt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
     """Return the checkpoint after a conductor has adopted the workflow.
 
     The current step's elapsed time is reset, because the workflow made no progress without an owner.
     """
     log = checkpoint.log
     if 0 <= checkpoint.step < len(plan.steps) and log.since <= now:
-        log = _with_period(log, period(log, plan.steps[checkpoint.step].name, "interrupted", now))
+        log = _append_period(log, build_period(log, plan.steps[checkpoint.step].name, "interrupted", now))
     return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(log, since=now))
 
 
-def step_done(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Checkpoint:
+def finish_step(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Checkpoint:
     """Return the checkpoint after the current step has succeeded: the next step starts, or the workflow is done.
 
     state: the fields of the workflow's state that the step has set.
     """
     step = plan.steps[checkpoint.step]
     last = checkpoint.step + 1 == len(plan.steps)
-    log = _next_log(
+    log = _advance_log(
         checkpoint,
         step.name,
         "done",
@@ -172,28 +172,32 @@ def step_done(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Check
     return Checkpoint("done" if last else "running", checkpoint.step if last else checkpoint.step + 1, log)
 
 
-def step_failed(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) -> Checkpoint:
+def fail_step(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) -> Checkpoint:
     """Return the checkpoint after the current step has failed.
 
     The step's undo comes next, or the closing hook if the step is past the point of no return. After a retriable
     failure inside `Alternates`, only the steps inside it are undone.
     """
-    if checkpoint.log.back is None and plan.past_last_return(checkpoint.step):
+    if checkpoint.log.back is None and plan.is_past_last_return(checkpoint.step):
         return Checkpoint(
             "undoing",
             checkpoint.step,
-            _next_log(checkpoint, failure.step, "failed", now, failure=failure, end="failed"),
+            _advance_log(checkpoint, failure.step, "failed", now, failure=failure, end="failed"),
         )
-    retry = plan.alternates is not None and plan.in_alternates(checkpoint.step) and _retriable(plan.alternates, failure)
+    retry = (
+        plan.alternates is not None
+        and plan.is_in_alternates(checkpoint.step)
+        and _is_retriable(plan.alternates, failure)
+    )
     back = Rollback(plan.group.start, True) if retry else Rollback(0)
-    log = _next_log(checkpoint, failure.step, "failed", now, failure=failure, back=back)
+    log = _advance_log(checkpoint, failure.step, "failed", now, failure=failure, back=back)
     return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step, log))
 
 
-def step_undone(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool = False) -> Checkpoint:
+def finish_undo(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool = False) -> Checkpoint:
     """Return the checkpoint after the current step's undo has finished or was abandoned."""
     name = plan.steps[checkpoint.step].name
-    log = _next_log(checkpoint, name, "abandoned" if abandoned else "done", now)
+    log = _advance_log(checkpoint, name, "abandoned" if abandoned else "done", now)
     return _skip_empty_undos(plan, Checkpoint("undoing", checkpoint.step - 1, log))
 
 
@@ -203,7 +207,7 @@ def needs_candidate(checkpoint: Checkpoint) -> bool:
     return back is not None and back.alternate and checkpoint.step < back.to
 
 
-def next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
+def start_next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
     """Return the checkpoint that restarts the steps of `Alternates` for the next candidate, without their outputs."""
     inner = {plan.steps[index].name for index in plan.group}
     outputs = {name: value for name, value in checkpoint.log.outputs.items() if name not in inner}
@@ -220,36 +224,36 @@ def next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
     return Checkpoint("running", plan.group.start, log)
 
 
-def no_candidate(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
+def abandon_alternates(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
     """Return the checkpoint that undoes the steps before `Alternates`, because no candidate is left."""
     return _skip_empty_undos(
         plan, Checkpoint("undoing", checkpoint.step, msgspec.structs.replace(checkpoint.log, back=Rollback(0)))
     )
 
 
-def parked(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...], now: int) -> Checkpoint:
+def park(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...], now: int) -> Checkpoint:
     """Return the checkpoint of a step that waits for the given events."""
-    activity = waiting(checkpoint.log.activity, waits[0][0] if waits else POLLING, now)
+    activity = add_wait(checkpoint.log.activity, waits[0][0] if waits else POLLING, now)
     return Checkpoint(
         "parked", checkpoint.step, msgspec.structs.replace(checkpoint.log, waits=waits, activity=activity)
     )
 
 
-def observed(checkpoint: Checkpoint, **fields: Any) -> Checkpoint:
+def update_activity(checkpoint: Checkpoint, **fields: Any) -> Checkpoint:
     """Return the checkpoint with the given fields of the current step's `Activity` updated."""
     activity = msgspec.structs.replace(checkpoint.log.activity, **fields)
     return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, activity=activity))
 
 
-def awaiting_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: int) -> Checkpoint:
+def schedule_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: int) -> Checkpoint:
     """Return the checkpoint after a failed try of a step, undo or closing hook that is retried at time `since`."""
-    log = _with_period(checkpoint.log, period(checkpoint.log, failure.step, "retried", now, failure))
+    log = _append_period(checkpoint.log, build_period(checkpoint.log, failure.step, "retried", now, failure))
     return Checkpoint(
         "parked", checkpoint.step, msgspec.structs.replace(log, waits=(), tries=log.tries + 1, since=since)
     )
 
 
-def with_note(checkpoint: Checkpoint, key: str, value: Any) -> Checkpoint:
+def set_note(checkpoint: Checkpoint, key: str, value: Any) -> Checkpoint:
     """Return the checkpoint with a note set, or removed if the value is None."""
     notes = {name: old for name, old in checkpoint.log.notes.items() if name != key}
     if value is not None:
@@ -257,7 +261,7 @@ def with_note(checkpoint: Checkpoint, key: str, value: Any) -> Checkpoint:
     return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, notes=notes))
 
 
-def result(checkpoint: Checkpoint) -> Checkpoint:
+def drop_undone_outputs(checkpoint: Checkpoint) -> Checkpoint:
     """Return the checkpoint of an ended workflow without the outputs of steps that were undone."""
     if checkpoint.state != "undone":
         return checkpoint
@@ -273,20 +277,20 @@ def to_failure(error: BaseException, step: str, details: str = "") -> Failure:
     return Failure(step, "internal", f"{type(error).__name__}: {error}"[:1000], retriable=retriable, details=details)
 
 
-def period(log: Log, step: str, result: str, now: int, failure: Failure | None = None) -> Period:
+def build_period(log: Log, step: str, result: str, now: int, failure: Failure | None = None) -> Period:
     """Return the timeline entry for the current try of a step, from its start until `now`."""
     activity = None if log.activity == _IDLE else log.activity
     spent, undo = max(0, now - log.since), log.back is not None
-    return Period(step, result, log.since, spent, log.attempt, undo, activity, brief(failure))
+    return Period(step, result, log.since, spent, log.attempt, undo, activity, shorten_failure(failure))
 
 
-def _with_period(log: Log, ended: Period, **changes: Any) -> Log:
+def _append_period(log: Log, ended: Period, **changes: Any) -> Log:
     return msgspec.structs.replace(log, timeline=(*log.timeline, ended)[-MAX_PERIODS:], activity=_IDLE, **changes)
 
 
-def _next_log(checkpoint: Checkpoint, name: str, result: str, now: int, **changes: Any) -> Log:
-    ended = period(checkpoint.log, name, result, now, changes.get("failure"))
-    return _with_period(checkpoint.log, ended, since=now, tries=0, waits=(), **changes)
+def _advance_log(checkpoint: Checkpoint, name: str, result: str, now: int, **changes: Any) -> Log:
+    ended = build_period(checkpoint.log, name, result, now, changes.get("failure"))
+    return _append_period(checkpoint.log, ended, since=now, tries=0, waits=(), **changes)
 
 
 def _skip_empty_undos(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
@@ -301,7 +305,7 @@ def _skip_empty_undos(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
     return Checkpoint("undoing", step, log)
 
 
-def _retriable(alternates: Alternates[Any, Any], failure: Failure) -> bool:
+def _is_retriable(alternates: Alternates[Any, Any], failure: Failure) -> bool:
     if failure.code == CANCELLED:
         return False
     return failure.retriable if alternates.retriable is None else alternates.retriable(failure)

@@ -36,8 +36,8 @@ from kilonova.sql.connection import Connection
 
 Params = TypeVar("Params")
 State = TypeVar("State")
-ParamsSeen = TypeVar("ParamsSeen", covariant=True)
-StateSeen = TypeVar("StateSeen", covariant=True)
+Params_co = TypeVar("Params_co", covariant=True)
+State_co = TypeVar("State_co", covariant=True)
 
 Write = Callable[[Connection], None]
 """SQL of a step, run inside the transaction that writes the journal. It makes no remote call. When it raises, the
@@ -146,7 +146,7 @@ class CommandFailed(StepFailed):
 # -- step arguments --------------------------------------------------------------------------------------------------
 
 
-class Delivered(NamedTuple):
+class DeliveredEvent(NamedTuple):
     """An event that was delivered to a workflow.
 
     payload: {"status": …} for a bus Event, and the report's fields for an agent's command report.
@@ -157,7 +157,7 @@ class Delivered(NamedTuple):
     payload: dict[str, Any]
 
 
-class Run(Protocol[ParamsSeen, StateSeen]):
+class Run(Protocol[Params_co, State_co]):
     """A running workflow as its step functions see it. Only `note`, `on_fenced` and `open_command` have effects.
 
     params: the parameters it was started with. state: the fields that finished steps have set. notes: see `note`.
@@ -181,9 +181,9 @@ class Run(Protocol[ParamsSeen, StateSeen]):
     @property
     def order(self) -> ActionRecord: ...
     @property
-    def params(self) -> ParamsSeen: ...
+    def params(self) -> Params_co: ...
     @property
-    def state(self) -> StateSeen: ...
+    def state(self) -> State_co: ...
     @property
     def notes(self) -> Mapping[str, Any]: ...
     @property
@@ -203,11 +203,11 @@ class Run(Protocol[ParamsSeen, StateSeen]):
     @property
     def failure(self) -> Failure | None: ...
     @property
-    def events(self) -> Sequence[Delivered]:
+    def events(self) -> Sequence[DeliveredEvent]:
         """The delivered, unconsumed events, oldest first. A finished step consumes the events that it waited for."""
         ...
 
-    def event(self, name: str, key: str = "") -> Delivered | None:
+    def event(self, name: str, key: str = "") -> DeliveredEvent | None:
         """Return the newest delivered event of that name and key."""
         ...
 

@@ -50,13 +50,13 @@ class Period(msgspec.Struct, frozen=True, omit_defaults=True):
     failure: Failure | None = None
 
 
-def waiting(activity: Activity, event: str, now: int) -> Activity:
+def add_wait(activity: Activity, event: str, now: int) -> Activity:
     """Return the activity with a wait for `event` appended. Consecutive waits for the same event count as one."""
     if len(activity.waits) >= _MAX_WAITS or (activity.waits and activity.waits[-1][0] == event):
         return activity
     return msgspec.structs.replace(activity, waits=(*activity.waits, (event, now)))
 
 
-def brief(failure: Failure | None) -> Failure | None:
+def shorten_failure(failure: Failure | None) -> Failure | None:
     """Return the failure without its traceback, to keep the log small."""
     return failure and Failure(failure.step, failure.code, failure.text[:_MAX_TEXT], failure.status)

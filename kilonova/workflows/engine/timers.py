@@ -20,14 +20,16 @@ class Timer:
 
     __slots__ = ("_heap", "arguments", "due", "function")
 
-    def __init__(self, heap: Heap, due: float, function: Callable[..., object], arguments: tuple[Any, ...]) -> None:
+    def __init__(
+        self, heap: TimerHeap, due: float, function: Callable[..., object], arguments: tuple[Any, ...]
+    ) -> None:
         self._heap, self.due, self.arguments = heap, due, arguments
         self.function: Callable[..., object] | None = function
 
     def cancel(self) -> None:
         if self.function is not None:
             self.function, self.arguments = None, ()
-            self._heap.cancelled()
+            self._heap.count_cancelled()
 
 
 class Timers(Protocol):
@@ -38,7 +40,7 @@ class Timers(Protocol):
     def close(self) -> None: ...
 
 
-class Heap:
+class TimerHeap:
     """Timers ordered by due time, in seconds of `clock.monotonic`. Cancelled ones are removed in batches."""
 
     def __init__(self) -> None:
@@ -55,7 +57,7 @@ class Heap:
             heapq.heappush(self._items, (due, next(self._order), timer))
             return timer, self._items[0][2] is timer
 
-    def cancelled(self) -> None:
+    def count_cancelled(self) -> None:
         """Count a cancelled timer, and purge the cancelled timers once they are over 1000 and over half of the heap."""
         with self.lock:
             self._cancelled += 1
@@ -80,12 +82,12 @@ class Heap:
     def next_due(self) -> float | None:
         """Return the due time of the first timer."""
         with self.lock:
-            return self._first()
+            return self._get_first_due()
 
     def sleep(self) -> None:
         """Wait until the first timer is due, an earlier one is added, or the heap is closed."""
         with self.lock:
-            due = self._first()
+            due = self._get_first_due()
             wait = None if due is None else due - clock.monotonic()
             if not self.closed and (wait is None or wait > 0):
                 self.lock.wait(wait)
@@ -96,7 +98,7 @@ class Heap:
             self.closed = True
             self.lock.notify_all()
 
-    def _first(self) -> float | None:
+    def _get_first_due(self) -> float | None:
         return self._items[0][0] if self._items else None
 
     def __len__(self) -> int:
@@ -107,7 +109,7 @@ class TimerThread:
     """A thread that runs timers. It is started when the first timer is added."""
 
     def __init__(self, name: str = "timers") -> None:
-        self._heap = Heap()
+        self._heap = TimerHeap()
         self._name = name
         self._thread: threading.Thread | None = None
 

@@ -9,10 +9,10 @@ from kilonova.clients.rest import Doc
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.scheduling.port_resources import Resources
 from kilonova.core.server import Server
-from kilonova.workflows.create.boot import ClaimedTwice
+from kilonova.workflows.create.boot import DuplicateClaim
 
 
-def amounts(document: Doc) -> Resources:
+def get_amounts(document: Doc) -> Resources:
     """Return the resource amounts by provider from an allocation request or a consumer's allocations."""
     return {provider: dict(row["resources"]) for provider, row in document["allocations"].items()}
 
@@ -25,7 +25,7 @@ def assign(api: ApiContext, server: Server, desired: Mapping[str, Resources]) ->
     body = {}
     for consumer, resources in desired.items():
         current = api.placement.get_allocations(consumer)
-        if amounts(current) != resources:
+        if get_amounts(current) != resources:
             body[consumer] = {
                 "allocations": {provider: {"resources": row} for provider, row in resources.items()},
                 "project_id": server.project_id,
@@ -36,4 +36,4 @@ def assign(api: ApiContext, server: Server, desired: Mapping[str, Resources]) ->
         if body:
             api.placement.post_allocations(body)
     except ConsumerConflict as error:
-        raise ClaimedTwice(reason=error.text) from error
+        raise DuplicateClaim(reason=error.text) from error

@@ -48,9 +48,9 @@ from kilonova.workflows.engine.step import (
 
 BatchRun = Run[NoParams, NoState]
 
-BUSY_S: Final = 600.0
+BUSY_TIMEOUT_S: Final = 600.0
 """Seconds that a batch waits for another action on one of its servers to finish."""
-_ENABLED_S: Final = 120.0  # an agent that has missed the message learns within a minute that its host is enabled
+_ENABLE_TIMEOUT_S: Final = 120.0  # an agent that has missed the message learns within a minute that its host is enabled
 _SOON_S, _POLL_S, _PAUSED_S = 0.2, 1.0, 30.0
 _NO_HOST: Final = NoValidHost(reason="").text.strip()
 
@@ -62,10 +62,10 @@ def move_batch() -> Workflow[NoParams, NoState]:
         Step("announce", announce, NOTHING, why="The scheduler must know whether the host takes servers.", tries=TRIES),
         Step("move", move, NOTHING, why="Starts moves until none is left. Each of them undoes itself.", tries=TRIES),
     )
-    return Workflow("move_batch", NoParams, NoState, steps, on_done=ended, on_failed=ended)
+    return Workflow("move_batch", NoParams, NoState, steps, on_done=on_end, on_failed=on_end)
 
 
-def _batch(api: ApiContext, run: BatchRun) -> Batch:
+def _read_batch(api: ApiContext, run: BatchRun) -> Batch:
     with api.cells.database(run.database).read() as connection:
         return move_batches.read(connection, run.subject)
 
@@ -75,11 +75,11 @@ def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
 
     If servers are to move onto the host, wait until Placement no longer marks it as disabled.
     """
-    batch = _batch(api, run)
+    batch = _read_batch(api, run)
     if not run.expired:
         hosts.notify_scheduler(api, [batch.host])
         hosts.request_report(api, batch.host)
-    node = hosts.get_node(api, batch.host) if KINDS[batch.kind].inwards and run.elapsed < _ENABLED_S else None
+    node = hosts.get_node(api, batch.host) if KINDS[batch.kind].inwards and run.elapsed < _ENABLE_TIMEOUT_S else None
     if node is not None and os_traits.COMPUTE_STATUS_DISABLED in api.placement.get_traits(node.uuid)[0]:
         return Parked((), _SOON_S)
     return None
@@ -87,36 +87,36 @@ def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
 
 def move(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
     """Check the moves in progress, and start more up to the batch's concurrency limit."""
-    batch, database = _batch(api, run), api.cells.database(run.database)
-    members = _with_new(api, run, batch)
+    batch, database = _read_batch(api, run), api.cells.database(run.database)
+    members = _list_members(api, run, batch)
     unfinished = [entry.server for entry in members if entry.status in ("waiting", "moving")]
     by_uuid = {server.uuid: server for server in servers.get_many(database, unfinished) if not server.deleted}
     members = [
-        _followed(api, run, entry, by_uuid.get(entry.server)) if entry.status == "moving" else entry
+        _refresh_member(api, run, entry, by_uuid.get(entry.server)) if entry.status == "moving" else entry
         for entry in members
     ]
     moving = sum(entry.status == "moving" for entry in members)
     ready: dict[str, Server] = {}
     for index, entry in enumerate(members):
         if entry.status == "waiting" and batch.status == "running" and moving + len(ready) < batch.parallel:
-            members[index] = examined = _examined(api, run, batch, entry, by_uuid.get(entry.server))
+            members[index] = examined = _check_member(api, run, batch, entry, by_uuid.get(entry.server))
             if examined.status == "waiting" and examined.reason is None:
                 ready[entry.server] = by_uuid[entry.server]
     if ready or tuple(members) != batch.servers:
         return Parked((), _SOON_S, partial(_store, api, run, members, ready))
-    if not moving and (batch.status == "cancelling" or not (unfinished or _more_to_come(api, run, batch))):
+    if not moving and (batch.status == "cancelling" or not (unfinished or _has_incoming_servers(api, run, batch))):
         return Done()
     return Parked((), _PAUSED_S if batch.status == "paused" and not moving else _POLL_S)
 
 
-def _with_new(api: ApiContext, run: BatchRun, batch: Batch) -> list[Member]:
+def _list_members(api: ApiContext, run: BatchRun, batch: Batch) -> list[Member]:
     with api.cells.database(run.database).read() as connection:
         chosen = KINDS[batch.kind].chosen(connection, batch.host)
     known = {entry.server for entry in batch.servers}
     return [*batch.servers, *(Member(uuid, name) for uuid, name in chosen.items() if uuid not in known)]
 
 
-def _more_to_come(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
+def _has_incoming_servers(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
     """Return whether a server that was scheduled before the host was disabled is still arriving on that host."""
     node = None if KINDS[batch.kind].inwards else hosts.get_node(api, batch.host)
     if node is None:
@@ -131,7 +131,7 @@ def _more_to_come(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
     )
 
 
-def _examined(api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None) -> Member:
+def _check_member(api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None) -> Member:
     """Check whether a waiting member of the batch can move, and return it with an updated status.
 
     It is ready to move if its status is "waiting" and its `reason` is None.
@@ -140,21 +140,21 @@ def _examined(api: ApiContext, run: BatchRun, batch: Batch, member: Member, serv
     if server is None or server.host is None or (server.host == batch.host) == kind.inwards:
         return replace(member, status="gone", reason=None)
     if server.task_state is not None:
-        return _busy(member, f"Its task_state is {server.task_state}.")
+        return _mark_busy(member, f"Its task_state is {server.task_state}.")
     reason = find_obstacle(api, run.ctx, kind, server)
     with api.cells.database(run.database).read() as connection:
         if reason is None and migrations.find_unconfirmed(connection, server.uuid) is not None:
-            return _busy(member, moves.ResizeUnconfirmed(server=server.uuid).text)
+            return _mark_busy(member, moves.ResizeUnconfirmed(server=server.uuid).text)
     return replace(member, status="stays" if reason else "waiting", reason=reason)
 
 
-def _busy(member: Member, reason: str) -> Member:
+def _mark_busy(member: Member, reason: str) -> Member:
     since = member.busy_since or clock.utcnow()
-    status = member.status if clock.age(since) < BUSY_S else "stays"
+    status = member.status if clock.age(since) < BUSY_TIMEOUT_S else "stays"
     return replace(member, status=status, reason=reason, busy_since=since)
 
 
-def _followed(api: ApiContext, run: BatchRun, member: Member, server: Server | None) -> Member:
+def _refresh_member(api: ApiContext, run: BatchRun, member: Member, server: Server | None) -> Member:
     """Return a moving member with its status updated from its migration. Confirms a finished cold migration."""
     with api.cells.database(run.database).read() as connection:
         migration = migrations.get(connection, member.migration or "")
@@ -164,16 +164,16 @@ def _followed(api: ApiContext, run: BatchRun, member: Member, server: Server | N
     if migration.status in ("completed", "confirmed", "done"):
         return replace(member, status="moved", reason=None)
     if migration.status not in migrations.UNDER_WAY:
-        return replace(member, status="stays", destination=None, reason=_why_not(api, run, migration))
+        return replace(member, status="stays", destination=None, reason=_get_failure_reason(api, run, migration))
     if migration.status == "finished":
         try:
-            resize.confirm_if_healthy(api, _request(run), FoundServer(server, run.database))
+            resize.confirm_if_healthy(api, _create_context(run), FoundServer(server, run.database))
         except (Conflict, Invalid) as error:
-            return _busy(member, f"Its migration is not confirmed: {error.text}")
+            return _mark_busy(member, f"Its migration is not confirmed: {error.text}")
     return member
 
 
-def _why_not(api: ApiContext, run: BatchRun, migration: Migration) -> str:
+def _get_failure_reason(api: ApiContext, run: BatchRun, migration: Migration) -> str:
     server = migration.instance_uuid
     fault = servers.get_faults(api.cells.database(run.database), [server]).get(server)
     if fault is None or fault.created_at < migration.created_at:
@@ -188,17 +188,17 @@ def _store(
     batch = move_batches.read(connection, run.subject, lock=True)
     if batch.status == "running":
         members = [
-            _started(api, run, connection, batch, entry, ready[entry.server]) if entry.server in ready else entry
+            _start_move(api, run, connection, batch, entry, ready[entry.server]) if entry.server in ready else entry
             for entry in members
         ]
     move_batches.set_members(connection, batch.uuid, members)
 
 
-def _started(
+def _start_move(
     api: ApiContext, run: BatchRun, connection: Connection, batch: Batch, member: Member, server: Server
 ) -> Member:
     """Start a member's move, and return the updated member. It keeps waiting if its server changed since the check."""
-    kind, ctx = KINDS[batch.kind], _request(run)
+    kind, ctx = KINDS[batch.kind], _create_context(run)
     method = kind.ways[server.vm_state]
     params = Move(ids.new_uuid(), batch.host if kind.inwards else None, stopped=server.vm_state == states.STOPPED)
     if not servers.update(connection, server.uuid, {}, version=server.version):
@@ -212,13 +212,13 @@ def _started(
     return replace(member, status="moving", way=method.name, migration=params.migration, busy_since=None)
 
 
-def _request(run: BatchRun) -> Context:
+def _create_context(run: BatchRun) -> Context:
     """Return the administrator's context with a new request id, because that id identifies an instance action."""
     request_ids = {"request_id": ids.new_request_id(), "global_request_id": run.ctx.request_id}
     return from_message(run.ctx.to_message() | request_ids, overwrite=False)
 
 
-def ended(_api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Write:
+def on_end(_api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Write:
     """Mark the batch as done, cancelled or failed. Servers whose move has not started stay on their host."""
 
     def write(connection: Connection) -> None:

@@ -20,7 +20,12 @@ from kilonova.db.queries import cross_cell_copy, journal, requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.advance import Cancelled
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, NoState, Run, Step, Workflow, Write, declare
-from kilonova.workflows.steps.preempt import InTheWay, change_unless_overridden, earlier_ones_end, overridden
+from kilonova.workflows.steps.preempt import (
+    PreemptionTimeout,
+    change_unless_overridden,
+    is_overridden,
+    wait_for_all_others,
+)
 
 CellRun = Run[ChangeCell, NoState]
 
@@ -29,23 +34,23 @@ CellRun = Run[ChangeCell, NoState]
 def change_cell() -> Workflow[ChangeCell, NoState]:
     """Move the database rows of a server to the cell of its host."""
     steps = (
-        Step("settle", earlier_ones_end, NOTHING, why="Workflows cannot change their database."),
+        Step("settle", wait_for_all_others, NOTHING, why="Workflows cannot change their database."),
         Step("freeze", freeze, NOTHING, why="Requests that would change the rows get 503, so that none is lost."),
         Step("copy", copy, NOTHING, why="Requests do not find the copy yet. It is deleted after a failure."),
         Step("map", map_server, NOTHING, why="From now on requests go to the new cell.", tries=TRIES),
     )
-    return Workflow("change_cell", ChangeCell, NoState, steps, "freeze", finish, not_frozen, finish)
+    return Workflow("change_cell", ChangeCell, NoState, steps, "freeze", finish, on_failed, finish)
 
 
 def freeze(api: ApiContext, run: CellRun) -> Done[NoState]:
     """Set the task_state that blocks all changes to the server. Fails if another action has started meanwhile."""
 
     def write(connection: Connection) -> None:
-        if overridden(api, run, connection):
+        if is_overridden(api, run, connection):
             raise Cancelled
         for other in journal.list_live(connection, api.database(run.database)[1], run.subject):
             if other.id != run.id:
-                raise InTheWay(name=other.name)
+                raise PreemptionTimeout(name=other.name)
         servers.update(connection, run.subject, {"task_state": states.CHANGING_CELL})
 
     return Done(write=write)
@@ -105,7 +110,7 @@ def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Wr
     return write
 
 
-def not_frozen(api: ApiContext, run: CellRun, _failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: CellRun, _failure: Failure) -> Write:
     """Clear the task_state after a failure before the rows were frozen. They stay in their cell."""
     return change_unless_overridden(api, run, {"task_state": None})
 

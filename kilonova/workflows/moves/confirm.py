@@ -15,7 +15,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import group_hosts, migrations, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.commands import Build
+from kilonova.workflows.engine.commands import RequestBuilder
 from kilonova.workflows.engine.step import (
     NOTHING,
     AnyRun,
@@ -39,29 +39,31 @@ _VM_STATES: Final = {states.RUNNING: states.ACTIVE, states.POWER_PAUSED: states.
 @declare
 def confirm_resize() -> Workflow[NoParams, NoState]:
     """Delete the original guest of a resized server. The resize is confirmed even if the deletion is deferred."""
-    return Workflow("confirm_resize", NoParams, NoState, (DROP_ORIGINAL,), on_failed=confirmed_with_error)
+    return Workflow("confirm_resize", NoParams, NoState, (DROP_ORIGINAL,), on_failed=on_failed)
 
 
-def _unconfirmed(api: ApiContext, run: AnyRun) -> Migration | None:
+def _find_unconfirmed(api: ApiContext, run: AnyRun) -> Migration | None:
     with api.cells.database(run.database).read() as connection:
         return migrations.find_unconfirmed(connection, run.subject)
 
 
-def _discard(migration: Migration) -> Build:
+def _make_discard_builder(migration: Migration) -> RequestBuilder:
     return lambda _api, _run, ticket: Discard(ticket, migration.uuid, "original")
 
 
 def drop_original(api: ApiContext, run: AnyRun) -> Outcome[Any]:
     """Delete the original guest and release its allocation, if the server has an unconfirmed resize."""
-    migration = _unconfirmed(api, run)
+    migration = _find_unconfirmed(api, run)
     if migration is None:
         return None
     source = migration.source_compute
-    outcome = guests.host_command(guest_discard, _discard(migration), lambda _run: source, guests.leave_guest)(api, run)
+    outcome = guests.build_command_step(
+        guest_discard, _make_discard_builder(migration), lambda _run: source, guests.leave_guest
+    )(api, run)
     if isinstance(outcome, Parked):
         return outcome
     _release(api, run, migration)
-    return Done(write=_confirmed(migration))
+    return Done(write=_mark_confirmed(migration))
 
 
 def _release(api: ApiContext, run: AnyRun, migration: Migration) -> None:
@@ -75,7 +77,7 @@ def _release(api: ApiContext, run: AnyRun, migration: Migration) -> None:
             group_hosts.release_one(connection, reservation)
 
 
-def _confirmed(migration: Migration) -> Write:
+def _mark_confirmed(migration: Migration) -> Write:
     def write(connection: Connection) -> None:
         servers.lock(connection, migration.instance_uuid)
         server = servers.read(connection, migration.instance_uuid)
@@ -87,15 +89,15 @@ def _confirmed(migration: Migration) -> Write:
     return write
 
 
-def confirmed_with_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write | None:
+def on_failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write | None:
     """Confirm the resize despite a failure, because the original guest may be partly deleted already."""
-    migration = _unconfirmed(api, run)
+    migration = _find_unconfirmed(api, run)
     if migration is None:
         return None
-    guests.send_once(api, run, guest_discard, _discard(migration), migration.source_compute)
+    guests.send_once(api, run, guest_discard, _make_discard_builder(migration), migration.source_compute)
     with suppress(KilonovaError):  # else a reconciler releases it
         _release(api, run, migration)
-    return _confirmed(migration)
+    return _mark_confirmed(migration)
 
 
 DROP_ORIGINAL: Final[AnyStep] = Step(
@@ -104,5 +106,5 @@ DROP_ORIGINAL: Final[AnyStep] = Step(
     NOTHING,
     why="Until a resize is confirmed, the source has the original guest, and the migration holds its room.",
     tries=10,
-    at_once=lambda api, run: Done() if _unconfirmed(api, run) is None else None,
+    at_once=lambda api, run: Done() if _find_unconfirmed(api, run) is None else None,
 )

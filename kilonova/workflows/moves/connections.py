@@ -19,14 +19,14 @@ from kilonova.workflows.moves.state import (
     MoveRun,
     MoveState,
     MoveStep,
-    destination_host,
-    destination_of,
-    source_host,
-    source_of,
+    get_destination,
+    get_destination_host,
+    get_source,
+    get_source_host,
 )
-from kilonova.workflows.moves.sync_services import align_volumes, bind_ports, compensated
+from kilonova.workflows.moves.sync_services import bind_ports, sync_if_fenced, sync_volumes
 from kilonova.workflows.steps import disks, guest_shares, guests, ports, share_access
-from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.guest_spec import get_server
 
 _SHARE_ADDRESS: Final = "share_address"  # key of the note with the destination's address
 
@@ -36,35 +36,35 @@ def connect(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
     Raises AccessRefused, BindingFailed or HostUnreachable if a share, a port or the host fails.
     """
-    shares = _shares_at_destination(api, run)
+    shares = _get_destination_shares(api, run)
     if pending := [share for share in shares if not share_access.grant(api, share)]:
         return share_access.wait(api, run, pending[0], "not active yet")
-    server = server_at_destination(api, run)
+    server = build_destination_server(api, run)
     devices = attach_volumes(api, run, server)
     vifs = bind_ports(api, server, refresh_vif_networks(api, server.network_info))
     ports.check_bound(vifs)
-    mounts = tuple(guest_shares.with_key(api, share) for share in shares)
+    mounts = tuple(guest_shares.describe_with_key(api, share) for share in shares)
     return Done(MoveState(vifs=tuple(vifs), devices=devices, shares=shares, mounts=mounts))
 
 
 def disconnect(api: ApiContext, run: MoveRun) -> None:
     """Bind the ports to the source again, and disconnect volumes and shares from the destination."""
-    server = server_of(api, run)
+    server = get_server(api, run)
     bind_ports(api, server, server.network_info)
-    align_volumes(api, run)
+    sync_volumes(api, run)
     if _SHARE_ADDRESS in run.notes:
-        revoke_shares(api, run, _shares_at_destination(api, run), kept=run.state.source_shares)
+        revoke_shares(api, run, _get_destination_shares(api, run), kept=run.state.source_shares)
         run.note(_SHARE_ADDRESS, None)
 
 
-def server_at_destination(api: ApiContext, run: MoveRun) -> Server:
+def build_destination_server(api: ApiContext, run: MoveRun) -> Server:
     """Return the server as it will be after the move: with the destination's host, flavor and port resources."""
-    server, destination = server_of(api, run), destination_of(run)
-    vifs = [_with_resources(vif, destination.ports.get(vif["id"], {})) for vif in server.network_info]
+    server, destination = get_server(api, run), get_destination(run)
+    vifs = [_set_resources(vif, destination.ports.get(vif["id"], {})) for vif in server.network_info]
     return replace(server, network_info=vifs, **destination.columns)
 
 
-def _with_resources(vif: Vif, port: Vif) -> Vif:
+def _set_resources(vif: Vif, port: Vif) -> Vif:
     profile = {key: value for key, value in vif.get("profile", {}).items() if key != "allocation"}
     if port:
         profile["allocation"] = port["allocation"]
@@ -74,27 +74,27 @@ def _with_resources(vif: Vif, port: Vif) -> Vif:
 def attach_volumes(api: ApiContext, run: MoveRun, server: Server) -> tuple[BlockDevice, ...]:
     """Attach the volumes to `server.host`, or only reserve them if it is None. Returns the updated block devices."""
     devices = block_devices.list_for_server(api.cells.database(run.database), run.subject)
-    if destination_of(run).flavor.swap != source_of(run).flavor.swap:
-        devices = boot_devices.replace_swap(devices, destination_of(run).flavor.swap)
-    if server.host == source_host(run):  # the volume service refuses a second attachment to the same host
+    if get_destination(run).flavor.swap != get_source(run).flavor.swap:
+        devices = boot_devices.replace_swap(devices, get_destination(run).flavor.swap)
+    if server.host == get_source_host(run):  # the volume service refuses a second attachment to the same host
         return tuple(devices)
-    align_volumes(api, run)  # an earlier call may have left attachments
+    sync_volumes(api, run)  # an earlier call may have left attachments
     return tuple(_attach(api, run, server, device) if device.volume_id else device for device in devices)
 
 
 def _attach(api: ApiContext, run: MoveRun, server: Server, device: BlockDevice) -> BlockDevice:
     attachment = disks.attach(api, run.ctx, server, device.volume_id or "", device.device_name, may_exist=False)
-    return replace(device, attachment_id=attachment["id"], connection_info=disks.connection_text(attachment))
+    return replace(device, attachment_id=attachment["id"], connection_info=disks.dump_connection_info(attachment))
 
 
-def _shares_at_destination(api: ApiContext, run: MoveRun) -> tuple[ServerShare, ...]:
+def _get_destination_shares(api: ApiContext, run: MoveRun) -> tuple[ServerShare, ...]:
     """Return the server's shares with the access rules that the destination needs.
 
     NFS grants access to a host's address. CEPHFS grants it to a user, which moves with the server.
     """
-    shares, host = run.state.source_shares, destination_host(run)
+    shares, host = run.state.source_shares, get_destination_host(run)
     if shares and host and _SHARE_ADDRESS not in run.notes:
-        run.note(_SHARE_ADDRESS, share_access.address_of(api, run.ctx, host))
+        run.note(_SHARE_ADDRESS, share_access.get_host_address(api, run.ctx, host))
     return tuple(
         replace(share, access_to=run.notes.get(_SHARE_ADDRESS)) if share.share_proto == "NFS" else share
         for share in shares
@@ -112,8 +112,8 @@ def revoke_shares(
 
 CONNECT: Final[MoveStep] = Step(
     "connect",
-    compensated(guests.until_agent_answers(connect, destination_host)),
-    compensated(disconnect),
+    sync_if_fenced(guests.retry_while_unreachable(connect, get_destination_host)),
+    sync_if_fenced(disconnect),
     why="No guest runs while ports, volumes and shares change their host. The undo keeps the source's attachments.",
     tries=TRIES,
 )

@@ -31,13 +31,13 @@ from kilonova.workflows.engine.step import (
 from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connections import CONNECT
 from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
-from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host
-from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, record, source_host
-from kilonova.workflows.moves.sync_services import align_volumes, compensated, hold_hosts
-from kilonova.workflows.rebuild import on_host
+from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
+from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host, get_source_host, update_migration
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced, sync_volumes
+from kilonova.workflows.rebuild import mark_rebuild_start
 
 _DETACHED = "source_detached"  # note
-_CHECK_EACH_S = 5.0  # a host that has just died looks alive until its last heartbeat is old enough
+_POLL_INTERVAL_S = 5.0  # a host that has just died looks alive until its last heartbeat is old enough
 
 
 @declare
@@ -47,7 +47,7 @@ def evacuate() -> Workflow[Move, MoveState]:
         replace(SETTLE, notifies=("evacuate",)),
         Step("check", check_host, NOTHING, why="A live migration may have saved the guest meanwhile.", tries=TRIES),
         SCHEDULE,
-        on_host(
+        mark_rebuild_start(
             Step(
                 "fence",
                 fence,
@@ -56,7 +56,7 @@ def evacuate() -> Workflow[Move, MoveState]:
                 tries=TRIES,
             )
         ),
-        on_each_host(
+        try_on_each_host(
             ACCELERATORS,
             replace(CONNECT, task_state="rebuild_block_device_mapping"),
             replace(SPAWN, task_state="rebuild_spawning"),
@@ -65,22 +65,22 @@ def evacuate() -> Workflow[Move, MoveState]:
         SWITCH,
         replace(
             RUN,
-            do=run_alone,
+            do=detach_source_and_run,
             why="The old host may only be cut off and still write, so it loses the volumes before the new guest runs.",
             tries=10,
         ),
         Step(
             "release",
-            compensated(release),
+            sync_if_fenced(release),
             NOTHING,
             why="The old host loses the shares, and the server no longer counts there.",
             tries=10,
         ),
     )
-    return Workflow("evacuate", Move, MoveState, steps, "switch", evacuated, not_evacuated, evacuated_with_error)
+    return Workflow("evacuate", Move, MoveState, steps, "switch", on_done, on_failed, on_error)
 
 
-class LeftAlready(Conflict):
+class AlreadyMigrated(Conflict):
     """A live migration moved the server off the failed host while the evacuation was waiting for it."""
 
     code, message = "left_already", "The server has left the host that is down, and needs no evacuation."
@@ -90,15 +90,15 @@ def check_host(api: ApiContext, run: MoveRun) -> None:
     """Raise AlreadyMigrated if the server is no longer on the host that is being evacuated."""
     with api.cells.database(run.database).read() as connection:
         migration = migrations.get(connection, run.params.migration)
-    if migration is not None and migration.source_compute != source_host(run):
-        raise LeftAlready
+    if migration is not None and migration.source_compute != get_source_host(run):
+        raise AlreadyMigrated
 
 
-def _off(_api: ApiContext, _run: MoveRun, ticket: Ticket) -> Power:
+def _build_power_off_request(_api: ApiContext, _run: MoveRun, ticket: Ticket) -> Power:
     return Power(ticket, "shutdown", timeout=0, if_there=True)
 
 
-_SWITCH_OFF = command(guest_power, build=_off, host=source_host)
+_SWITCH_OFF = command(guest_power, build=_build_power_off_request, host=get_source_host)
 
 
 def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
@@ -106,18 +106,18 @@ def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
     Raises CommandFailed if the agent fails to power it off.
     """
-    agent = hosts.get_agent_uncached(api, source_host(run) or "")
+    agent = hosts.get_agent_uncached(api, get_source_host(run) or "")
     outcome = _SWITCH_OFF(api, run) if agent is not None and agent.alive else None
     if isinstance(outcome, Parked):
-        return Parked(outcome.waits, _CHECK_EACH_S)
+        return Parked(outcome.waits, _POLL_INTERVAL_S)
     finish_on_destination.release_source_accelerators(api, run)
-    return Done(write=record(run, status="pre-migrating"))
+    return Done(write=update_migration(run, status="pre-migrating"))
 
 
-def run_alone(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
+def detach_source_and_run(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Delete the old host's volume attachments, then let the new guest run."""
     if _DETACHED not in run.notes and any(disk.volume_id for disk in run.state.source_disks):
-        align_volumes(api, run)
+        sync_volumes(api, run)
         run.note(_DETACHED, True)
     return RUN.do(api, run)
 
@@ -126,27 +126,29 @@ def release(api: ApiContext, run: MoveRun) -> None:
     """Release the server's volumes, shares, allocation and server group reservation on the old host."""
     finish_on_destination.disconnect_source(api, run)
     api.placement.delete_allocations(run.params.migration)
-    hold_hosts(api, run.state.group, run.subject, destination_host(run))
+    set_group_hosts(api, run.state.group, run.subject, get_destination_host(run))
 
 
-def evacuated(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
+def on_done(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
     """Set the server to ACTIVE or STOPPED on its new host, and mark the migration as done."""
-    values = finish_on_destination.state_after(run, failure) | {"launched_at": clock.utcnow()}
-    return finish_on_destination.end_task(api, run, values, record(run, status="done"))
+    values = finish_on_destination.get_final_state(run, failure) | {"launched_at": clock.utcnow()}
+    return finish_on_destination.end_task(api, run, values, update_migration(run, status="done"))
 
 
-def evacuated_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
+def on_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Finish an evacuation that failed after the host switch. The server is in ERROR if its guest does not run."""
     finish_on_destination.try_once(api, run, release)
-    return evacuated(api, run, failure)
+    return on_done(api, run, failure)
 
 
-def not_evacuated(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Set the server to ERROR after a failed evacuation, so that it can be evacuated again.
 
     The server keeps its state if the evacuation was cancelled or unnecessary, or a forced host could not be claimed.
     """
     unscheduled = not run.state.selections
-    keeps_state = failure.code in ("cancelled", LeftAlready.code) or (unscheduled and run.params.forced)
+    keeps_state = failure.code in ("cancelled", AlreadyMigrated.code) or (unscheduled and run.params.forced)
     values = {} if keeps_state else {"vm_state": states.ERROR}
-    return finish_on_destination.end_task(api, run, values, record(run, status="error" if unscheduled else "failed"))
+    return finish_on_destination.end_task(
+        api, run, values, update_migration(run, status="error" if unscheduled else "failed")
+    )

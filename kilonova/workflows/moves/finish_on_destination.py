@@ -24,93 +24,93 @@ from kilonova.db.queries import block_devices, console_tokens, servers, shares
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.advance import Cancelled
 from kilonova.workflows.engine.step import NOTHING, TRIES, AnyRun, Done, Failure, Outcome, Step, StepFunction, Write
-from kilonova.workflows.moves.connections import revoke_shares, server_at_destination
+from kilonova.workflows.moves.connections import build_destination_server, revoke_shares
 from kilonova.workflows.moves.state import (
     MoveRun,
     MoveState,
     MoveStep,
-    destination_host,
-    destination_of,
-    selection_of,
-    source_of,
+    get_destination,
+    get_destination_host,
+    get_selection,
+    get_source,
 )
-from kilonova.workflows.moves.sync_services import align_volumes, compensated
+from kilonova.workflows.moves.sync_services import sync_if_fenced, sync_volumes
 from kilonova.workflows.steps import accelerators, disks, guests, vif_plugging
-from kilonova.workflows.steps.guest_spec import guest_of, server_of, with_root_image
-from kilonova.workflows.steps.preempt import overridden
+from kilonova.workflows.steps.guest_spec import build_guest, get_server, with_root_image
+from kilonova.workflows.steps.preempt import is_overridden
 
 LOG = logging.getLogger(__name__)
 
-_OF_BINDING: Final = ("vnic_type", "vif_type", "details", "profile", "resources", "active", "network")
+_BINDING_KEYS: Final = ("vnic_type", "vif_type", "details", "profile", "resources", "active", "network")
 """The keys of a vif that depend on the host, or that are refreshed when a guest starts."""
 
 
 # -- the guest at the destination ------------------------------------------------------------------------------------
 
 
-def disks_at_destination(run: MoveRun) -> tuple[Disk, ...]:
+def get_destination_disks(run: MoveRun) -> tuple[Disk, ...]:
     """Return the guest's disks with the connections of the destination."""
-    return tuple(disks.disk_of(device) for device in run.state.devices)
+    return tuple(disks.to_disk(device) for device in run.state.devices)
 
 
-def guest_at_destination(api: ApiContext, run: MoveRun) -> GuestSpec:
+def build_destination_guest(api: ApiContext, run: MoveRun) -> GuestSpec:
     """Return the guest with the flavor and the connections that it has at the destination."""
     extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
-    extra = msgspec.structs.replace(extra, pci_requests=destination_of(run).pci_requests)
+    extra = msgspec.structs.replace(extra, pci_requests=get_destination(run).pci_requests)
     password = api.passwords.open(run.params.sealed_password) if run.params.sealed_password else None
-    guest = guest_of(server_at_destination(api, run), extra, run.state.vifs, disks_at_destination(run), password)
+    guest = build_guest(build_destination_server(api, run), extra, run.state.vifs, get_destination_disks(run), password)
     return msgspec.structs.replace(guest, accelerators=run.state.arqs, shares=run.state.mounts)
 
 
-def device_providers(run: MoveRun, guest: GuestSpec) -> dict[str, list[str]]:
+def get_device_providers(run: MoveRun, guest: GuestSpec) -> dict[str, list[str]]:
     """Return the providers that were claimed for each of the guest's requests for PCI devices."""
-    mappings = json.loads(selection_of(run).allocation_request).get("mappings") or {}
+    mappings = json.loads(get_selection(run).allocation_request).get("mappings") or {}
     return providers_of(guest.pci_requests, mappings) if guest.pci_requests else {}
 
 
-def keep_topology(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+def store_topology(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
     """Store the guest's NUMA topology, as reported by the destination, in the workflow's state."""
     return Done(MoveState(numa_topology=result.get("numa_topology")))
 
 
-def _spawn(api: ApiContext, run: MoveRun, ticket: Ticket) -> Spawn:
-    guest = guest_at_destination(api, run)
+def _build_spawn_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Spawn:
+    guest = build_destination_guest(api, run)
     if run.params.root_image:
         guest = with_root_image(guest, Image(run.params.root_image, guest.image.properties))
-    return Spawn(ticket, guest, True, selection_of(run).limits, device_providers(run, guest), replace=True)
+    return Spawn(ticket, guest, True, get_selection(run).limits, get_device_providers(run, guest), replace=True)
 
 
-def _destroy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
-    return Destroy(ticket, disks_at_destination(run))
+def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
+    return Destroy(ticket, get_destination_disks(run))
 
 
-def _run_or_stop(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
+def _build_power_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
     return Power(ticket, "shutdown", timeout=0) if run.params.stopped else Power(ticket, "running")
 
 
-def _device_profile(run: MoveRun) -> str | None:
-    return get_profile_name(source_of(run).flavor.extra_specs)
+def _get_device_profile(run: MoveRun) -> str | None:
+    return get_profile_name(get_source(run).flavor.extra_specs)
 
 
 def _bind_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
-    profile = _device_profile(run)
+    profile = _get_device_profile(run)
     if profile is None:
         return None
-    return accelerators.bind(api, run, profile, server_of(api, run).project_id, selection_of(run))
+    return accelerators.bind(api, run, profile, get_server(api, run).project_id, get_selection(run))
 
 
 def _release_accelerators(api: ApiContext, run: MoveRun) -> Outcome[Any]:
-    profile = _device_profile(run)
+    profile = _get_device_profile(run)
     return None if profile is None else accelerators.release(api, run, profile)
 
 
 def release_source_accelerators(api: ApiContext, run: MoveRun) -> None:
     """Release the accelerators that the server has had on its source."""
-    if _device_profile(run) is not None:
+    if _get_device_profile(run) is not None:
         accelerators.delete_bound(api, run.subject)
 
 
-def _awaited_vifs(run: MoveRun) -> tuple[dict[str, Any], ...]:
+def _get_awaited_vifs(run: MoveRun) -> tuple[dict[str, Any], ...]:
     return () if run.params.stopped else run.state.vifs
 
 
@@ -121,7 +121,7 @@ def switch(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """Write the destination into the server's rows. Fails with Cancelled if a later action has overridden the move."""
 
     def write(connection: Connection) -> None:
-        if overridden(api, run, connection):  # that action relies on the server's current host
+        if is_overridden(api, run, connection):  # that action relies on the server's current host
             raise Cancelled
         write_destination(connection, run)
 
@@ -130,16 +130,16 @@ def switch(api: ApiContext, run: MoveRun) -> Done[MoveState]:
 
 def write_destination(connection: Connection, run: MoveRun) -> None:
     """Store the destination's host, flavor and connections in the server's rows. The server must be locked."""
-    destination, server = destination_of(run), servers.read(connection, run.subject)
+    destination, server = get_destination(run), servers.read(connection, run.subject)
     if server is None:
         return
-    bound = {vif["id"]: {key: vif[key] for key in _OF_BINDING} for vif in run.state.vifs}
+    bound = {vif["id"]: {key: vif[key] for key in _BINDING_KEYS} for vif in run.state.vifs}
     vifs = [vif | bound.get(vif["id"], {}) for vif in server.network_info]
     servers.update(connection, run.subject, destination.columns | {"network_info": vifs})
     topology = run.state.numa_topology or destination.numa_topology
-    if topology != source_of(run).numa_topology:
+    if topology != get_source(run).numa_topology:
         servers.set_topology(connection, run.subject, topology)
-    if destination.pci_requests != source_of(run).pci_requests:
+    if destination.pci_requests != get_source(run).pci_requests:
         servers.update_extra(connection, run.subject, {"pci_requests": destination.pci_requests})
     _write_devices(connection, run)
     for share in run.state.shares:
@@ -161,11 +161,11 @@ def _write_devices(connection: Connection, run: MoveRun) -> None:
 
 def disconnect_source(api: ApiContext, run: MoveRun) -> None:
     """Disconnect volumes and shares from the host that the server has left."""
-    align_volumes(api, run)
+    sync_volumes(api, run)
     revoke_shares(api, run, run.state.source_shares, kept=run.state.shares)
 
 
-def state_after(run: MoveRun, failure: Failure | None = None) -> dict[str, Any]:
+def get_final_state(run: MoveRun, failure: Failure | None = None) -> dict[str, Any]:
     """Return the server's vm_state and power_state at the end of a move.
 
     failure: the failure of a step after `switch`, if any.
@@ -185,7 +185,7 @@ def end_task(api: ApiContext, run: AnyRun, values: dict[str, Any], *more: Write)
     """
 
     def write(connection: Connection) -> None:
-        task = {} if overridden(api, run, connection) else {"task_state": None}
+        task = {} if is_overridden(api, run, connection) else {"task_state": None}
         servers.update(connection, run.subject, values | task | {"progress": 0})
         for extra_write in more:
             extra_write(connection)
@@ -199,7 +199,7 @@ def end_task(api: ApiContext, run: AnyRun, values: dict[str, Any], *more: Write)
 def try_once(api: ApiContext, run: MoveRun, step_function: StepFunction[Any, Any]) -> None:
     """Call a failed or skipped step function once, logging any error. Reconcilers finish its work later."""
     try:
-        compensated(step_function)(api, run)
+        sync_if_fenced(step_function)(api, run)
     except KilonovaError as error:
         LOG.warning("%s of server %s leaves work to the reconcilers: %s", run.name, run.subject, error.text)
 
@@ -212,21 +212,23 @@ ACCELERATORS: Final[MoveStep] = Step(
     _release_accelerators,
     why="Devices are bound to the provider that the claim has chosen.",
     tries=TRIES,
-    at_once=lambda _api, run: Done() if _device_profile(run) is None else None,
+    at_once=lambda _api, run: Done() if _get_device_profile(run) is None else None,
 )
 SPAWN: Final[MoveStep] = Step(
     "spawn",
-    guests.host_command(guest_spawn, _spawn, destination_host, guests.try_another_host, done=keep_topology),
-    guests.host_command(guest_destroy, _destroy, destination_host, guests.leave_guest),
+    guests.build_command_step(
+        guest_spawn, _build_spawn_request, get_destination_host, guests.try_another_host, done=store_topology
+    ),
+    guests.build_command_step(guest_destroy, _build_destroy_request, get_destination_host, guests.leave_guest),
     why="The guest starts paused, in the place of any guest that the server has left on this host earlier.",
 )
 PLUG: Final[MoveStep] = Step(
     "plug",
-    vif_plugging.until_plugged(_awaited_vifs, lambda _api, _run: None),
+    vif_plugging.wait_until_plugged(_get_awaited_vifs, lambda _api, _run: None),
     NOTHING,
     why="Waits until the network service says that the interfaces work at the destination.",
     tries=TRIES,
-    at_once=lambda api, run: None if vif_plugging.starts_paused(api, _awaited_vifs(run)) else Done(),
+    at_once=lambda api, run: None if vif_plugging.should_start_paused(api, _get_awaited_vifs(run)) else Done(),
 )
 SWITCH: Final[MoveStep] = Step(
     "switch",
@@ -237,7 +239,7 @@ SWITCH: Final[MoveStep] = Step(
 )
 RUN: Final[MoveStep] = Step(
     "run",
-    guests.host_command(guest_power, _run_or_stop, destination_host, guests.fail),
+    guests.build_command_step(guest_power, _build_power_request, get_destination_host, guests.fail),
     NOTHING,
     why="Only now that the server is on this host may its guest run. That of a stopped server is off.",
 )

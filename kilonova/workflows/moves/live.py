@@ -16,10 +16,10 @@ from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.state_machine import CANCELLED
 from kilonova.workflows.engine.step import NOTHING, TRIES, Failure, Outcome, Step, Workflow, Write, declare
 from kilonova.workflows.moves import finish_on_destination, live_connections, live_guest
-from kilonova.workflows.moves.live_guest import GuestLost, has_left
-from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host, unschedule
-from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, destination_host, record
-from kilonova.workflows.moves.sync_services import compensated, hold_hosts
+from kilonova.workflows.moves.live_guest import GuestLost, has_moved
+from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host, unschedule
+from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, get_destination_host, update_migration
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
 from kilonova.workflows.steps import guests, vif_plugging
 
 
@@ -28,12 +28,12 @@ def live_migration() -> Workflow[Move, MoveState]:
     """Move a running guest to another host. After a failure the server is on whichever host has the guest."""
     steps = (
         SETTLE,
-        replace(SCHEDULE, undo=compensated(release_other_host)),
+        replace(SCHEDULE, undo=sync_if_fenced(release_other_host)),
         Step("describe", live_guest.describe, NOTHING, why="A destination must know the CPU and the disk files."),
-        on_each_host(*_preparations()),
+        try_on_each_host(*_build_preparation_steps()),
         Step(
             "plug",
-            compensated(plug),
+            sync_if_fenced(plug),
             NOTHING,
             why="The network service prepares the interfaces on the destination. The undo of `connect` ends that.",
             tries=TRIES,
@@ -65,21 +65,23 @@ def live_migration() -> Workflow[Move, MoveState]:
         ),
         Step(
             "release",
-            compensated(release),
+            sync_if_fenced(release),
             NOTHING,
             why="The source loses its bindings and attachments, and the migration its allocations.",
             tries=10,
         ),
     )
-    return Workflow("live_migration", Move, MoveState, steps, on_done=ended, on_failed=ended, notifies=_notified)
+    return Workflow(
+        "live_migration", Move, MoveState, steps, on_done=on_end, on_failed=on_end, notifies=_list_notifications
+    )
 
 
-def _preparations() -> tuple[MoveStep, ...]:
+def _build_preparation_steps() -> tuple[MoveStep, ...]:
     return (
         Step(
             "connect",
-            compensated(guests.until_agent_answers(live_connections.connect, destination_host)),
-            compensated(live_connections.disconnect_other_host),
+            sync_if_fenced(guests.retry_while_unreachable(live_connections.connect, get_destination_host)),
+            sync_if_fenced(live_connections.disconnect_other_host),
             why="The destination gets inactive port bindings and its own volume attachments. The source keeps its own.",
             tries=TRIES,
         ),
@@ -106,7 +108,7 @@ def plug(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     Raises VifsNotPlugged if the events do not arrive.
     """
     live_connections.announce(api, run)
-    wait = vif_plugging.until_plugged(live_connections.awaited_vifs, lambda _api, _run: None)
+    wait = vif_plugging.wait_until_plugged(live_connections.get_awaited_vifs, lambda _api, _run: None)
     return wait(api, run) if api.settings.live_migration_wait_for_vif_plug else None
 
 
@@ -118,16 +120,16 @@ def release(api: ApiContext, run: MoveRun) -> None:
 
 def release_other_host(api: ApiContext, run: MoveRun) -> None:
     """Release the allocation and the server group reservation on the host that does not have the guest."""
-    if has_left(run):
+    if has_moved(run):
         api.placement.delete_allocations(run.params.migration)
-        hold_hosts(api, run.state.group, run.subject, destination_host(run))
+        set_group_hosts(api, run.state.group, run.subject, get_destination_host(run))
     else:
         unschedule(api, run)
 
 
-def ended(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
+def on_end(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
     """Record the result of the migration. The server keeps its vm_state, or goes to ERROR if its guest may be lost."""
-    values, code = live_guest.state_after(run), failure.code if failure else ""
+    values, code = live_guest.get_final_state(run), failure.code if failure else ""
     lost = "vm_state" in values
 
     def explain(connection: Connection) -> None:
@@ -135,24 +137,27 @@ def ended(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Writ
             servers.add_fault(connection, run.subject, 500, GuestLost.message, "", None)
 
     return finish_on_destination.end_task(
-        api, run, values, record(run, status="error" if lost else _status(run, code)), explain
+        api, run, values, update_migration(run, status="error" if lost else _get_migration_status(run, code)), explain
     )
 
 
-def _status(run: MoveRun, code: str) -> str:
-    if has_left(run):
+def _get_migration_status(run: MoveRun, code: str) -> str:
+    if has_moved(run):
         return "completed"
     if code in (CANCELLED, ABORTED):
         return "cancelled"
     return "error" if run.state.plan is None else "failed"
 
 
-def _notified(run: MoveRun) -> list[str]:
+def _list_notifications(run: MoveRun) -> list[str]:
     """Return the names of the final notifications, which depend on the outcome of the migration."""
     names = [
-        f"{control}.{phase}" for control in live_guest.STEERINGS if control in run.notes for phase in ("start", "end")
+        f"{control}.{phase}"
+        for control in live_guest.CONTROL_EVENTS
+        if control in run.notes
+        for phase in ("start", "end")
     ]
-    if has_left(run):
+    if has_moved(run):
         names.append("post.end")
     elif run.state.plan is not None:
         names += ("rollback.start", "rollback_dest.start", "rollback_dest.end", "rollback.end")

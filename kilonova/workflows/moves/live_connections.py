@@ -20,15 +20,15 @@ from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import Done
-from kilonova.workflows.moves.connections import attach_volumes, server_at_destination
-from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, source_host
-from kilonova.workflows.moves.sync_services import align_volumes, bind_ports, check_idle
-from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.moves.connections import attach_volumes, build_destination_server
+from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host, get_source_host
+from kilonova.workflows.moves.sync_services import bind_ports, check_idle, sync_volumes
+from kilonova.workflows.steps.guest_spec import get_server
 
 _AWAITED: Final = "awaited"  # key of a vif in the state of the workflow
 
 
-class DestinationUnfit(Invalid):
+class DestinationUnsuitable(Invalid):
     """The guest cannot run on this destination host. The next alternate is tried."""
 
     code, message = "destination_unfit", "Migration pre-check error: {why}."
@@ -42,8 +42,8 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """
     _check_agents(api, run)
     _compare_hypervisors(api, run)
-    _align_if_fenced(api, run)
-    server = server_at_destination(api, run)
+    _sync_if_fenced(api, run)
+    server = build_destination_server(api, run)
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid)} if server.network_info else {}
     vifs = tuple(_prepare_port(api, server, vif, ports.get(vif["id"])) for vif in server.network_info)
     return Done(MoveState(vifs=vifs, devices=attach_volumes(api, run, server)))
@@ -56,10 +56,10 @@ def announce(api: ApiContext, run: MoveRun) -> None:
     """
     for port in api.network.list_ports(id=[vif["id"] for vif in run.state.vifs], device_id=run.subject):
         with suppress(PortNotFound):
-            port_binding.announce_migration(api, port, destination_host(run) or "")
+            port_binding.announce_migration(api, port, get_destination_host(run) or "")
 
 
-def awaited_vifs(run: MoveRun) -> list[Vif]:
+def get_awaited_vifs(run: MoveRun) -> list[Vif]:
     """Return the interfaces for which the network service will send network-vif-plugged on the destination."""
     return [vif | {"active": False} for vif in run.state.vifs if vif.get(_AWAITED)]
 
@@ -67,20 +67,22 @@ def awaited_vifs(run: MoveRun) -> list[Vif]:
 def _check_agents(api: ApiContext, run: MoveRun) -> None:
     if run.epoch == 1:  # after a restart the first heartbeats may be late, and the commands wait for them
         source, destination = (
-            hosts.get_agent_uncached(api, host or "") for host in (source_host(run), destination_host(run))
+            hosts.get_agent_uncached(api, host or "") for host in (get_source_host(run), get_destination_host(run))
         )
         if source is None or not source.up:
             raise HostDown(server=run.subject)
         if destination is None or not destination.up:
-            raise DestinationUnfit(why="the compute service of the destination is down")
+            raise DestinationUnsuitable(why="the compute service of the destination is down")
 
 
 def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
-    source, destination = (hosts.get_node(api, host or "") for host in (source_host(run), destination_host(run)))
+    source, destination = (
+        hosts.get_node(api, host or "") for host in (get_source_host(run), get_destination_host(run))
+    )
     if source is None or destination is None or destination.hypervisor_type != source.hypervisor_type:
-        raise DestinationUnfit(why="the destination has another type of hypervisor")
+        raise DestinationUnsuitable(why="the destination has another type of hypervisor")
     if destination.hypervisor_version < source.hypervisor_version:
-        raise DestinationUnfit(why="the destination has an older hypervisor")
+        raise DestinationUnsuitable(why="the destination has an older hypervisor")
 
 
 def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any] | None) -> Vif:
@@ -95,39 +97,39 @@ def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any
     except PortNotFound:
         return port_binding.refresh_vif(vif, None)
     except BindingRefused as error:
-        raise DestinationUnfit(why=f"Neutron cannot bind port {vif['id']} on the destination") from error
+        raise DestinationUnsuitable(why=f"Neutron cannot bind port {vif['id']} on the destination") from error
     return vif | {"vif_type": binding["vif_type"], "details": binding["vif_details"], _AWAITED: port["admin_state_up"]}
 
 
 def activate(api: ApiContext, run: MoveRun) -> None:
     """Activate the ports' bindings on the destination, which redirects their traffic."""
-    _align_if_fenced(api, run)
+    _sync_if_fenced(api, run)
     for vif in run.state.vifs:
         with suppress(PortNotFound):
-            api.network.activate_binding(vif["id"], destination_host(run) or "")
+            api.network.activate_binding(vif["id"], get_destination_host(run) or "")
 
 
 def disconnect_other_host(api: ApiContext, run: MoveRun) -> None:
     """Remove port bindings and volume attachments from every host but the one in the server's row."""
-    _align_if_fenced(api, run)
-    server = server_of(api, run)
-    _align_bindings(api, server)
+    _sync_if_fenced(api, run)
+    server = get_server(api, run)
+    _sync_bindings(api, server)
     bind_ports(api, server, server.network_info)  # updates device_owner's zone, and clears migrating_to
-    align_volumes(api, run)
+    sync_volumes(api, run)
 
 
-def _align_bindings(api: ApiContext, server: Server) -> None:
+def _sync_bindings(api: ApiContext, server: Server) -> None:
     for vif in server.network_info:
         with suppress(PortNotFound):
             port_binding.sync_bindings(api, server, vif["id"])
 
 
-def _align_if_fenced(api: ApiContext, run: MoveRun) -> None:
-    run.on_fenced(partial(_align_afterwards, api, run), at_end=True)
+def _sync_if_fenced(api: ApiContext, run: MoveRun) -> None:
+    run.on_fenced(partial(_sync_after_end, api, run), at_end=True)
 
 
-def _align_afterwards(api: ApiContext, run: MoveRun) -> None:
+def _sync_after_end(api: ApiContext, run: MoveRun) -> None:
     check_idle(api, run)
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is not None:
-        _align_bindings(api, server)
+        _sync_bindings(api, server)

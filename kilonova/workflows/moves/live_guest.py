@@ -24,20 +24,27 @@ from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.advance import Cancelled
 from kilonova.workflows.engine.step import CommandFailed, Done, Outcome, Parked
 from kilonova.workflows.moves import finish_on_destination, live_connections
-from kilonova.workflows.moves.state import MoveRun, MoveState, destination_host, record, selection_of, source_host
+from kilonova.workflows.moves.state import (
+    MoveRun,
+    MoveState,
+    get_destination_host,
+    get_selection,
+    get_source_host,
+    update_migration,
+)
 from kilonova.workflows.steps import guests
 
 # Keys of notes. Notes are used because undo functions also set them, and cannot change the workflow's state.
-_LEFT: Final = "left"  # the source's last Progress
-_LANDED: Final = "landed"  # the guest's power state on the destination
-_SILENT: Final = "source_silent"  # the source has not reported how the migration ended
+_MOVED_NOTE: Final = "left"  # the source's last Progress
+_POWER_STATE_NOTE: Final = "landed"  # the guest's power state on the destination
+_SOURCE_UNREACHABLE_NOTE: Final = "source_silent"  # the source has not reported how the migration ended
 
-STEERINGS: Final[tuple[Steering, ...]] = ("abort", "force_complete")
+CONTROL_EVENTS: Final[tuple[Steering, ...]] = ("abort", "force_complete")
 """Control events from the API, in order of precedence. Like `live.POST_COPY`, each is stored as a note."""
 
-_NO_VERDICT: Final = ("agent_down", "no_agent", "internal")
-_ON: Final = (states.RUNNING, states.POWER_PAUSED)
-_STEER_EACH_S: Final = 2.0
+_UNKNOWN_RESULT_CODES: Final = ("agent_down", "no_agent", "internal")
+_LIVE_POWER_STATES: Final = (states.RUNNING, states.POWER_PAUSED)
+_CONTROL_INTERVAL_S: Final = 2.0
 
 
 class GuestLost(KilonovaError):
@@ -47,20 +54,20 @@ class GuestLost(KilonovaError):
     message = "The guest was lost during its live migration. Start it again with a hard reboot."
 
 
-def has_left(run: MoveRun) -> bool:
+def has_moved(run: MoveRun) -> bool:
     """Return whether the guest has moved to the destination."""
-    return _LEFT in run.notes
+    return _MOVED_NOTE in run.notes
 
 
-def state_after(run: MoveRun) -> dict[str, Any]:
+def get_final_state(run: MoveRun) -> dict[str, Any]:
     """Return the server's column values at the end of the migration: ERROR unless a host is known to run the guest."""
-    if not has_left(run):
-        return {"vm_state": states.ERROR} if _SILENT in run.notes else {}
-    power = run.notes.get(_LANDED, states.NOSTATE)
-    return {"power_state": power} | ({} if power in _ON else {"vm_state": states.ERROR})
+    if not has_moved(run):
+        return {"vm_state": states.ERROR} if _SOURCE_UNREACHABLE_NOTE in run.notes else {}
+    power = run.notes.get(_POWER_STATE_NOTE, states.NOSTATE)
+    return {"power_state": power} | ({} if power in _LIVE_POWER_STATES else {"vm_state": states.ERROR})
 
 
-class _WithTicket:
+class _RunProxy:
     """A proxy of a run that derives its command id from another step name."""
 
     def __init__(self, run: MoveRun, step: str) -> None:
@@ -76,35 +83,41 @@ class _WithTicket:
 # -- before the guest is sent ----------------------------------------------------------------------------------------
 
 
-def _describe(_api: ApiContext, _run: MoveRun, ticket: Ticket) -> live.Describe:
+def _build_describe_request(_api: ApiContext, _run: MoveRun, ticket: Ticket) -> live.Describe:
     return live.Describe(ticket)
 
 
-def _described(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+def _store_description(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
     return Done(MoveState(description=result))
 
 
-def _offer(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Offer:
-    guest = finish_on_destination.guest_at_destination(api, run)
-    claimed = (selection_of(run).limits, finish_on_destination.device_providers(run, guest))
+def _build_prepare_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Offer:
+    guest = finish_on_destination.build_destination_guest(api, run)
+    claimed = (get_selection(run).limits, finish_on_destination.get_device_providers(run, guest))
     return live.Offer(ticket, run.params.migration, guest, *claimed, run.state.description)
 
 
-def _offered(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+def _store_preparation(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
     return Done(MoveState(offer=result["offer"], numa_topology=result["numa_topology"] or None))
 
 
-def _check(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Check:
+def _build_check_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Check:
     return live.Check(ticket, run.params.migration, run.state.offer, run.params.block)
 
 
-def _checked(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    return Done(MoveState(plan=msgspec.convert(result, Plan)), record(run, status="preparing"))
+def _store_plan(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+    return Done(MoveState(plan=msgspec.convert(result, Plan)), update_migration(run, status="preparing"))
 
 
-describe: Final = guests.host_command(live.guest_describe, _describe, source_host, guests.fail, done=_described)
-offer: Final = guests.host_command(live.guest_offer, _offer, destination_host, guests.try_another_host, done=_offered)
-check: Final = guests.host_command(live.guest_check, _check, source_host, guests.fail, done=_checked)
+describe: Final = guests.build_command_step(
+    live.guest_describe, _build_describe_request, get_source_host, guests.fail, done=_store_description
+)
+offer: Final = guests.build_command_step(
+    live.guest_offer, _build_prepare_request, get_destination_host, guests.try_another_host, done=_store_preparation
+)
+check: Final = guests.build_command_step(
+    live.guest_check, _build_check_request, get_source_host, guests.fail, done=_store_plan
+)
 
 
 # -- while it is sent ------------------------------------------------------------------------------------------------
@@ -116,7 +129,7 @@ def migrate(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     Raises CommandFailed if the migration fails, and Cancelled after an abort.
     """
     try:
-        return _follow(api, run)
+        return _monitor(api, run)
     except CommandFailed as error:
         if error.error_code == live.ABORTED and "abort" in run.notes:
             raise Cancelled from error
@@ -125,112 +138,121 @@ def migrate(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 def find_guest(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Abort the migration, and find out which host has the guest, asking the source first, then the destination."""
-    if _SILENT not in run.notes:
+    if _SOURCE_UNREACHABLE_NOTE not in run.notes:
         try:
-            return _follow(api, run)
+            return _monitor(api, run)
         except CommandFailed as error:
-            if error.error_code not in _NO_VERDICT:
+            if error.error_code not in _UNKNOWN_RESULT_CODES:
                 return None
-            run.note(_SILENT, True)
-    if has_left(run) or live.POST_COPY in run.notes:
-        return _left(api, run, {"phase": "left"})
+            run.note(_SOURCE_UNREACHABLE_NOTE, True)
+    if has_moved(run) or live.POST_COPY in run.notes:
+        return _switch_to_destination(api, run, {"phase": "left"})
     return _clear_destination(api, run)
 
 
-def _follow(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    if has_left(run):
-        return _left(api, run, run.notes[_LEFT])
-    events = [(name, run.params.migration) for name in (*STEERINGS, live.POST_COPY)]
+def _monitor(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
+    if has_moved(run):
+        return _switch_to_destination(api, run, run.notes[_MOVED_NOTE])
+    events = [(name, run.params.migration) for name in (*CONTROL_EVENTS, live.POST_COPY)]
     for name, key in events:
         if run.event(name, key) is not None and name not in run.notes:
             run.note(name, True)
     if live.POST_COPY in run.notes:
         finish_on_destination.try_once(api, run, live_connections.activate)
-    outcome = _send(api, _WithTicket(run, "migrate"))  # one command for do and undo, so there is one result
+    outcome = _send(api, _RunProxy(run, "migrate"))  # one command for do and undo, so there is one result
     if not isinstance(outcome, Parked):
         return outcome
-    control, agent = _steering(api, run), api.agent_of(source_host(run) or "")
+    control, agent = _get_control_request(api, run), api.agent_of(get_source_host(run) or "")
     if control is not None and agent is not None:
         with suppress(Unavailable):
-            order = live.Steer(source_host(run) or "", run.params.migration, control)
+            order = live.Steer(get_source_host(run) or "", run.params.migration, control)
             api.bus.cast(live.steer_migration, order, to=agent.agent, ctx=run.ctx)
-    return Parked((*outcome.waits, *events), _STEER_EACH_S if control else outcome.seconds)
+    return Parked((*outcome.waits, *events), _CONTROL_INTERVAL_S if control else outcome.seconds)
 
 
-def _steering(api: ApiContext, run: MoveRun) -> Steering | None:
+def _get_control_request(api: ApiContext, run: MoveRun) -> Steering | None:
     """Return the control request (abort or force_complete) to send to the source, or None.
 
     The migration is aborted if exactly one of the hosts is down. If both seem down, the control plane itself may have
     been unreachable.
     """
-    source, destination = (api.agent_of(host or "") for host in (source_host(run), destination_host(run)))
+    source, destination = (api.agent_of(host or "") for host in (get_source_host(run), get_destination_host(run)))
     if run.undoing or bool(source and source.up) != bool(destination and destination.up):
         return "abort"
-    return next((control for control in STEERINGS if control in run.notes), None)
+    return next((control for control in CONTROL_EVENTS if control in run.notes), None)
 
 
-def _migrate(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Migrate:
+def _build_migrate_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Migrate:
     assert run.state.plan is not None
-    return live.Migrate(ticket, run.state.plan, _steering(api, run))
+    return live.Migrate(ticket, run.state.plan, _get_control_request(api, run))
 
 
-def _left(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+def _switch_to_destination(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
     """Switch the ports and the server's row to the destination, even if a later action has overridden the move."""
-    if not has_left(run):
-        run.note(_LEFT, result)
+    if not has_moved(run):
+        run.note(_MOVED_NOTE, result)
     finish_on_destination.try_once(api, run, live_connections.activate)
 
     def write(connection: Connection) -> None:
         servers.lock(connection, run.subject)
         finish_on_destination.write_destination(connection, run)
-        record(run, status="post-migrating", **result.get("amounts", {}))(connection)
+        update_migration(run, status="post-migrating", **result.get("amounts", {}))(connection)
 
     return Done(write=write)
 
 
 # No timeout here: the agent enforces the migration's, and time in its queue is unlimited.
-_send: Final = guests.host_command(
-    live.guest_migrate, _migrate, source_host, guests.fail, done=_left, seconds=float("inf")
+_send: Final = guests.build_command_step(
+    live.guest_migrate,
+    _build_migrate_request,
+    get_source_host,
+    guests.fail,
+    done=_switch_to_destination,
+    seconds=float("inf"),
 )
 
 
 # -- afterwards ------------------------------------------------------------------------------------------------------
 
 
-def _land(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Land:
-    return live.Land(ticket, run.params.migration, msgspec.convert(run.notes[_LEFT], Progress).handover)
+def _build_post_migration_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Land:
+    return live.Land(ticket, run.params.migration, msgspec.convert(run.notes[_MOVED_NOTE], Progress).handover)
 
 
-def _landed(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    run.note(_LANDED, result["power_state"])
-    if result["power_state"] not in _ON:
+def _store_power_state(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+    run.note(_POWER_STATE_NOTE, result["power_state"])
+    if result["power_state"] not in _LIVE_POWER_STATES:
         raise GuestLost
     return Done()
 
 
-def _withdraw(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Withdraw:
+def _build_cleanup_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Withdraw:
     disks = (
-        run.state.source_disks if ticket.host == source_host(run) else finish_on_destination.disks_at_destination(run)
+        run.state.source_disks
+        if ticket.host == get_source_host(run)
+        else finish_on_destination.get_destination_disks(run)
     )
     return live.Withdraw(ticket, run.params.migration, disks)
 
 
-def _withdrawn(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    return Done() if result["withdrawn"] else _left(api, run, {"phase": "left"})
+def _on_cleanup_done(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+    return Done() if result["withdrawn"] else _switch_to_destination(api, run, {"phase": "left"})
 
 
-_clear: Final = partial(guests.host_command, live.guest_withdraw, _withdraw)
-_clear_destination: Final = _clear(destination_host, guests.leave_guest, done=_withdrawn)
-clear_source: Final = _clear(source_host, guests.leave_guest)
-land: Final = guests.host_command(live.guest_land, _land, destination_host, guests.fail, done=_landed)
+_clear: Final = partial(guests.build_command_step, live.guest_withdraw, _build_cleanup_request)
+_clear_destination: Final = _clear(get_destination_host, guests.leave_guest, done=_on_cleanup_done)
+clear_source: Final = _clear(get_source_host, guests.leave_guest)
+land: Final = guests.build_command_step(
+    live.guest_land, _build_post_migration_request, get_destination_host, guests.fail, done=_store_power_state
+)
 
 
 def clear_other_host(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Clean up the destination, or, if the guest has moved, finish the migration there and clean up the source."""
-    if not has_left(run):
+    if not has_moved(run):
         return _clear_destination(api, run)
-    if _LANDED not in run.notes:
+    if _POWER_STATE_NOTE not in run.notes:
         with suppress(CommandFailed, GuestLost):
-            if isinstance(outcome := land(api, _WithTicket(run, "land.late")), Parked):
+            if isinstance(outcome := land(api, _RunProxy(run, "land.late")), Parked):
                 return outcome
     return clear_source(api, run)

@@ -50,22 +50,22 @@ from kilonova.workflows.engine.step import (
 from kilonova.workflows.moves import allocations, finish_on_destination
 from kilonova.workflows.moves.connections import CONNECT
 from kilonova.workflows.moves.finish_on_destination import PLUG, RUN, SWITCH
-from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host
+from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
 from kilonova.workflows.moves.state import (
     MoveRun,
     MoveState,
-    destination_host,
-    destination_of,
-    record,
-    selection_of,
-    source_host,
-    source_of,
+    get_destination,
+    get_destination_host,
+    get_selection,
+    get_source,
+    get_source_host,
+    update_migration,
 )
-from kilonova.workflows.moves.sync_services import compensated, hold_hosts
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
 from kilonova.workflows.steps import guest_shares, guest_spec, guests
-from kilonova.workflows.steps.guest_spec import server_of
+from kilonova.workflows.steps.guest_spec import get_server
 
-_COPY_S = 24 * 3600.0  # large disks take hours, and an agent that is down is noticed within minutes
+_COPY_TIMEOUT_S = 24 * 3600.0  # large disks take hours, and an agent that is down is noticed within minutes
 
 
 @declare
@@ -77,21 +77,30 @@ def resize() -> Workflow[Move, MoveState]:
         replace(SCHEDULE, event="compute_prep_resize", notifies=("resize_prep.start",)),
         Step(
             "pack",
-            guests.host_command(guest_pack, _pack, source_host, guests.fail, done=_packed),
+            guests.build_command_step(
+                guest_pack, _build_migrate_disk_request, get_source_host, guests.fail, done=_store_disk_info
+            ),
             partial(restart_source, "original"),
             why="The guest shuts down when a host is claimed. The undo starts it again if it ran.",
             task_state="resize_migrating",
             event="compute_resize_instance",
             notifies=("resize_prep.end", "resize.start"),
         ),
-        on_each_host(
+        try_on_each_host(
             replace(CONNECT, task_state="resize_migrated"),
             Step(
                 "unpack",
-                guests.host_command(
-                    guest_unpack, _unpack, destination_host, guests.try_another_host, done=_unpacked, seconds=_COPY_S
+                guests.build_command_step(
+                    guest_unpack,
+                    _build_finish_request,
+                    get_destination_host,
+                    guests.try_another_host,
+                    done=_on_migration_finished,
+                    seconds=_COPY_TIMEOUT_S,
                 ),
-                guests.host_command(guest_discard, _discard_new_copy, destination_host, guests.leave_guest),
+                guests.build_command_step(
+                    guest_discard, _build_discard_new_request, get_destination_host, guests.leave_guest
+                ),
                 why="The destination claims CPUs and devices, and copies the disks. The undo keeps the original.",
                 task_state="resize_finish",
                 event="compute_finish_resize",
@@ -103,13 +112,13 @@ def resize() -> Workflow[Move, MoveState]:
         RUN,
         Step(
             "release",
-            compensated(finish_on_destination.disconnect_source),
+            sync_if_fenced(finish_on_destination.disconnect_source),
             NOTHING,
             why="The source loses volumes and shares. It keeps the original guest, and the room for it.",
             tries=10,
         ),
     )
-    return Workflow("resize", Move, MoveState, steps, "switch", resized, not_resized, resized_with_error)
+    return Workflow("resize", Move, MoveState, steps, "switch", on_resize_done, on_resize_failed, on_resize_error)
 
 
 @declare
@@ -119,15 +128,17 @@ def revert_resize() -> Workflow[Move, MoveState]:
         SETTLE,
         Step(
             "stop",
-            guests.host_command(guest_power, _stop, source_host, guests.fail),
+            guests.build_command_step(guest_power, _build_stop_request, get_source_host, guests.fail),
             partial(restart_source, "copy"),
             why="The copy must be off before the original gets the volumes. The undo starts it again if it ran.",
         ),
         replace(CONNECT, event="compute_finish_revert_resize"),
         Step(
             "activate",
-            guests.host_command(guest_activate, _activate_original, destination_host, guests.fail),
-            guests.host_command(guest_power, _stop_original, destination_host, guests.leave_guest),
+            guests.build_command_step(guest_activate, _build_activate_request, get_destination_host, guests.fail),
+            guests.build_command_step(
+                guest_power, _build_stop_original_request, get_destination_host, guests.leave_guest
+            ),
             why="The original starts paused. If its host has lost it, the server keeps the copy.",
         ),
         PLUG,
@@ -135,22 +146,24 @@ def revert_resize() -> Workflow[Move, MoveState]:
         RUN,
         Step(
             "discard",
-            guests.host_command(guest_discard, _discard_old_copy, source_host, guests.leave_guest),
+            guests.build_command_step(guest_discard, _build_discard_old_request, get_source_host, guests.leave_guest),
             NOTHING,
             why="The copy is deleted only when the original has started.",
         ),
         Step(
             "release",
-            compensated(release_copy),
+            sync_if_fenced(release_copy),
             NOTHING,
             why="The server takes its allocations back from the migration, which frees the room of the copy.",
             tries=10,
         ),
     )
-    return Workflow("revert_resize", Move, MoveState, steps, "switch", reverted, not_reverted, reverted_with_error)
+    return Workflow(
+        "revert_resize", Move, MoveState, steps, "switch", on_revert_done, on_revert_failed, on_revert_error
+    )
 
 
-class DiskShrinks(Invalid):
+class DiskShrinkInvalid(Invalid):
     """The new flavor has a smaller local disk, on which the guest's data may not fit."""
 
     code = "disk_shrinks"
@@ -159,58 +172,60 @@ class DiskShrinks(Invalid):
 
 def check_disks(_api: ApiContext, run: MoveRun) -> None:
     """Raise DiskShrinkInvalid if the new flavor has a smaller local root or ephemeral disk."""
-    old = source_of(run).flavor
+    old = get_source(run).flavor
     new = run.params.flavor or old
     on_volume = any(disk.boot_index == 0 and disk.volume_id for disk in run.state.source_disks)
     if new.root_gb < old.root_gb and not on_volume:
-        raise DiskShrinks(disk="root", old=old.root_gb, flavor=new.name, new=new.root_gb)
+        raise DiskShrinkInvalid(disk="root", old=old.root_gb, flavor=new.name, new=new.root_gb)
     if new.ephemeral_gb < old.ephemeral_gb:
-        raise DiskShrinks(disk="ephemeral", old=old.ephemeral_gb, flavor=new.name, new=new.ephemeral_gb)
+        raise DiskShrinkInvalid(disk="ephemeral", old=old.ephemeral_gb, flavor=new.name, new=new.ephemeral_gb)
 
 
 # -- commands --------------------------------------------------------------------------------------------------------
 
 
-def _stop(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
+def _build_stop_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
     shares = tuple(guest_shares.describe(share) for share in run.state.source_shares)
     return Power(
         ticket, "shutdown", shares=shares, disks=tuple(disk for disk in run.state.source_disks if disk.volume_id)
     )
 
 
-def _pack(api: ApiContext, run: MoveRun, ticket: Ticket) -> Pack:
-    return Pack(ticket, run.params.migration, _stop(api, run, ticket))
+def _build_migrate_disk_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Pack:
+    return Pack(ticket, run.params.migration, _build_stop_request(api, run, ticket))
 
 
-def _packed(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    return Done(MoveState(packed=result), record(run, status="migrating"))
+def _store_disk_info(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+    return Done(MoveState(packed=result), update_migration(run, status="migrating"))
 
 
-def _unpack(api: ApiContext, run: MoveRun, ticket: Ticket) -> Unpack:
-    guest = finish_on_destination.guest_at_destination(api, run)
-    claimed = (selection_of(run).limits, finish_on_destination.device_providers(run, guest))
+def _build_finish_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Unpack:
+    guest = finish_on_destination.build_destination_guest(api, run)
+    claimed = (get_selection(run).limits, finish_on_destination.get_device_providers(run, guest))
     return Unpack(ticket, run.params.migration, guest, run.state.packed, not run.params.stopped, *claimed)
 
 
-def _unpacked(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
-    return Done(finish_on_destination.keep_topology(api, run, result).state, record(run, status="post-migrating"))
+def _on_migration_finished(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
+    return Done(
+        finish_on_destination.store_topology(api, run, result).state, update_migration(run, status="post-migrating")
+    )
 
 
-def _discard_new_copy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard:
-    return Discard(ticket, run.params.migration, "copy", finish_on_destination.disks_at_destination(run))
+def _build_discard_new_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard:
+    return Discard(ticket, run.params.migration, "copy", finish_on_destination.get_destination_disks(run))
 
 
-def _discard_old_copy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard:
+def _build_discard_old_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard:
     return Discard(ticket, run.params.migration, "copy")
 
 
-def _activate_original(api: ApiContext, run: MoveRun, ticket: Ticket) -> Activate:
-    guest = None if run.params.stopped else finish_on_destination.guest_at_destination(api, run)
+def _build_activate_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Activate:
+    guest = None if run.params.stopped else finish_on_destination.build_destination_guest(api, run)
     return Activate(ticket, run.params.migration, "original", guest, paused=True)
 
 
-def _stop_original(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
-    volumes = tuple(disk for disk in finish_on_destination.disks_at_destination(run) if disk.volume_id)
+def _build_stop_original_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
+    volumes = tuple(disk for disk in finish_on_destination.get_destination_disks(run) if disk.volume_id)
     return Power(ticket, "shutdown", 0, shares=run.state.mounts, disks=volumes, if_there=True)
 
 
@@ -218,96 +233,100 @@ def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[M
     """Restore the guest at the source to its state before the move. If that fails, set the server to ERROR."""
 
     def request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Activate:
-        guest = guest_spec.guest_on_record(api, run) if server_of(api, run).power_state == states.RUNNING else None
+        guest = guest_spec.build_stored_guest(api, run) if get_server(api, run).power_state == states.RUNNING else None
         return Activate(ticket, run.params.migration, version, guest, if_packed=True)
 
     def set_error(connection: Connection) -> None:
         servers.update(connection, run.subject, {"vm_state": states.ERROR})
 
     try:
-        return guests.host_command(guest_activate, request, source_host, guests.fail)(api, run)
+        return guests.build_command_step(guest_activate, request, get_source_host, guests.fail)(api, run)
     except CommandFailed:
         return Done(write=set_error)
 
 
 def release_copy(api: ApiContext, run: MoveRun) -> None:
     """Release the resized copy's host after a revert: its volumes, shares, allocation and server group reservation."""
-    original = destination_of(run)
+    original = get_destination(run)
     finish_on_destination.disconnect_source(api, run)
-    allocations.assign(api, server_of(api, run), {run.params.migration: {}, run.subject: original.allocations})
-    hold_hosts(api, run.state.group, run.subject, original.host)
+    allocations.assign(api, get_server(api, run), {run.params.migration: {}, run.subject: original.allocations})
+    set_group_hosts(api, run.state.group, run.subject, original.host)
 
 
 # -- the server afterwards -------------------------------------------------------------------------------------------
 
 
-def resized(api: ApiContext, run: MoveRun, power_state: int | None = None) -> Write:
+def on_resize_done(api: ApiContext, run: MoveRun, power_state: int | None = None) -> Write:
     """Set the server to VERIFY_RESIZE, and store the source in the migration record for a possible revert."""
-    _count_flavor(api, run, destination_of(run))
-    values = finish_on_destination.state_after(run) | {"vm_state": states.RESIZED, "launched_at": clock.utcnow()}
+    _update_flavor_usage(api, run, get_destination(run))
+    values = finish_on_destination.get_final_state(run) | {"vm_state": states.RESIZED, "launched_at": clock.utcnow()}
     if power_state is not None:
         values["power_state"] = power_state
     if run.params.auto_disk_config is not None:
         values["auto_disk_config"] = run.params.auto_disk_config
     revert_params = Move(
-        run.params.migration, destination=source_of(run), stopped=run.params.stopped, cross_cell=run.params.cross_cell
+        run.params.migration, destination=get_source(run), stopped=run.params.stopped, cross_cell=run.params.cross_cell
     )
     return finish_on_destination.end_task(
         api,
         run,
         values,
-        record(run, status="finished", revert=msgspec.to_builtins(revert_params)),
-        _into_cell(api, run),
+        update_migration(run, status="finished", revert=msgspec.to_builtins(revert_params)),
+        _start_cell_change(api, run),
     )
 
 
-def resized_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
+def on_resize_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Set the server to VERIFY_RESIZE despite a failure after the host switch, so that the user can revert."""
     finish_on_destination.try_once(api, run, finish_on_destination.disconnect_source)
-    return resized(api, run, states.POWER_PAUSED if failure.step == "run" and not run.params.stopped else None)
+    return on_resize_done(api, run, states.POWER_PAUSED if failure.step == "run" and not run.params.stopped else None)
 
 
-def not_resized(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
+def on_resize_failed(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Mark the migration as failed. The server keeps its state and its flavor."""
-    _count_flavor(api, run)
-    return finish_on_destination.end_task(api, run, {}, record(run, status="error"))
+    _update_flavor_usage(api, run)
+    return finish_on_destination.end_task(api, run, {}, update_migration(run, status="error"))
 
 
-def reverted(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
+def on_revert_done(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
     """Set the server to ACTIVE or STOPPED, as before the resize, and mark the migration as reverted."""
-    _count_flavor(api, run, destination_of(run))
+    _update_flavor_usage(api, run, get_destination(run))
     return finish_on_destination.end_task(
-        api, run, finish_on_destination.state_after(run, failure), record(run, status="reverted"), _into_cell(api, run)
+        api,
+        run,
+        finish_on_destination.get_final_state(run, failure),
+        update_migration(run, status="reverted"),
+        _start_cell_change(api, run),
     )
 
 
-def reverted_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
+def on_revert_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Finish a revert that failed after the host switch. The server is in ERROR if the original guest does not run."""
-    guests.send_once(api, run, guest_discard, _discard_old_copy, source_host(run))
+    guests.send_once(api, run, guest_discard, _build_discard_old_request, get_source_host(run))
     finish_on_destination.try_once(api, run, release_copy)
-    return reverted(api, run, failure)
+    return on_revert_done(api, run, failure)
 
 
-def not_reverted(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
+def on_revert_failed(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Return the server to VERIFY_RESIZE after a failed revert."""
-    _count_flavor(api, run)
-    return finish_on_destination.end_task(api, run, {}, record(run, status="finished"))
+    _update_flavor_usage(api, run)
+    return finish_on_destination.end_task(api, run, {}, update_migration(run, status="finished"))
 
 
-def _into_cell(api: ApiContext, run: MoveRun) -> Write:
+def _start_cell_change(api: ApiContext, run: MoveRun) -> Write:
     """Return the SQL callback that starts workflow `change_cell` if the server's new host is in another cell."""
-    cell = hosts.get_cell(api, destination_host(run) or "").uuid if run.params.cross_cell else run.database
+    cell = hosts.get_cell(api, get_destination_host(run) or "").uuid if run.params.cross_cell else run.database
 
     def write(connection: Connection) -> None:
         server = servers.read(connection, run.subject) if cell != run.database else None
         if server is not None and server.task_state is None:
-            record(run, cross_cell_move=True)(connection)
+            update_migration(run, cross_cell_move=True)(connection)
             start_follow_up(connection, api, run.ctx, run.database, server, run.order, "change-cell", ChangeCell(cell))
 
     return write
 
 
-def _count_flavor(api: ApiContext, run: MoveRun, reached: Location | None = None) -> None:
+def _update_flavor_usage(api: ApiContext, run: MoveRun, reached: Location | None = None) -> None:
     """Count the server against quotas with its present size, and store a new flavor in its request spec."""
     server = servers.get(api.cells.database(run.database), run.subject) if run.params.flavor else None
     if server is None:

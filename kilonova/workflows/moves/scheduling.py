@@ -20,25 +20,25 @@ from kilonova.core.scheduling.port_resources import held_by, with_allocation
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import requests, servers, shares
-from kilonova.workflows.create.boot import ClaimedTwice
-from kilonova.workflows.create.build import NoMoreHosts
-from kilonova.workflows.create.group_hosts import GroupForbidsHosts
+from kilonova.workflows.create.boot import DuplicateClaim
+from kilonova.workflows.create.build import AlternateClaimFailed
+from kilonova.workflows.create.group_hosts import GroupPolicyViolation
 from kilonova.workflows.engine.step import NOTHING, TRIES, Alternates, Done, Outcome, Parked, Step
 from kilonova.workflows.moves import allocations
-from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, record, selection_of, source_of
-from kilonova.workflows.moves.sync_services import compensated, hold_hosts
+from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, get_selection, get_source, update_migration
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
 from kilonova.workflows.steps import guest_spec
-from kilonova.workflows.steps.guest_spec import server_of
-from kilonova.workflows.steps.preempt import earlier_ones_end
-from kilonova.workflows.steps.request_guard import if_answered
+from kilonova.workflows.steps.guest_spec import get_server
+from kilonova.workflows.steps.preempt import wait_for_all_others
+from kilonova.workflows.steps.request_guard import require_response
 
 
 def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Wait for the server's earlier workflows, then record its current location as the source of the move."""
-    waiting = earlier_ones_end(api, run)
+    waiting = wait_for_all_others(api, run)
     if isinstance(waiting, Parked):
         return waiting
-    database, server = api.cells.database(run.database), server_of(api, run)
+    database, server = api.cells.database(run.database), get_server(api, run)
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     spec = requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
     source = Location(
@@ -47,7 +47,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         server.node,
         server.compute_id,
         server.availability_zone,
-        allocations.amounts(api.placement.get_allocations(run.subject)) if server.host else {},
+        allocations.get_amounts(api.placement.get_allocations(run.subject)) if server.host else {},
         {
             vif["id"]: {"allocation": vif["profile"].get("allocation"), "resources": vif["resources"]}
             for vif in server.network_info
@@ -58,57 +58,59 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     )
     attached = tuple(share for share in shares.list_for_server(database, run.subject) if share.access_to)
     group = spec.group.uuid if spec is not None and spec.group is not None else None
-    return Done(MoveState(source, guest_spec.disks_on_record(api, run), attached, group))
+    return Done(MoveState(source, guest_spec.get_stored_disks(api, run), attached, group))
 
 
 def schedule(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """Give the source's allocations to the migration, and have the scheduler claim a host. Raises NoValidHost."""
-    server, source = server_of(api, run), source_of(run)
+    server, source = get_server(api, run), get_source(run)
     spec = moves.build_request_spec(api, server, run.database, run.params)
     migration_allocations = {run.params.migration: source.allocations} if run.params.migration else {}
     allocations.assign(api, server, migration_allocations | {server.uuid: {}})
     if run.epoch > 1 or run.tries:  # an earlier call may have reserved a host in the group
-        hold_hosts(api, run.state.group, server.uuid, source.host)
+        set_group_hosts(api, run.state.group, server.uuid, source.host)
     try:
         response = api.bus.call(select_destinations, SelectDestinations(spec, (server.uuid,)), ctx=run.ctx)
     except ConsumerConflict as error:
-        raise ClaimedTwice(reason=error.text) from error
+        raise DuplicateClaim(reason=error.text) from error
     return Done(MoveState(selections=response.selections[0], interfaces=spec.requested_networks))
 
 
 def unschedule(api: ApiContext, run: MoveRun) -> None:
     """Return the source's allocations to the server, and release the destination."""
-    server, source = server_of(api, run), source_of(run)
+    server, source = get_server(api, run), get_source(run)
     migration_allocations: dict[str, Any] = {run.params.migration: {}} if run.params.migration else {}
     allocations.assign(api, server, migration_allocations | {server.uuid: source.allocations})
-    hold_hosts(api, run.state.group, server.uuid, source.host)
+    set_group_hosts(api, run.state.group, server.uuid, source.host)
 
 
 def claim(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """Check the host of this attempt against the server's group, and claim it unless the scheduler has done so."""
-    selection, group = selection_of(run), run.state.group
+    selection, group = get_selection(run), run.state.group
     if run.attempt > 1:
-        hold_hosts(api, group, run.subject, source_of(run).host)
+        set_group_hosts(api, group, run.subject, get_source(run).host)
     try:
         if group is not None:
             group_hosts.reserve(api.cells, group, {run.subject: selection.host})
         if run.attempt > 1:
-            allocations.assign(api, server_of(api, run), {run.subject: _destination(run).allocations})
+            allocations.assign(api, get_server(api, run), {run.subject: _build_destination(run).allocations})
     except HostRefused as error:
-        raise GroupForbidsHosts(policy=error.details["policy"], group=group, explanation=error.text) from error
+        raise GroupPolicyViolation(policy=error.details["policy"], group=group, explanation=error.text) from error
     except AllocationRefused as error:
-        raise NoMoreHosts(host=selection.host) from error
+        raise AlternateClaimFailed(host=selection.host) from error
     node = hosts.get_node(api, selection.host) if run.params.migration else None
-    write = record(run, dest_compute=selection.host, dest_node=selection.node, dest_host=node.host_ip if node else None)
-    return Done(MoveState(destination=_destination(run)), write)
+    write = update_migration(
+        run, dest_compute=selection.host, dest_node=selection.node, dest_host=node.host_ip if node else None
+    )
+    return Done(MoveState(destination=_build_destination(run)), write)
 
 
-def _claimed_already(api: ApiContext, run: MoveRun) -> Done[MoveState] | None:
+def _finish_if_claimed(api: ApiContext, run: MoveRun) -> Done[MoveState] | None:
     return claim(api, run) if run.attempt == 1 and run.state.group is None else None
 
 
-def _destination(run: MoveRun) -> Location:
-    selection, source, params = selection_of(run), source_of(run), run.params
+def _build_destination(run: MoveRun) -> Location:
+    selection, source, params = get_selection(run), get_source(run), run.params
     request = json.loads(selection.allocation_request)
     interfaces = [with_allocation(entry, request.get("mappings") or {}) for entry in run.state.interfaces]
     devices = to_text(params.pci_requests) if params.pci_requests else None
@@ -118,7 +120,7 @@ def _destination(run: MoveRun) -> Location:
         selection.node,
         selection.provider_uuid,
         selection.availability_zone,
-        allocations.amounts(request),
+        allocations.get_amounts(request),
         {
             entry["port"]: {"allocation": entry["allocation"], "resources": held_by(entry)}
             for entry in interfaces
@@ -130,28 +132,28 @@ def _destination(run: MoveRun) -> Location:
 
 SETTLE: Final[MoveStep] = Step(
     "settle",
-    if_answered(settle),
+    require_response(settle),
     NOTHING,
     why="Volumes and interfaces must not come or go during the move. Then it notes where the server is.",
     tries=TRIES,
 )
 SCHEDULE: Final[MoveStep] = Step(
     "schedule",
-    compensated(schedule),
-    compensated(unschedule),
+    sync_if_fenced(schedule),
+    sync_if_fenced(unschedule),
     why="The migration keeps the room on the source, for the way back. The undo releases any destination.",
     tries=8,
 )
 _CLAIM: Final[MoveStep] = Step(
     "claim",
-    compensated(claim),
+    sync_if_fenced(claim),
     NOTHING,
     why="Checks the server group again, and claims an alternate in the place of the host that was tried before.",
     tries=TRIES,
-    at_once=_claimed_already,
+    at_once=_finish_if_claimed,
 )
 
 
-def on_each_host(*steps: MoveStep) -> Alternates[moves.Move, MoveState]:
+def try_on_each_host(*steps: MoveStep) -> Alternates[moves.Move, MoveState]:
     """Return an `Alternates` that runs `claim` and these steps on each selected host until one succeeds."""
     return Alternates((_CLAIM, *steps), next_candidate=lambda _api, run: run.attempt < len(run.state.selections))

@@ -24,12 +24,12 @@ from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connections import CONNECT
 from kilonova.workflows.moves.finish_on_destination import SWITCH
 from kilonova.workflows.moves.scheduling import SETTLE
-from kilonova.workflows.moves.state import MoveRun, MoveState, source_host
-from kilonova.workflows.moves.sync_services import compensated, hold_hosts
+from kilonova.workflows.moves.state import MoveRun, MoveState, get_source_host
+from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
 from kilonova.workflows.moves.unshelve import check_image
 from kilonova.workflows.steps import guests, root_image
-from kilonova.workflows.steps.guest_spec import server_of
-from kilonova.workflows.steps.preempt import change_unless_overridden, earlier_ones_end, overridden
+from kilonova.workflows.steps.guest_spec import get_server
+from kilonova.workflows.steps.preempt import change_unless_overridden, is_overridden, wait_for_all_others
 
 
 class ShelveState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -48,7 +48,7 @@ ShelveRun = Run[ShelveParams, ShelveState]
 def shelve() -> Workflow[ShelveParams, ShelveState]:
     """Power a guest off and upload its root disk as an image. After a failure a guest that was running is restarted."""
     steps = (
-        Step("settle", earlier_ones_end, NOTHING, why="Volumes and interfaces finish coming or going first."),
+        Step("settle", wait_for_all_others, NOTHING, why="Volumes and interfaces finish coming or going first."),
         Step(
             "image",
             create_image,
@@ -58,21 +58,27 @@ def shelve() -> Workflow[ShelveParams, ShelveState]:
         ),
         Step(
             "stop",
-            guests.host_command(guest_power, _off, _host, guests.fail, done=lambda *_: Done(ShelveState(off=True))),
-            run_again,
+            guests.build_command_step(
+                guest_power,
+                _build_power_off_request,
+                _get_host,
+                guests.fail,
+                done=lambda *_: Done(ShelveState(off=True)),
+            ),
+            undo_stop,
             why="The image must have all that the guest has written.",
             task_state="shelving_image_pending_upload",
         ),
         Step(
             "upload",
-            root_image.upload(lambda run: run.params.image, lambda api, run: server_of(api, run).project_id),
+            root_image.upload(lambda run: run.params.image, lambda api, run: get_server(api, run).project_id),
             NOTHING,
             why="A root disk that is a volume needs no image.",
             task_state="shelving_image_uploading",
             tries=TRIES,
         ),
     )
-    return Workflow("shelve", ShelveParams, ShelveState, steps, on_done=shelved, on_failed=not_shelved)
+    return Workflow("shelve", ShelveParams, ShelveState, steps, on_done=on_shelve_done, on_failed=on_shelve_failed)
 
 
 @declare
@@ -85,19 +91,19 @@ def offload() -> Workflow[Move, MoveState]:
         SWITCH,
         Step(
             "destroy",
-            guests.host_command(guest_destroy, _destroy, source_host, guests.leave_guest),
+            guests.build_command_step(guest_destroy, _build_destroy_request, get_source_host, guests.leave_guest),
             NOTHING,
             why="The guest is deleted only when the server cannot go back to it. An agent that is down does it later.",
         ),
-        Step("release", compensated(release), NOTHING, why="The room on the host becomes available.", tries=10),
+        Step("release", sync_if_fenced(release), NOTHING, why="The room on the host becomes available.", tries=10),
     )
-    return Workflow("offload", Move, MoveState, steps, "switch", offloaded, not_offloaded, offloaded_with_error)
+    return Workflow("offload", Move, MoveState, steps, "switch", on_offload_done, on_offload_failed, on_offload_error)
 
 
 # -- shelve ----------------------------------------------------------------------------------------------------------
 
 
-def _host(run: ShelveRun) -> str | None:
+def _get_host(run: ShelveRun) -> str | None:
     return run.order.host
 
 
@@ -105,31 +111,33 @@ def create_image(api: ApiContext, run: ShelveRun) -> None:
     """Create the image record in the image service, without data."""
     image = run.params.image
     if image is not None:
-        root_image.create(api, run, image, f"{server_of(api, run).display_name[:247]}-shelved")
+        root_image.create(api, run, image, f"{get_server(api, run).display_name[:247]}-shelved")
 
 
-def _off(api: ApiContext, run: ShelveRun, ticket: Ticket) -> Power:
-    if server_of(api, run).power_state == states.RUNNING:
+def _build_power_off_request(api: ApiContext, run: ShelveRun, ticket: Ticket) -> Power:
+    if get_server(api, run).power_state == states.RUNNING:
         return Power(ticket, "shutdown")
     return Power(ticket, "shutdown", timeout=0)  # a guest that is paused cannot shut down by itself
 
 
-_RUN = guests.host_command(guest_power, lambda _api, _run, ticket: Power(ticket, "running"), _host, guests.leave_guest)
+_RUN = guests.build_command_step(
+    guest_power, lambda _api, _run, ticket: Power(ticket, "running"), _get_host, guests.leave_guest
+)
 
 
-def run_again(api: ApiContext, run: ShelveRun) -> Outcome[ShelveState]:
+def undo_stop(api: ApiContext, run: ShelveRun) -> Outcome[ShelveState]:
     """Restart the guest if it was running. A paused or suspended guest lost its memory, so its server is stopped."""
-    if server_of(api, run).power_state == states.RUNNING:
+    if get_server(api, run).power_state == states.RUNNING:
         return _RUN(api, run)
     stopped = {"vm_state": states.STOPPED, "power_state": states.SHUTDOWN}
     return Done(write=change_unless_overridden(api, run, stopped) if run.state.off else None)
 
 
-def shelved(api: ApiContext, run: ShelveRun) -> Write:
+def on_shelve_done(api: ApiContext, run: ShelveRun) -> Write:
     """Set the server to SHELVED, and offload it if it boots from a volume or `shelved_offload_time` is 0."""
 
     def write(connection: Connection) -> None:
-        server = None if overridden(api, run, connection) else servers.read(connection, run.subject)
+        server = None if is_overridden(api, run, connection) else servers.read(connection, run.subject)
         if server is None:
             raise Cancelled  # the undo deletes the image, which no server would refer to
         metadata = server.system_metadata | {SHELVED_AT: clock.utcnow().isoformat(), SHELVED_IMAGE: run.params.image}
@@ -145,7 +153,7 @@ def shelved(api: ApiContext, run: ShelveRun) -> Write:
     return write
 
 
-def not_shelved(api: ApiContext, run: ShelveRun, _failure: Failure) -> Write:
+def on_shelve_failed(api: ApiContext, run: ShelveRun, _failure: Failure) -> Write:
     """Clear the task_state after a failed shelve. The server keeps its vm_state."""
     return change_unless_overridden(api, run, {"task_state": None})
 
@@ -153,7 +161,7 @@ def not_shelved(api: ApiContext, run: ShelveRun, _failure: Failure) -> Write:
 # -- offload ---------------------------------------------------------------------------------------------------------
 
 
-def _destroy(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
+def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
     return Destroy(ticket, run.state.source_disks)
 
 
@@ -162,23 +170,23 @@ def release(api: ApiContext, run: MoveRun) -> None:
     finish_on_destination.disconnect_source(api, run)
     finish_on_destination.release_source_accelerators(api, run)
     api.placement.delete_allocations(run.subject)
-    hold_hosts(api, run.state.group, run.subject)
+    set_group_hosts(api, run.state.group, run.subject)
 
 
-def offloaded(api: ApiContext, run: MoveRun) -> Write:
+def on_offload_done(api: ApiContext, run: MoveRun) -> Write:
     """Set the server to SHELVED_OFFLOADED."""
     return finish_on_destination.end_task(
         api, run, {"vm_state": states.SHELVED_OFFLOADED, "power_state": states.SHUTDOWN}
     )
 
 
-def offloaded_with_error(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
+def on_offload_error(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Set the server to SHELVED_OFFLOADED despite a failed cleanup of its former host, which is tried once more."""
-    guests.send_once(api, run, guest_destroy, _destroy, source_host(run))
+    guests.send_once(api, run, guest_destroy, _build_destroy_request, get_source_host(run))
     finish_on_destination.try_once(api, run, release)
-    return offloaded(api, run)
+    return on_offload_done(api, run)
 
 
-def not_offloaded(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
+def on_offload_failed(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Clear the task_state after a failed offload. The server stays SHELVED."""
     return finish_on_destination.end_task(api, run, {})

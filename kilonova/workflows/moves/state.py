@@ -51,35 +51,35 @@ MoveRun = Run[Move, MoveState]
 MoveStep = Step[Move, MoveState]
 
 
-def source_of(run: MoveRun) -> Location:
+def get_source(run: MoveRun) -> Location:
     """Return the location (host, flavor, allocations) that the server moves from."""
     assert run.state.source is not None, "the step settle has not ended"
     return run.state.source
 
 
-def destination_of(run: MoveRun) -> Location:
+def get_destination(run: MoveRun) -> Location:
     """Return the location that the server moves to: claimed in this attempt, or given in the parameters."""
     destination = run.state.destination or run.params.destination
     assert destination is not None, "the step claim has not ended"
     return destination
 
 
-def source_host(run: MoveRun) -> str | None:
+def get_source_host(run: MoveRun) -> str | None:
     """Return the host that the server comes from."""
-    return source_of(run).host
+    return get_source(run).host
 
 
-def destination_host(run: MoveRun) -> str | None:
+def get_destination_host(run: MoveRun) -> str | None:
     """Return the host that the server goes to."""
-    return destination_of(run).host
+    return get_destination(run).host
 
 
-def selection_of(run: MoveRun) -> Selection:
+def get_selection(run: MoveRun) -> Selection:
     """Return the scheduler's choice for this attempt."""
     return run.state.selections[run.attempt - 1]
 
 
-def record(run: MoveRun, **values: Any) -> Write:
+def update_migration(run: MoveRun, **values: Any) -> Write:
     """Return the SQL callback that updates the migration record. It does nothing for a move without a record."""
 
     def write(connection: Connection) -> None:

@@ -39,7 +39,7 @@ def bind_ports(api: ApiContext, server: Server, vifs: Iterable[Vif]) -> list[Vif
     return bound
 
 
-def align_volumes(
+def sync_volumes(
     api: ApiContext, run: MoveRun, check: Callable[[], None] | None = None, before: Sequence[Disk] = ()
 ) -> None:
     """Complete the volume attachments in the server's block devices, and delete other attachments of those volumes.
@@ -66,26 +66,26 @@ def align_volumes(
         api.volumes.delete_attachment(None, attachment)
 
 
-def hold_hosts(api: ApiContext, group: str | None, server: str, *hosts: str | None) -> None:
+def set_group_hosts(api: ApiContext, group: str | None, server: str, *hosts: str | None) -> None:
     """Record that a member of a server group is on these hosts and no others."""
     if group is not None:
         group_hosts.correct(api.cells.api, group, server, {host for host in hosts if host})
 
 
-def compensated(step_function: StepFunction[Any, MoveState]) -> StepFunction[Any, MoveState]:
+def sync_if_fenced(step_function: StepFunction[Any, MoveState]) -> StepFunction[Any, MoveState]:
     """Wrap a step function so that other services are resynchronized if the workflow is lost during the step.
 
     If another conductor adopts the workflow, the synchronization runs after the workflow has ended.
     """
 
     def do(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-        run.on_fenced(partial(_align_all, api, run, run.state), at_end=True)
+        run.on_fenced(partial(_sync_all, api, run, run.state), at_end=True)
         return step_function(api, run)
 
     return do
 
 
-def _align_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
+def _sync_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
     """Synchronize volumes, ports, server group and allocations with the server's row.
 
     earlier: the workflow's state at the time of the step, because an undone workflow has no state.
@@ -99,17 +99,19 @@ def _align_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
         return
     host = None if server.deleted else server.host
     if any(disk.volume_id for disk in earlier.source_disks):
-        align_volumes(api, run, partial(check_idle, api, run), earlier.source_disks)
+        sync_volumes(api, run, partial(check_idle, api, run), earlier.source_disks)
     if not server.deleted:
         bind_ports(api, server, server.network_info)
-    hold_hosts(api, earlier.group, server.uuid, host, unconfirmed.source_compute if unconfirmed else None)
-    desired = dict(_own_allocations(api, server, (earlier.source, run.state.destination, run.params.destination)))
+    set_group_hosts(api, earlier.group, server.uuid, host, unconfirmed.source_compute if unconfirmed else None)
+    desired = dict(
+        _get_needed_allocations(api, server, (earlier.source, run.state.destination, run.params.destination))
+    )
     if run.params.migration and (unconfirmed is None or unconfirmed.uuid != run.params.migration):
         desired[run.params.migration] = {}
     allocations.assign(api, server, desired)
 
 
-def _own_allocations(api: ApiContext, server: Server, known: Iterable[Location | None]) -> Mapping[str, Any]:
+def _get_needed_allocations(api: ApiContext, server: Server, known: Iterable[Location | None]) -> Mapping[str, Any]:
     """Return the allocations to assign to the server, or an empty mapping if they need no change.
 
     If the server's location is not among `known`, a reconciler claims it later.

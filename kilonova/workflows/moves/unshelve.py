@@ -32,12 +32,12 @@ from kilonova.workflows.engine.step import (
 from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connections import CONNECT
 from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
-from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, on_each_host
+from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
 from kilonova.workflows.moves.state import MoveRun, MoveState
-from kilonova.workflows.moves.sync_services import compensated
+from kilonova.workflows.moves.sync_services import sync_if_fenced
 from kilonova.workflows.steps import guest_spec, root_image
-from kilonova.workflows.steps.guest_spec import server_of
-from kilonova.workflows.steps.preempt import earlier_ones_end
+from kilonova.workflows.steps.guest_spec import get_server
+from kilonova.workflows.steps.preempt import wait_for_all_others
 
 LOG = logging.getLogger(__name__)
 
@@ -49,7 +49,7 @@ def unshelve() -> Workflow[Move, MoveState]:
         SETTLE,
         Step("image", check_image, NOTHING, why="No host is claimed for a server that has lost its disk.", tries=TRIES),
         replace(SCHEDULE, why="The undo releases any host that was claimed.", event="schedule_instances"),
-        on_each_host(
+        try_on_each_host(
             ACCELERATORS,
             replace(CONNECT, event="compute_unshelve_instance"),
             replace(SPAWN, task_state="spawning"),
@@ -59,24 +59,24 @@ def unshelve() -> Workflow[Move, MoveState]:
         RUN,
         Step(
             "release",
-            compensated(release),
+            sync_if_fenced(release),
             NOTHING,
             why="The image and the reservations of volumes are not needed any more. The requested zone is pinned.",
             tries=10,
         ),
     )
-    return Workflow("unshelve", Move, MoveState, steps, "switch", unshelved, still_shelved, unshelved_with_error)
+    return Workflow("unshelve", Move, MoveState, steps, "switch", on_unshelve_done, on_failed, on_unshelve_error)
 
 
 @declare
 def unshelve_on_host() -> Workflow[NoParams, NoState]:
     """Start the guest of a shelved server that was not offloaded."""
     steps = (
-        Step("settle", earlier_ones_end, NOTHING, why="The guest starts with the volumes that are being attached."),
+        Step("settle", wait_for_all_others, NOTHING, why="The guest starts with the volumes that are being attached."),
         Step("start", soft_delete.start, NOTHING, why="The guest still has its disks.", tries=TRIES),
         Step("release", _delete_image, NOTHING, why="The image is deleted only when the guest runs.", tries=10),
     )
-    return Workflow("unshelve_on_host", NoParams, NoState, steps, "start", started, still_shelved, started_with_error)
+    return Workflow("unshelve_on_host", NoParams, NoState, steps, "start", on_start_done, on_failed, on_start_error)
 
 
 class ShelvedImageMissing(Conflict):
@@ -87,7 +87,7 @@ class ShelvedImageMissing(Conflict):
 
 def check_image(api: ApiContext, run: AnyRun) -> None:
     """Raise ShelvedImageMissing if the image of the server's root disk no longer exists."""
-    image = server_of(api, run).system_metadata.get(SHELVED_IMAGE)
+    image = get_server(api, run).system_metadata.get(SHELVED_IMAGE)
     try:
         if image:
             api.images.show(image)
@@ -104,7 +104,7 @@ def delete_image(api: ApiContext, server: Server) -> None:
 
 
 def _delete_image(api: ApiContext, run: AnyRun) -> None:
-    server = server_of(api, run)
+    server = get_server(api, run)
     run.note("image", server.system_metadata.get(SHELVED_IMAGE))  # fails if the image may belong to a later shelve
     delete_image(api, server)
 
@@ -117,7 +117,7 @@ def release(api: ApiContext, run: MoveRun) -> None:
     _delete_image(api, run)
 
 
-def _forget_shelving(uuid: str, connection: Connection) -> None:
+def _clear_shelve_metadata(uuid: str, connection: Connection) -> None:
     server = servers.read(connection, uuid)
     if server is not None:
         metadata = {
@@ -126,25 +126,25 @@ def _forget_shelving(uuid: str, connection: Connection) -> None:
         servers.update(connection, uuid, {"system_metadata": metadata})
 
 
-def unshelved(api: ApiContext, run: MoveRun) -> Write:
+def on_unshelve_done(api: ApiContext, run: MoveRun) -> Write:
     """Set the server to ACTIVE, and remove the shelving keys from its system metadata."""
-    values = finish_on_destination.state_after(run) | {"launched_at": clock.utcnow()}
-    return finish_on_destination.end_task(api, run, values, partial(_forget_shelving, run.subject))
+    values = finish_on_destination.get_final_state(run) | {"launched_at": clock.utcnow()}
+    return finish_on_destination.end_task(api, run, values, partial(_clear_shelve_metadata, run.subject))
 
 
-def unshelved_with_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
+def on_unshelve_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Finish an unshelve that failed after the host switch.
 
     If the guest does not run, the server is set to ERROR and keeps its image.
     """
     if failure.step == RUN.name:
         finish_on_destination.try_once(api, run, finish_on_destination.disconnect_source)
-        return finish_on_destination.end_task(api, run, finish_on_destination.state_after(run, failure))
+        return finish_on_destination.end_task(api, run, finish_on_destination.get_final_state(run, failure))
     finish_on_destination.try_once(api, run, release)
-    return unshelved(api, run)
+    return on_unshelve_done(api, run)
 
 
-def still_shelved(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
+def on_failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
     """Clear the task_state after a failed unshelve.
 
     The server stays shelved even if its image is missing, because the image may only be hidden temporarily.
@@ -152,15 +152,15 @@ def still_shelved(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
     return finish_on_destination.end_task(api, run, {})
 
 
-def started(api: ApiContext, run: AnyRun) -> Write:
+def on_start_done(api: ApiContext, run: AnyRun) -> Write:
     """Set the server to ACTIVE after its guest was started on its existing host."""
     values = {"vm_state": states.ACTIVE, "power_state": states.RUNNING}
-    more = (partial(guest_spec.store_connections, run), partial(_forget_shelving, run.subject))
+    more = (partial(guest_spec.store_connections, run), partial(_clear_shelve_metadata, run.subject))
     return finish_on_destination.end_task(api, run, values, *more)
 
 
-def started_with_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
+def on_start_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
     """Set the server to ACTIVE although deleting its image has failed. If a last try fails too, the image remains."""
     with suppress(Unavailable):
         _delete_image(api, run)
-    return started(api, run)
+    return on_start_done(api, run)

@@ -54,7 +54,7 @@ def bind(api: ApiContext, run: AnyRun, profile: str, project: str, selection: Se
                 return pause
             created = _create(api, run, profile)
         requests = _start_binding(api, run, created, project, selection)
-    return _binding_outcome(api, run, requests)
+    return _check_binding(api, run, requests)
 
 
 def release(api: ApiContext, run: AnyRun, profile: str) -> Outcome[Any]:
@@ -77,7 +77,7 @@ def describe_bound(api: ApiContext, server: str) -> list[dict[str, Any]]:
     requests = api.accelerators.list_requests(server)
     if not requests:
         raise AcceleratorsMissing(server=server)
-    return [_description(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]
+    return [_describe(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]
 
 
 def delete_bound(api: ApiContext, server: str) -> None:
@@ -159,29 +159,31 @@ def _start_binding(
     return api.accelerators.list_requests(run.subject)
 
 
-def _binding_outcome(api: ApiContext, run: AnyRun, requests: Sequence[Doc]) -> Outcome[Any]:
+def _check_binding(api: ApiContext, run: AnyRun, requests: Sequence[Doc]) -> Outcome[Any]:
     """Return `Done` if all ARQs are bound, else `Parked`. Raises AcceleratorsNotBound on failure or timeout."""
-    failed = [arq["uuid"] for arq in requests if arq["state"] in FAILED or _event_status(run, arq["uuid"]) == "failed"]
+    failed = [
+        arq["uuid"] for arq in requests if arq["state"] in FAILED or _get_event_status(run, arq["uuid"]) == "failed"
+    ]
     if failed:
         raise AcceleratorsNotBound(arqs=", ".join(failed), why="could not be bound")
     pending = [arq["uuid"] for arq in requests if arq["state"] != BOUND]
     if requests and not pending:
-        return Done({"arqs": [_description(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]})
+        return Done({"arqs": [_describe(arq) for arq in sorted(requests, key=lambda arq: str(arq["uuid"]))]})
     remaining = api.settings.arq_binding_timeout - run.elapsed
     if remaining <= 0:
         why = f"were not bound within {api.settings.arq_binding_timeout} seconds"
         raise AcceleratorsNotBound(arqs=", ".join(pending), why=why)
-    awaited = [arq for arq in pending if _event_status(run, arq) is None]
+    awaited = [arq for arq in pending if _get_event_status(run, arq) is None]
     poll = POLL_S if awaited == pending and pending else SHORT_POLL_S
     return Parked([(EVENT, arq) for arq in awaited], min(remaining, poll))
 
 
-def _event_status(run: AnyRun, arq: str) -> str | None:
+def _get_event_status(run: AnyRun, arq: str) -> str | None:
     event = run.event(EVENT, arq)
     return None if event is None else str(event.payload.get("status"))
 
 
-def _description(arq: Doc) -> dict[str, Any]:
+def _describe(arq: Doc) -> dict[str, Any]:
     """Return the fields of a bound ARQ that hypervisors need."""
     return {
         key: arq.get(key)

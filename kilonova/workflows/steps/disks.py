@@ -23,14 +23,14 @@ from kilonova.workflows.engine.step import Write
 LOG = logging.getLogger(__name__)
 
 
-class HostSilent(Unavailable):
+class HostUnreachable(Unavailable):
     """The host's agent did not respond to a request for its volume connector. Another host may be tried."""
 
     code, message = "host_silent", "The agent of the server's host does not answer."
     retriable = True
 
 
-def keep_choice(devices: Iterable[BlockDevice], volumes: Mapping[str, dict[str, Any]]) -> Write:
+def store_volume_ids(devices: Iterable[BlockDevice], volumes: Mapping[str, dict[str, Any]]) -> Write:
     """Return the SQL callback that stores the ids of new volumes in their block devices, so that retries reuse them.
 
     volumes: the volumes by block device uuid.
@@ -85,7 +85,7 @@ def attach(
     if not existing:
         try:
             return api.volumes.create_attachment(
-                ctx, volume, server.uuid, connector=_connector(api, ctx, server, device)
+                ctx, volume, server.uuid, connector=_get_server_connector(api, ctx, server, device)
             )
         except VolumeUnusable:  # a conductor that has lost the workflow may just have created it
             existing = list_attachments(api, volume, server.uuid) if may_exist else []
@@ -99,29 +99,29 @@ def connect(api: ApiContext, ctx: Context, server: Server, attachment: str, devi
 
     Raises AttachmentNotFound if the attachment is gone.
     """
-    connector = _connector(api, ctx, server, device)
+    connector = _get_server_connector(api, ctx, server, device)
     if connector is None:
         return api.volumes.show_attachment(ctx, attachment)
     return api.volumes.update_attachment(ctx, attachment, connector)
 
 
-def _connector(api: ApiContext, ctx: Context, server: Server, device: str | None) -> dict[str, Any] | None:
+def _get_server_connector(api: ApiContext, ctx: Context, server: Server, device: str | None) -> dict[str, Any] | None:
     """Return the volume connector of the server's host, or None without a host. Raises HostUnreachable."""
     if server.host is None:
         return None
-    connector = connector_of(api, ctx, server.host).properties
+    connector = get_connector(api, ctx, server.host).properties
     return connector | {"mountpoint": device} if device else connector
 
 
-def connector_of(api: ApiContext, ctx: Context, host: str) -> Connector:
+def get_connector(api: ApiContext, ctx: Context, host: str) -> Connector:
     """Ask a host's agent for its connector to volumes and shares. Raises HostUnreachable if it does not respond."""
     agent = api.agent_of(host)
     if agent is None or not agent.up:
-        raise HostSilent(host=host)
+        raise HostUnreachable(host=host)
     try:
         return api.bus.call(host_connector, ConnectorOf(host), to=agent.agent, ctx=ctx)
     except Unavailable as error:
-        raise HostSilent(host=host) from error
+        raise HostUnreachable(host=host) from error
 
 
 def release(api: ApiContext, ctx: Context, server: str, devices: list[BlockDevice]) -> None:
@@ -138,7 +138,7 @@ def release(api: ApiContext, ctx: Context, server: str, devices: list[BlockDevic
                 LOG.warning("Volume %s of server %s was to be deleted with it, but stays: %s", volume, server, error)
 
 
-def disk_of(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Disk:
+def to_disk(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Disk:
     """Convert a block device to the `Disk` that hypervisor drivers receive.
 
     Without `attachment`, the disk has the connection_info that is stored in the block device.
@@ -158,6 +158,6 @@ def disk_of(device: BlockDevice, attachment: dict[str, Any] | None = None) -> Di
     )
 
 
-def connection_text(attachment: dict[str, Any]) -> str:
+def dump_connection_info(attachment: dict[str, Any]) -> str:
     """Return the connection_info of a volume attachment as JSON, as it is stored in the block device."""
     return json.dump_str(attachment.get("connection_info") or {})

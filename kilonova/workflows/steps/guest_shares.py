@@ -18,25 +18,25 @@ _NOTE: Final = "shares"
 _USABLE: Final = (INACTIVE, ACTIVE, ERROR)
 
 
-def find(api: ApiContext, run: AnyRun) -> None:
+def load(api: ApiContext, run: AnyRun) -> None:
     """Load the server's mountable shares into a note of the workflow, unless they are loaded already."""
     if _NOTE not in run.notes:
         granted = [
             share for share in rows.list_for_server(api.cells.database(run.database), run.subject) if share.access_to
         ]
-        usable = [with_key(api, share) for share in granted if share.status in _USABLE]
+        usable = [describe_with_key(api, share) for share in granted if share.status in _USABLE]
         if usable:
             run.note(_NOTE, msgspec.to_builtins(usable))
 
 
-def found(run: AnyRun) -> tuple[Share, ...]:
+def get_loaded(run: AnyRun) -> tuple[Share, ...]:
     """Return the shares that `load` has stored in the workflow's notes."""
     return msgspec.convert(run.notes.get(_NOTE, ()), tuple[Share, ...])
 
 
 def set_status(run: AnyRun, connection: Connection, status: str) -> None:
     """Set the status of the loaded shares: ACTIVE when they are mounted, INACTIVE when they are not."""
-    rows.set_status(connection, run.subject, [share.id for share in found(run)], status, before=_USABLE)
+    rows.set_status(connection, run.subject, [share.id for share in get_loaded(run)], status, before=_USABLE)
 
 
 def describe(share: ServerShare) -> Share:
@@ -44,7 +44,7 @@ def describe(share: ServerShare) -> Share:
     return Share(share.share_id, share.tag, share.share_proto, share.export_location)
 
 
-def with_key(api: ApiContext, share: ServerShare) -> Share:
+def describe_with_key(api: ApiContext, share: ServerShare) -> Share:
     """Convert a server's share to the form that its host needs for mounting, with the access key for CEPHFS."""
     described = describe(share)
     if share.share_proto != "CEPHFS" or share.access_to is None:

@@ -21,7 +21,7 @@ from kilonova.workflows.steps import accelerators, disks, guest_shares, ports
 _NOTE = "connections"
 
 
-def server_of(api: ApiContext, run: AnyRun) -> Server:
+def get_server(api: ApiContext, run: AnyRun) -> Server:
     """Return the workflow's server. Raises ServerNotFound if it was deleted."""
     server = servers.get(api.cells.database(run.database), run.subject)
     if server is None:
@@ -29,7 +29,7 @@ def server_of(api: ApiContext, run: AnyRun) -> Server:
     return server
 
 
-def guest_of(
+def build_guest(
     server: Server,
     extra: ServerExtra,
     vifs: Sequence[dict[str, Any]],
@@ -91,57 +91,57 @@ def refresh_connections(api: ApiContext, run: AnyRun) -> None:
         if device.attachment_id
     }
     connections: dict[str, Any] = {
-        "vifs": ports.vifs_of(api, server),
-        "disks": msgspec.to_builtins([disks.disk_of(device, attachments.get(device.uuid)) for device in mapped]),
-        "volumes": {uuid: disks.connection_text(attachment) for uuid, attachment in attachments.items()},
+        "vifs": ports.get_current_vifs(api, server),
+        "disks": msgspec.to_builtins([disks.to_disk(device, attachments.get(device.uuid)) for device in mapped]),
+        "volumes": {uuid: disks.dump_connection_info(attachment) for uuid, attachment in attachments.items()},
     }
     if get_profile_name(server.flavor.get("extra_specs") or {}) is not None:
         connections["accelerators"] = accelerators.describe_bound(api, server.uuid)
-    guest_shares.find(api, run)
+    guest_shares.load(api, run)
     run.note(_NOTE, connections)
 
 
-def connections_refreshed(run: AnyRun) -> bool:
+def has_refreshed_connections(run: AnyRun) -> bool:
     """Return whether this workflow has called `refresh_connections`."""
     return _NOTE in run.notes
 
 
-def current_vifs(run: AnyRun) -> list[dict[str, Any]]:
+def get_current_vifs(run: AnyRun) -> list[dict[str, Any]]:
     """Return the interfaces that `refresh_connections` has read."""
     vifs: list[dict[str, Any]] = run.notes[_NOTE]["vifs"]
     return vifs
 
 
-def current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> GuestSpec:
+def build_current_guest(api: ApiContext, run: AnyRun, password: str | None = None) -> GuestSpec:
     """Return the guest with the connections that `refresh_connections` has read."""
     database = api.cells.database(run.database)
-    server = server_of(api, run)
+    server = get_server(api, run)
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
     connections = run.notes[_NOTE]
-    guest = guest_of(
+    guest = build_guest(
         server, extra, connections["vifs"], msgspec.convert(connections["disks"], tuple[Disk, ...]), password
     )
     return msgspec.structs.replace(
-        guest, accelerators=tuple(connections.get("accelerators", ())), shares=guest_shares.found(run)
+        guest, accelerators=tuple(connections.get("accelerators", ())), shares=guest_shares.get_loaded(run)
     )
 
 
-def guest_on_record(api: ApiContext, run: AnyRun) -> GuestSpec:
+def build_stored_guest(api: ApiContext, run: AnyRun) -> GuestSpec:
     """Return the guest with the stored connections of its last start.
 
     With these it can be restarted while other services are unreachable.
     """
-    server = server_of(api, run)
+    server = get_server(api, run)
     extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
-    guest_shares.find(api, run)
-    guest = guest_of(server, extra, server.network_info, disks_on_record(api, run))
-    return msgspec.structs.replace(guest, shares=guest_shares.found(run))
+    guest_shares.load(api, run)
+    guest = build_guest(server, extra, server.network_info, get_stored_disks(api, run))
+    return msgspec.structs.replace(guest, shares=guest_shares.get_loaded(run))
 
 
-def disks_on_record(api: ApiContext, run: AnyRun) -> tuple[Disk, ...]:
+def get_stored_disks(api: ApiContext, run: AnyRun) -> tuple[Disk, ...]:
     """Return the guest's disks with the stored connections of its last start, which are needed to destroy it."""
     mapped = block_devices.list_for_server(api.cells.database(run.database), run.subject)
-    return tuple(disks.disk_of(device) for device in mapped)
+    return tuple(disks.to_disk(device) for device in mapped)
 
 
 def store_connections(run: AnyRun, connection: Connection) -> None:

@@ -17,23 +17,23 @@ from kilonova.bus.call import Call
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
-from kilonova.workflows.engine.commands import Build, command
+from kilonova.workflows.engine.commands import RequestBuilder, command
 from kilonova.workflows.engine.step import COMMAND, AnyRun, CommandFailed, Done, Outcome, Parked, StepFunction
-from kilonova.workflows.steps.disks import HostSilent
+from kilonova.workflows.steps.disks import HostUnreachable
 
 LOG = logging.getLogger(__name__)
 
 AGENT_DOWN_S = 60.0
 """How long an agent must be down before a step gives up. Its first heartbeat after a restart may be late."""
-CHECK_EACH_S = 30.0
+CHECK_INTERVAL_S = 30.0
 """How often a waiting step checks the agent."""
-ASK_AGAIN_S = 2.0
+RETRY_INTERVAL_S = 2.0
 
-Host = Callable[[AnyRun], str | None]
+HostGetter = Callable[[AnyRun], str | None]
 
 
 def while_agent_up(
-    act: StepFunction[Any, Any], host: Host, on_agent_down: Callable[[AnyRun, str], Outcome[Any]]
+    act: StepFunction[Any, Any], host: HostGetter, on_agent_down: Callable[[AnyRun, str], Outcome[Any]]
 ) -> StepFunction[Any, Any]:
     """Wrap `act`, a command to the agent of `host(run)`, so that the step ends if that agent stays down.
 
@@ -48,16 +48,20 @@ def while_agent_up(
         if agent is not None and agent.up:
             if f"down:{target_host}" in run.notes:  # so that the next outage gets the full timeout
                 run.note(f"down:{target_host}", None)
-            return _check_often(act(api, run))
-        if agent is None or _seconds_down(run, target_host) >= AGENT_DOWN_S:
+            return _shorten_wait(act(api, run))
+        if agent is None or _get_downtime(run, target_host) >= AGENT_DOWN_S:
             return on_agent_down(run, target_host)
-        return _check_often(act(api, run))
+        return _shorten_wait(act(api, run))
 
     return do
 
 
-def host_command(
-    row: Call[Any, Any], build: Build, host: Host, on_agent_down: Callable[[AnyRun, str], Outcome[Any]], **more: Any
+def build_command_step(
+    row: Call[Any, Any],
+    build: RequestBuilder,
+    host: HostGetter,
+    on_agent_down: Callable[[AnyRun, str], Outcome[Any]],
+    **more: Any,
 ) -> StepFunction[Any, Any]:
     """Return a step function that sends one command to an agent, and calls `on_agent_down` if the agent stays down.
 
@@ -66,7 +70,7 @@ def host_command(
     return while_agent_up(command(row, build=build, host=host, **more), host, on_agent_down)
 
 
-def until_agent_answers(act: StepFunction[Any, Any], host: Host) -> StepFunction[Any, Any]:
+def retry_while_unreachable(act: StepFunction[Any, Any], host: HostGetter) -> StepFunction[Any, Any]:
     """Wrap a step function so that it is retried while the agent of `host(run)` is unreachable.
 
     The step raises HostUnreachable after AGENT_DOWN_S seconds. Another host may be tried then.
@@ -75,16 +79,16 @@ def until_agent_answers(act: StepFunction[Any, Any], host: Host) -> StepFunction
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
         try:
             return act(api, run)
-        except HostSilent:
+        except HostUnreachable:
             target_host = host(run)
-            if target_host is None or _seconds_down(run, target_host) >= AGENT_DOWN_S:
+            if target_host is None or _get_downtime(run, target_host) >= AGENT_DOWN_S:
                 raise
-            return Parked((), ASK_AGAIN_S)
+            return Parked((), RETRY_INTERVAL_S)
 
     return do
 
 
-def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: Build, host: str | None) -> None:
+def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: RequestBuilder, host: str | None) -> None:
     """Send a command that removes a guest, and do not wait for its report. If it is lost, a reconciler removes it."""
     agent = api.agent_of(host) if host else None
     if host and agent is not None and agent.alive:
@@ -112,7 +116,7 @@ def leave_guest(run: AnyRun, host: str) -> Outcome[Any]:
     return Done()
 
 
-def _seconds_down(run: AnyRun, host: str) -> float:
+def _get_downtime(run: AnyRun, host: str) -> float:
     """Return the seconds since this workflow first found the host's agent down."""
     key, now = f"down:{host}", clock.utcnow().replace(tzinfo=UTC).timestamp()
     since = run.notes.get(key)
@@ -121,8 +125,8 @@ def _seconds_down(run: AnyRun, host: str) -> float:
     return float(now - since)
 
 
-def _check_often(outcome: Outcome[Any]) -> Outcome[Any]:
+def _shorten_wait(outcome: Outcome[Any]) -> Outcome[Any]:
     """Shorten a long wait, so that the agent is checked meanwhile."""
     if isinstance(outcome, Parked):
-        return Parked(outcome.waits, min(outcome.seconds, CHECK_EACH_S), outcome.write)
+        return Parked(outcome.waits, min(outcome.seconds, CHECK_INTERVAL_S), outcome.write)
     return outcome

@@ -55,7 +55,7 @@ def ensure(
     """
     if not interfaces:
         return []
-    unused = _ports_of_build(api, server, interfaces) if may_exist else []
+    unused = _list_build_ports(api, server, interfaces) if may_exist else []
     ports: list[dict[str, Any] | None] = []
     for entry in interfaces:
         match = None if entry["port"] else _pop_port(unused, entry["network"]["id"])
@@ -77,17 +77,17 @@ def ensure(
     return vifs
 
 
-def _ports_of_build(api: ApiContext, server: Server, interfaces: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+def _list_build_ports(api: ApiContext, server: Server, interfaces: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the ports that an earlier attempt of the server's build has created."""
     ports = api.network.list_ports(device_id=server.uuid)
     return [
         port
         for port in ports
-        if is_created_for(port, server.uuid) or _is_of_old_build(port, server.project_id, interfaces)
+        if is_created_for(port, server.uuid) or _is_from_old_release(port, server.project_id, interfaces)
     ]
 
 
-def _is_of_old_build(port: dict[str, Any], project: str, interfaces: Sequence[dict[str, Any]]) -> bool:
+def _is_from_old_release(port: dict[str, Any], project: str, interfaces: Sequence[dict[str, Any]]) -> bool:
     """Return whether release 0.1.0, which did not mark its ports, created the port for a build that has not finished.
 
     Only services and administrators can bind a port to a host, and nobody can attach one to a server in a build.
@@ -108,7 +108,7 @@ def _pop_port(ports: list[dict[str, Any]], network: str) -> dict[str, Any] | Non
     return None
 
 
-def vifs_of(api: ApiContext, server: Server) -> list[Vif]:
+def get_current_vifs(api: ApiContext, server: Server) -> list[Vif]:
     """Return the vifs for a starting guest, with the current port bindings and network MTUs.
 
     Interfaces that are being detached are omitted. A failed binding is retried; raises BindingFailed if it fails again.
@@ -161,13 +161,13 @@ def release(
     for port in ports.values():
         if port["id"] in given:
             port_binding.unbind(api, port)
-        elif port["id"] in made or is_created_for(port, server) or _is_of_old_build(port, project, building):
+        elif port["id"] in made or is_created_for(port, server) or _is_from_old_release(port, project, building):
             api.network.delete_port(port["id"])
         elif port.get("binding:host_id") and port.get("project_id") == project:
             port_binding.unbind(api, port)
 
 
-def bind_again(api: ApiContext, run: AnyRun, given: Collection[str]) -> None:
+def rebind(api: ApiContext, run: AnyRun, given: Collection[str]) -> None:
     """Rebind the user-supplied ports of a build after a stale undo has unbound them.
 
     A stalled conductor may unbind them after another conductor has already built the server on its next host.

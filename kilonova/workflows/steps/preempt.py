@@ -31,18 +31,18 @@ from kilonova.workflows.engine.step import (
 LOG = logging.getLogger(__name__)
 
 POLL_S = 10.0
-DEVICES_S = 10.0
+DEVICE_WAIT_S = 10.0
 """Seconds to wait for device changes. A stuck detach must not block the hard reboot that is meant to fix it."""
-_DEVICES = ("attach_volume", "detach_volume", "attach_interface", "detach_interface", "attach_share")
+_DEVICE_WORKFLOWS = ("attach_volume", "detach_volume", "attach_interface", "detach_interface", "attach_share")
 
 
-class InTheWay(StepFailed):
+class PreemptionTimeout(StepFailed):
     """A workflow that had to end before this workflow could continue did not end in time."""
 
     code, message = "in_the_way", "The operation {name} is still running."
 
 
-def others_end(
+def wait_for_cancelled(
     *, all_before: bool = False, seconds: float = 900.0, starts: Callable[[AnyRun], bool] = lambda run: False
 ) -> StepFunction[Any, Any]:
     """Return a step function that waits for the workflows that this workflow has cancelled.
@@ -56,33 +56,33 @@ def others_end(
     """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
-        unfinished = _left(api, run, all_before)
+        unfinished = _list_overridden(api, run, all_before)
         if not unfinished:
             _follow_server(api, run)
-            changing = _changing_devices(api, run) if starts(run) and run.elapsed < DEVICES_S else []
-            return Parked(tuple((ENDED, other.id) for other in changing), DEVICES_S) if changing else Done()
+            changing = _list_device_workflows(api, run) if starts(run) and run.elapsed < DEVICE_WAIT_S else []
+            return Parked(tuple((ENDED, other.id) for other in changing), DEVICE_WAIT_S) if changing else Done()
         if run.elapsed > seconds:
-            raise InTheWay(name=unfinished[0].name)
+            raise PreemptionTimeout(name=unfinished[0].name)
         _wake(api, run, unfinished)
         return Parked(tuple((ENDED, other.id) for other in unfinished), min(POLL_S, seconds))
 
     return do
 
 
-def earlier_ones_end(api: Any, run: AnyRun) -> Outcome[Any]:
+def wait_for_all_others(api: Any, run: AnyRun) -> Outcome[Any]:
     """Wait until all other workflows of the server have ended, including those that this workflow has cancelled.
 
     A step function for actions that set a task_state, which blocks new workflows. A later workflow that cancels this
     workflow also wakes it.
     """
-    others = [other.id for other in _live(api, run) if other.id != run.id]
+    others = [other.id for other in _list_unfinished(api, run) if other.id != run.id]
     if not others:
         return Done()
-    cancelled = others_end()(api, run)
-    return cancelled if isinstance(cancelled, Parked) else these_end(lambda _run: others)(api, run)
+    cancelled = wait_for_cancelled()(api, run)
+    return cancelled if isinstance(cancelled, Parked) else wait_for_workflows(lambda _run: others)(api, run)
 
 
-def these_end(chosen: Callable[[AnyRun], Collection[str]], seconds: float = 900.0) -> StepFunction[Any, Any]:
+def wait_for_workflows(chosen: Callable[[AnyRun], Collection[str]], seconds: float = 900.0) -> StepFunction[Any, Any]:
     """Return a step function that waits for certain workflows of the same server, without cancelling them.
 
     chosen: returns their ids. The step raises PreemptionTimeout after `seconds`.
@@ -90,15 +90,15 @@ def these_end(chosen: Callable[[AnyRun], Collection[str]], seconds: float = 900.
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
         ids = set(chosen(run))
-        unfinished = [other for other in _live(api, run) if other.id in ids] if ids else []
+        unfinished = [other for other in _list_unfinished(api, run) if other.id in ids] if ids else []
         if unfinished and run.elapsed > seconds:
-            raise InTheWay(name=unfinished[0].name)
+            raise PreemptionTimeout(name=unfinished[0].name)
         return Parked(tuple((ENDED, other.id) for other in unfinished), min(POLL_S, seconds)) if unfinished else Done()
 
     return do
 
 
-def overridden(api: Any, run: AnyRun, connection: Connection) -> bool:
+def is_overridden(api: Any, run: AnyRun, connection: Connection) -> bool:
     """Return whether a later action has overridden this workflow, which then must not write the server's state.
 
     Call it in the writing transaction: it locks the server's row, which blocks later actions until the commit.
@@ -111,7 +111,7 @@ def change_unless_overridden(api: Any, run: AnyRun, values: Mapping[str, Any], m
     """Return the SQL callback that updates the server and runs `more`, unless a later action overrode this workflow."""
 
     def write(connection: Connection) -> None:
-        if not overridden(api, run, connection):
+        if not is_overridden(api, run, connection):
             servers.update(connection, run.subject, dict(values))
             if more is not None:
                 more(connection)
@@ -127,19 +127,19 @@ def _follow_server(api: Any, run: AnyRun) -> None:
             run.note(MOVED_TO, host)
 
 
-def _left(api: Any, run: AnyRun, all_before: bool) -> list[sql.WorkflowSummary]:
-    live = _live(api, run)
+def _list_overridden(api: Any, run: AnyRun, all_before: bool) -> list[sql.WorkflowSummary]:
+    live = _list_unfinished(api, run)
     if run.order.overrides is not None or not all_before:
         return [other for other in live if other.id in (run.order.overrides or ())]
     return live[: next((index for index, other in enumerate(live) if other.id == run.id), len(live))]
 
 
-def _changing_devices(api: Any, run: AnyRun) -> list[sql.WorkflowSummary]:
+def _list_device_workflows(api: Any, run: AnyRun) -> list[sql.WorkflowSummary]:
     """Return the workflows that attach or detach devices. No new ones begin, because the server has a task_state."""
-    return [other for other in _live(api, run) if other.name in _DEVICES]
+    return [other for other in _list_unfinished(api, run) if other.name in _DEVICE_WORKFLOWS]
 
 
-def _live(api: Any, run: AnyRun) -> list[sql.WorkflowSummary]:
+def _list_unfinished(api: Any, run: AnyRun) -> list[sql.WorkflowSummary]:
     """Return the unfinished workflows of the server, this one included."""
     database, tables = api.database(run.database)
     with database.read() as connection:

@@ -13,7 +13,7 @@ class RequestLost(StepFailed):
     code, message = "request_lost", "The request ended before another service had answered; what was begun is undone."
 
 
-def if_answered(act: StepFunction[Any, Any]) -> StepFunction[Any, Any]:
+def require_response(act: StepFunction[Any, Any]) -> StepFunction[Any, Any]:
     """Wrap a step function so that it raises RequestLost if the API request's call to a service got no response.
 
     The failure makes the engine undo the workflow.

@@ -44,10 +44,10 @@ def upload(image: Callable[[AnyRun], str | None], owner: Callable[[ApiContext, A
     """
 
     def build(api: ApiContext, run: AnyRun, ticket: Ticket) -> Snapshot:
-        token = user_token.of(api, run) if run.ctx.project_id == owner(api, run) else None
+        token = user_token.get(api, run) if run.ctx.project_id == owner(api, run) else None
         return Snapshot(ticket, str(image(run)), token)
 
-    send = guests.host_command(
+    send = guests.build_command_step(
         guest_snapshot,
         build=build,
         host=lambda run: run.order.host if image(run) else None,

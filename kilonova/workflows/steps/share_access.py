@@ -23,8 +23,8 @@ from kilonova.workflows.steps import disks
 
 LOG = logging.getLogger(__name__)
 
-_ASK_AGAIN_S = (0.1, 1.0)  # at first, and later
-_LEAVING: Final = ("queued_to_deny", "denying")
+_POLL_INTERVALS_S = (0.1, 1.0)  # at first, and later
+_DENYING_STATES: Final = ("queued_to_deny", "denying")
 
 
 class AccessRefused(Conflict):
@@ -33,9 +33,9 @@ class AccessRefused(Conflict):
     code, message = "share_access_refused", "The access rule of share {share} for {to} is in state {state}."
 
 
-def address_of(api: ApiContext, ctx: Context, host: str) -> str:
+def get_host_address(api: ApiContext, ctx: Context, host: str) -> str:
     """Return the address from which a host mounts shares. Raises HostUnreachable if its agent does not respond."""
-    connector = disks.connector_of(api, ctx, host)
+    connector = disks.get_connector(api, ctx, host)
     return connector.share_address or str(connector.properties["ip"])
 
 
@@ -43,7 +43,7 @@ def wait(api: ApiContext, run: AnyRun, share: ServerShare, state: str) -> Parked
     """Return the `Parked` outcome for polling an access rule again. Raises AccessRefused after the timeout."""
     if run.elapsed > api.settings.share_apply_policy_timeout:
         raise AccessRefused(share=share.share_id, to="its host", state=state)
-    first, later = _ASK_AGAIN_S
+    first, later = _POLL_INTERVALS_S
     return Parked((), min(first + run.elapsed, later))
 
 
@@ -74,9 +74,9 @@ def revoke(api: ApiContext, database: Database, share: ServerShare) -> bool:
     kind = ACCESS_TYPES[share.share_proto]
     try:
         rule = api.shares.find_access_rule(share.share_id, kind, share.access_to)
-        if _used_by_others(database, share):
+        if _is_used_by_others(database, share):
             return grant(api, share)
-        if rule is None or (rule["state"] not in _LEAVING and not api.shares.deny(share.share_id, rule)):
+        if rule is None or (rule["state"] not in _DENYING_STATES and not api.shares.deny(share.share_id, rule)):
             return True
     except EndpointNotFound:  # the service is gone, and its shares with it
         return True
@@ -96,7 +96,7 @@ def release(api: ApiContext, database: Database, server: str) -> None:
             LOG.warning("Server %s is deleted, and has access to share %s: %s", server, share.share_id, error.text)
 
 
-def _used_by_others(database: Database, share: ServerShare) -> bool:
+def _is_used_by_others(database: Database, share: ServerShare) -> bool:
     return any(
         other.uuid != share.uuid and other.access_to == share.access_to and other.status != DETACHING
         for other in rows.list_for_share(database, share.share_id)

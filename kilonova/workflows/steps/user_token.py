@@ -31,7 +31,7 @@ class UserTokenRefused(Forbidden):
     )
 
 
-def of(api: ApiContext, run: AnyRun) -> str | None:
+def get(api: ApiContext, run: AnyRun) -> str | None:
     """Return the user's decrypted token, or None if the workflow has no token that this conductor can decrypt."""
     if run.order.sealed_token is None:
         return None
@@ -45,7 +45,7 @@ def of(api: ApiContext, run: AnyRun) -> str | None:
 @contextmanager
 def as_user(api: ApiContext, run: AnyRun) -> Iterator[Context]:
     """Yield the request's context with the user's token, if available. A 401 in the block raises UserTokenRefused."""
-    user = run.ctx.with_token(of(api, run))
+    user = run.ctx.with_token(get(api, run))
     try:
         yield user
     except RemoteUnauthorized as error:

@@ -23,17 +23,17 @@ class VifsNotPlugged(KilonovaError):
     message = "Virtual Interface creation failed: no network-vif-plugged for {ports} within {seconds} seconds."
 
 
-def unplugged(vifs: Iterable[Vif]) -> list[str]:
+def list_unplugged(vifs: Iterable[Vif]) -> list[str]:
     """Return the ids of the ports that were not active when the vifs were read. Later events do not change the list."""
     return [vif["id"] for vif in vifs if not vif["active"]]
 
 
-def starts_paused(api: ApiContext, vifs: Iterable[Vif]) -> bool:
+def should_start_paused(api: ApiContext, vifs: Iterable[Vif]) -> bool:
     """Return whether a guest with these interfaces starts paused."""
-    return bool(api.settings.vif_plugging_timeout and unplugged(vifs))
+    return bool(api.settings.vif_plugging_timeout and list_unplugged(vifs))
 
 
-def until_plugged(
+def wait_until_plugged(
     vifs: Callable[[AnyRun], Iterable[Vif]], resume: StepFunction[Any, Any]
 ) -> Callable[[ApiContext, AnyRun], Outcome[Any]]:
     """Return a step function that waits for the event network-vif-plugged of every port, and then calls `resume`.
@@ -43,10 +43,10 @@ def until_plugged(
     """
 
     def do(api: ApiContext, run: AnyRun) -> Outcome[Any]:
-        if not starts_paused(api, vifs(run)):
+        if not should_start_paused(api, vifs(run)):
             return Done()
-        awaited = unplugged(vifs(run))
-        failed = [port for port in awaited if _event_failed(run, port)]
+        awaited = list_unplugged(vifs(run))
+        failed = [port for port in awaited if _has_failed_event(run, port)]
         plugged = run.notes.get("plugged", ())
         missing = [port for port in awaited if port not in plugged and run.event("network-vif-plugged", port) is None]
         remaining = api.settings.vif_plugging_timeout - run.elapsed
@@ -71,6 +71,6 @@ def until_plugged(
     return do
 
 
-def _event_failed(run: AnyRun, port: str) -> bool:
+def _has_failed_event(run: AnyRun, port: str) -> bool:
     event = run.event("network-vif-plugged", port)
     return event is not None and event.payload.get("status") == "failed"

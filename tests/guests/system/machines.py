@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.virt.libvirt.host import binding
-from kilonova.virt.libvirt.host.hypervisor import run_here
+from kilonova.virt.libvirt.host.hypervisor import run_locally
 
 QEMU_USER = "libvirt-qemu"
 _PROGRAMS = ("libvirtd", "virtlogd", "ovs-vswitchd", "qemu-system-x86_64", "swtpm_setup")
@@ -44,7 +44,7 @@ class Machine:
         return ["nsenter", f"--target={self.pid}", *_NAMESPACES, f"--pid=/proc/{self.pid}/ns/pid_for_children"]
 
     def run(self, argv: Sequence[str]) -> str:
-        return run_here([*self.enter, *argv])
+        return run_locally([*self.enter, *argv])
 
     @contextmanager
     def network(self) -> Iterator[None]:
@@ -61,14 +61,14 @@ class Machine:
 @contextmanager
 def two_machines(cache: Path, qemu_user: str = QEMU_USER) -> Iterator[tuple[Machine, Machine]]:
     """Skips the test where they cannot be made. cache: a directory in which libvirt keeps what it knows of QEMU."""
-    if os.geteuid() != 0 or not all(map(shutil.which, _PROGRAMS)) or binding.missing():
+    if os.geteuid() != 0 or not all(map(shutil.which, _PROGRAMS)) or binding.get_import_error():
         pytest.skip(f"System hosts need root, libvirt's Python binding, and {', '.join(_PROGRAMS)}.")
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kilonova-", dir="/var/tmp")))
         directory.chmod(0o711)  # QEMU's user cannot enter the directories of pytest
         one, two = (stack.enter_context(_machine(number, directory, cache, qemu_user)) for number in (1, 2))
         for cable in ("management", "fabric"):
-            run_here(f"ip link add name {cable} netns {one.pid} type veth peer name {cable} netns {two.pid}".split())
+            run_locally(f"ip link add name {cable} netns {one.pid} type veth peer name {cable} netns {two.pid}".split())
         for machine in (one, two):
             machine.run(["ip", "address", "add", f"{machine.address}/24", "dev", "management"])
             machine.run(["ip", "link", "set", "dev", "management", "up"])
@@ -80,7 +80,7 @@ def two_machines(cache: Path, qemu_user: str = QEMU_USER) -> Iterator[tuple[Mach
 def connect_by_ssh(machines: Sequence[Machine]) -> None:
     """Let root of each machine log in to the others, with a new key that is their host key too."""
     key = machines[0].root / "key"
-    run_here(["ssh-keygen", "-t", "ed25519", "-N", "", "-f", str(key)])
+    run_locally(["ssh-keygen", "-t", "ed25519", "-N", "", "-f", str(key)])
     client = f"IdentityFile {key}\nIdentitiesOnly yes\nStrictHostKeyChecking no\nUserKnownHostsFile /run/known_hosts\n"
     server = f"HostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPasswordAuthentication no\n"
     for machine in machines:

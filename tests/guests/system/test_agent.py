@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from kilonova.virt.libvirt.host.hypervisor import run_here
+from kilonova.virt.libvirt.host.hypervisor import run_locally
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import Deployment, deployment
 from tests.deploy.people import People
@@ -37,9 +37,9 @@ echo {WORDS} >/dev/vdb; sync
 @pytest.fixture
 def device(tmp_path: Path) -> Iterator[Path]:
     (tmp_path / "volume").write_bytes(bytes(1 << 20))
-    name = run_here(["losetup", "--find", "--show", str(tmp_path / "volume")]).strip()
+    name = run_locally(["losetup", "--find", "--show", str(tmp_path / "volume")]).strip()
     yield Path(name)
-    run_here(["losetup", "--detach", name])
+    run_locally(["losetup", "--detach", name])
 
 
 @pytest.fixture

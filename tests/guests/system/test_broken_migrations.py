@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.core import states
 from kilonova.virt.driver import GuestFailed
-from kilonova.virt.libvirt.migration.live_state import post_copy_interrupted
+from kilonova.virt.libvirt.migration.live_state import is_post_copy_interrupted
 from tests.guests import boot_sector
 from tests.guests.cloud import eventually
 from tests.guests.pairs import SLOW_LINK, LiveMove, paired
@@ -66,7 +66,7 @@ def test_the_guest_stays_if_the_network_fails_before_post_copy(hosts: SystemHost
 def test_post_copy_goes_on_when_the_network_is_back(hosts: SystemHosts, move: LiveMove) -> None:
     switch_to_post_copy(move)
     with network_cut(hosts):
-        eventually(lambda: post_copy_interrupted(move.pair.domain("one", move.spec)))
+        eventually(lambda: is_post_copy_interrupted(move.pair.domain("one", move.spec)))
         move.steer("abort")
         assert move.look().phase == "post-copy"
     assert move.finish() == states.RUNNING

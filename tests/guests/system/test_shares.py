@@ -12,7 +12,7 @@ import pytest
 from kilonova.bus.guest import Disk, Share
 from kilonova.virt import conformance
 from kilonova.virt.driver import ShareFailed, Shares
-from kilonova.virt.libvirt.host.hypervisor import run_here
+from kilonova.virt.libvirt.host.hypervisor import run_locally
 from kilonova.virt.libvirt.storage import shared_connections, shares, volumes
 from tests.guests.conformance_bench import bench_for
 from tests.guests.system.benches import system_hosts
@@ -22,17 +22,17 @@ SHARE = Share("share", "tag", "NFS", "filer:/export")
 
 
 def with_tmpfs(argv: Sequence[str]) -> str:
-    return run_here([{"nfs": "tmpfs", "ceph": "unknown"}.get(word, word) for word in argv])
+    return run_locally([{"nfs": "tmpfs", "ceph": "unknown"}.get(word, word) for word in argv])
 
 
 def test_an_export_is_mounted_while_any_guest_needs_it(qemu_cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shared_connections, "run_here", with_tmpfs)
+    monkeypatch.setattr(shared_connections, "run_locally", with_tmpfs)
     with system_hosts(qemu_cache, shared=False) as hosts, closing(hosts.driver()) as driver:
         (rule,) = (rule for rule in conformance.RULES if rule.protocol == Shares)
         rule.check(replace(bench_for(rule, hosts, driver), share=SHARE))
 
         host, spec = driver.hypervisor("one"), hosts.guest(shares=(SHARE,))
-        point = shares.mount_point(host, SHARE)
+        point = shares.get_mount_point(host, SHARE)
         disk = Disk(volume_id="v", connection={"driver_volume_type": "nfs", "export": SHARE.export, "name": "volume-v"})
         assert volumes.connect(host, "other", disk).source == str(point / "volume-v")
         driver.mount("one", spec.uuid, SHARE)

@@ -92,8 +92,8 @@ def test_requests_are_counted_by_route(service: Service) -> None:
 
 def short_of_work(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let searches end at once: the built-in bound takes a second to reach."""
-    read = candidate_query.read
-    monkeypatch.setattr(candidate_query, "read", lambda req, names: replace(read(req, names), steps=-1))
+    read = candidate_query.parse
+    monkeypatch.setattr(candidate_query, "parse", lambda req, names: replace(read(req, names), steps=-1))
 
 
 def test_searches_are_counted_with_what_they_found_and_whether_they_were_cut(

@@ -9,7 +9,7 @@ import pytest
 from kilonova.conf import placement_api
 from kilonova.core import ids
 from kilonova.placement.app import make_app
-from kilonova.placement.placement_context import PlacementSettings, settings
+from kilonova.placement.placement_context import PlacementSettings, load_settings
 from kilonova.placement.store.claims import IncompleteConsumer
 from tests.http.placement.conftest import Client
 
@@ -20,7 +20,7 @@ def _with(client: Client, made: PlacementSettings) -> Client:
 
 def test_the_options_make_the_settings() -> None:
     group = type("Group", (), {option.dest: option.default for option in placement_api.OPTS})
-    assert settings(group) == PlacementSettings(breadth=False)
+    assert load_settings(group) == PlacementSettings(breadth=False)
 
 
 @pytest.mark.parametrize(("cap", "limit", "count"), [(2, "", 2), (2, "&limit=1", 1), (2, "&limit=9", 2), (-1, "", 5)])

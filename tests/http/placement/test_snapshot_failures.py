@@ -37,7 +37,7 @@ def test_a_snapshot_that_takes_no_changes_is_rebuilt_and_the_request_is_answered
     assert metered("GET", CANDIDATES).status == 200
     metered.provider("second", VCPU=1)
     with monkeypatch.context() as patched:
-        patched.setattr(snapshot_update, "_same_shape", _fail)
+        patched.setattr(snapshot_update, "_has_same_shape", _fail)
         patched.setattr(snapshot_update, "build", _without(snapshot_update.build, patched))
         assert len(metered("GET", CANDIDATES).json["provider_summaries"]) == 2
     assert _failures(metered) == {"update": 1}

@@ -66,7 +66,7 @@ def content(client: Client, folder: Path, volume: str, status: str = "available"
     path = folder / f"volume-{volume}"
     assert path.stat().st_size == client.show(volume)["size"] * GIB
     assert path.stat().st_blocks < 1000
-    return next(files.pieces(path)).rstrip(b"\0")
+    return next(files.read_chunks(path)).rstrip(b"\0")
 
 
 def write(folder: Path, volume: str, data: bytes) -> None:
@@ -145,6 +145,6 @@ def test_a_copy_during_which_a_guest_wrote_is_repeated(
         if writes:
             write(folder, volume, writes.pop())
 
-    monkeypatch.setattr(files, "share_blocks", lambda *_paths: False)
+    monkeypatch.setattr(files, "reflink", lambda *_paths: False)
     monkeypatch.setattr(files, "copy", disturbed)
     assert content(demo, folder, demo.make(source_volid=volume)["id"]) == b"second"

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from kilonova.agent.claims import ClaimRefused, Claims
-from kilonova.agent.hardware import CpuSetsInvalid, cpu_sets, topology
-from kilonova.agent.inventory import CardDivided, host_report, provider
+from kilonova.agent.hardware import CpuSetsInvalid, build_topology, get_cpu_sets
+from kilonova.agent.inventory import CardSpecInvalid, build_host_report, build_provider
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import ids
@@ -76,19 +76,19 @@ def gpu(count: int = 1) -> tuple[PciRequest, ...]:
 
 
 def spawn(driver: SimulatedDriver, claims: Claims, wanted: GuestSpec, host: str = HOST) -> GuestSpec:
-    with claims.made(host, wanted, {}) as made:
+    with claims.claim(host, wanted, {}) as made:
         driver.start(host, made)
     return made
 
 
 def pinned(claims: Claims, host: str = HOST) -> list[int]:
-    report = claims.left([host])[host].numa_topology
+    report = claims.get_free_resources([host])[host].numa_topology
     assert report is not None
     return sorted(cpu for cell in read_host(report).cells for cpu in members(cell.pinned))
 
 
 def free(claims: Claims) -> dict[str, int]:
-    stats = claims.left([HOST])[HOST].pci_stats
+    stats = claims.get_free_resources([HOST])[HOST].pci_stats
     assert stats is not None
     found = Counter[str]()
     for pool in from_text(stats):
@@ -143,7 +143,7 @@ def test_a_claim_that_does_not_fit_is_refused_and_another_host_may_be_tried(
 
 
 def test_a_build_that_fails_leaves_nothing_claimed(driver: SimulatedDriver, claims: Claims) -> None:
-    with pytest.raises(RuntimeError), claims.made(HOST, guest(7, cpu_policy="dedicated"), {}):
+    with pytest.raises(RuntimeError), claims.claim(HOST, guest(7, cpu_policy="dedicated"), {}):
         raise RuntimeError("the hypervisor failed")
     spawn(driver, claims, guest(7, cpu_policy="dedicated"))
     spawn(driver, claims, guest(7, cpu_policy="dedicated"))
@@ -154,7 +154,7 @@ def test_builds_at_the_same_time_get_different_cpus(driver: SimulatedDriver, cla
     meet, made = threading.Barrier(4), []
 
     def build() -> None:
-        with claims.made(HOST, guest(3, cpu_policy="dedicated"), {}) as one:
+        with claims.claim(HOST, guest(3, cpu_policy="dedicated"), {}) as one:
             made.append(one)
             meet.wait(60)  # all four are under way, and none is with the driver yet
             driver.start(HOST, one)
@@ -176,10 +176,10 @@ def test_hosts_do_not_share_what_guests_hold(driver: SimulatedDriver, claims: Cl
 
 def test_limits_of_the_scheduler_bound_the_claim(claims: Claims) -> None:
     wanted = guest(1, numa_nodes="1")
-    with claims.made(HOST, wanted, {"cpu_allocation_ratio": 1.0, "ram_allocation_ratio": 1.0}):
+    with claims.claim(HOST, wanted, {"cpu_allocation_ratio": 1.0, "ram_allocation_ratio": 1.0}):
         pass
     tight = {"cpu_allocation_ratio": 1.0, "ram_allocation_ratio": 0.1}
-    with pytest.raises(ClaimRefused, match="within the allocation ratio"), claims.made(HOST, wanted, tight):
+    with pytest.raises(ClaimRefused, match="within the allocation ratio"), claims.claim(HOST, wanted, tight):
         pass
 
 
@@ -188,7 +188,7 @@ def test_limits_of_the_scheduler_bound_the_claim(claims: Claims) -> None:
 
 def test_a_host_reports_what_its_operator_gives_to_guests(driver: SimulatedDriver) -> None:
     identity, state = driver.identity(HOST), driver.state(HOST)
-    cells = topology(state, SETTINGS)
+    cells = build_topology(state, SETTINGS)
     assert cells is not None
     assert [(text(cell.cpuset), text(cell.pcpuset), cell.socket) for cell in cells.cells] == [
         ("0", "1-3,8-11", 0),
@@ -196,11 +196,13 @@ def test_a_host_reports_what_its_operator_gives_to_guests(driver: SimulatedDrive
     ]
     assert [text(core) for core in cells.cells[0].siblings] == ["0,8", "1,9", "2,10", "3,11"]
     assert [[pages.reserved for pages in cell.pages] for cell in cells.cells] == [[0, 0], [0, 12]]
-    made = provider(identity, state, SETTINGS, frozenset(), disabled=False)
+    made = build_provider(identity, state, SETTINGS, frozenset(), disabled=False)
     assert {name: made.inventory[name]["total"] for name in ("VCPU", "PCPU")} == {"VCPU": 2, "PCPU": 14}
     assert made.inventory["PCPU"]["allocation_ratio"] == 1.0
     assert "HW_CPU_HYPERTHREADING" in made.traits
-    report = host_report(identity, state, Usage(), SETTINGS, Claims(driver, SETTINGS).left([HOST])[HOST])
+    report = build_host_report(
+        identity, state, Usage(), SETTINGS, Claims(driver, SETTINGS).get_free_resources([HOST])[HOST]
+    )
     assert report.numa_topology is not None
     assert len(report.numa_topology) < 700
 
@@ -208,9 +210,9 @@ def test_a_host_reports_what_its_operator_gives_to_guests(driver: SimulatedDrive
 def test_a_host_without_cells_or_devices_reports_neither(tmp_path: Path) -> None:
     plain = driver_of(tmp_path, Hardware())
     claims = Claims(plain, AgentSettings())
-    assert not claims.matters(HOST)
-    assert claims.left([HOST]) == {}
-    made = provider(plain.identity(HOST), plain.state(HOST), AgentSettings(), frozenset(), disabled=False)
+    assert not claims.has_dedicated_hardware(HOST)
+    assert claims.get_free_resources([HOST]) == {}
+    made = build_provider(plain.identity(HOST), plain.state(HOST), AgentSettings(), frozenset(), disabled=False)
     assert "PCPU" not in made.inventory
     plain.close()
 
@@ -228,28 +230,28 @@ def test_cpu_sets(
     driver: SimulatedDriver, shared: str | None, dedicated: str | None, expected: tuple[str, str]
 ) -> None:
     settings = AgentSettings(cpu_shared_set=shared, cpu_dedicated_set=dedicated)
-    assert tuple(text(mask) for mask in cpu_sets(driver.state(HOST), settings)) == expected
+    assert tuple(text(mask) for mask in get_cpu_sets(driver.state(HOST), settings)) == expected
 
 
 @pytest.mark.parametrize(("shared", "dedicated"), [("0-4", "4-15"), ("0-3", "4-16")])
 def test_cpu_sets_that_do_not_go_together_are_refused(driver: SimulatedDriver, shared: str, dedicated: str) -> None:
     with pytest.raises(CpuSetsInvalid):
-        cpu_sets(driver.state(HOST), AgentSettings(cpu_shared_set=shared, cpu_dedicated_set=dedicated))
+        get_cpu_sets(driver.state(HOST), AgentSettings(cpu_shared_set=shared, cpu_dedicated_set=dedicated))
 
 
 def test_a_card_is_reported_to_placement_whole_or_in_functions(driver: SimulatedDriver) -> None:
     identity, state = driver.identity(HOST), driver.state(HOST)
     reporting = dataclasses.replace(SETTINGS, report_in_placement=True)
-    with pytest.raises(CardDivided, match=r"0000:82:00\.0"):
-        provider(identity, state, reporting, frozenset(), disabled=False)
+    with pytest.raises(CardSpecInvalid, match=r"0000:82:00\.0"):
+        build_provider(identity, state, reporting, frozenset(), disabled=False)
     specs = parse_specs(['{"product_id": "154c", "resource_class": "vf"}'])
     functions = dataclasses.replace(reporting, device_spec=specs)
-    made = provider(identity, state, functions, frozenset(), disabled=False)
+    made = build_provider(identity, state, functions, frozenset(), disabled=False)
     (card,) = made.children
     assert card.name == "sim-0001_0000:82:00.0"
     assert {name: row["total"] for name, row in card.inventory.items()} == {"CUSTOM_VF": 4}
     assert card.traits == {"OWNER_NOVA", "COMPUTE_MANAGED_PCI_DEVICE"}
-    assert made.fingerprint != provider(identity, state, SETTINGS, frozenset(), disabled=False).fingerprint
+    assert made.fingerprint != build_provider(identity, state, SETTINGS, frozenset(), disabled=False).fingerprint
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.agent.claims import Claims
 from kilonova.agent.commands import COMMANDS, Command, check_complete
-from kilonova.agent.dispatch import Dispatch
+from kilonova.agent.dispatch import Dispatcher
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.bus import calls, guest_commands
@@ -45,8 +45,8 @@ class Desk:
     def begin(self) -> None:
         """A process that starts on what the one before left."""
         claims, state = Claims(self.driver, AgentSettings()), AgentState(self.directory)
-        self.dispatch = Dispatch(self.bus, self.driver, claims, state, self.moved.append, 10)
-        self._stop = self.bus.serve("agent", self.dispatch.handlers(self.commands), address="a1")
+        self.dispatch = Dispatcher(self.bus, self.driver, claims, state, self.moved.append, 10)
+        self._stop = self.bus.serve("agent", self.dispatch.build_handlers(self.commands), address="a1")
 
     def restart(self) -> None:
         self._stop()
@@ -138,7 +138,7 @@ def test_an_unexpected_error_is_reported_as_internal(bus: LocalBus, directory: P
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     assert (desk.reports[0].ok, desk.reports[0].error_code) == (False, "internal")
     assert "boom" in desk.reports[0].error
-    assert desk.dispatch.in_hand() == ()
+    assert desk.dispatch.list_in_flight() == ()
 
 
 def test_a_report_that_nobody_takes_is_given_when_the_command_comes_again(desk: Desk) -> None:
@@ -194,7 +194,7 @@ def test_commands_of_one_server_run_one_after_the_other_in_their_order(slow: tup
     for step in ("b", "c", "d"):
         desk.send(guest_commands.guest_power, Power(ticket(step=step), "running"))
     assert work.begun.acquire(timeout=60)
-    assert set(desk.dispatch.in_hand()) == {"w1/spawn/1", "w1/b/1", "w1/c/1", "w1/d/1"}
+    assert set(desk.dispatch.list_in_flight()) == {"w1/spawn/1", "w1/b/1", "w1/c/1", "w1/d/1"}
     finish(work, desk, 4)
     assert work.order == ["w1/spawn/1", "w1/b/1", "w1/c/1", "w1/d/1"]
     assert work.most == 1
@@ -239,7 +239,7 @@ def test_a_command_that_meets_a_locked_or_full_disk_is_done_later_and_those_behi
         desk.send(guest_commands.guest_spawn, spawn("s1"))
         desk.send(guest_commands.guest_power, Power(ticket(step="reboot"), "reboot-hard"))
         assert desk.reports == []
-        assert len(desk.dispatch.in_hand()) == 2
+        assert len(desk.dispatch.list_in_flight()) == 2
     desk.dispatch.resume()
     assert [(r.ticket.step, r.ok) for r in desk.reports] == [("spawn", True), ("reboot", True)]
 
@@ -257,7 +257,7 @@ def test_an_urgent_command_passes_the_one_that_runs_and_is_followed_by_those_of_
     assert work.order == ["w0/stuck/1", "w1/now/1"]
     finish(work, desk, 3)
     assert work.order == ["w0/stuck/1", "w1/now/1", "w2/behind/1"]
-    assert desk.dispatch.in_hand() == ()
+    assert desk.dispatch.list_in_flight() == ()
 
 
 def test_a_guest_that_a_passed_build_makes_after_its_removal_is_removed_again(bus: LocalBus, directory: Path) -> None:
@@ -362,12 +362,12 @@ def test_guests_that_ignore_a_shutdown_do_not_hold_up_the_commands_of_others(slo
 
 
 def test_console_output_gives_the_last_lines_asked_for(desk: Desk) -> None:
-    from kilonova.agent.commands import console_output
+    from kilonova.agent.commands import get_console_output
 
     desk.send(guest_commands.guest_spawn, spawn("s1"))
 
     def lines(length: int | None) -> str:
-        return console_output(desk.driver, ConsoleOutput("sim-0001", "s1", length)).output
+        return get_console_output(desk.driver, ConsoleOutput("sim-0001", "s1", length)).output
 
     whole = lines(None)
     assert whole.endswith("login: \n")

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kilonova.agent.claims import Claims
-from kilonova.agent.commands import Unfinished
+from kilonova.agent.commands import CommandUnfinished
 from kilonova.agent.live_migration import LiveMigrations
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
@@ -50,7 +50,7 @@ class Hosts:
         self.clock.seconds += after
         try:
             return self.agent._migrate(self.source, Claims(self.source, self.settings), asked)
-        except Unfinished:
+        except CommandUnfinished:
             return None
 
 

@@ -131,7 +131,7 @@ def test_more_hosts_after_a_restart_are_told_and_the_old_ones_not(cloud: Cloud, 
 
 def test_a_process_whose_agent_was_started_again_elsewhere_takes_no_more_commands(cloud: Cloud, agent: Agent) -> None:
     hosts.record_heartbeat(cloud.cell, "a1", agent.epoch + 1)
-    agent._beat()
+    agent._heartbeat()
     with pytest.raises(NobodyServes):
         cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")
 
@@ -151,7 +151,7 @@ def test_a_conductor_with_an_empty_database_is_told_everything(cloud: Cloud, age
     cloud.end_conductor()
     cloud.build()
     cloud.conduct()
-    agent._beat()
+    agent._heartbeat()
     assert cloud.node("sim-0003").vcpus == 32
 
 
@@ -171,13 +171,13 @@ def test_usage_is_reported_with_the_next_beat_not_with_each_build(cloud: Cloud, 
         cloud.bus.cast(guest_commands.guest_spawn, spawn(f"s{number}", workflow=f"w{number}"), to="a1")
     assert cloud.reported == []
     assert cloud.node().running_vms == 0
-    agent._beat()
+    agent._heartbeat()
     assert cloud.reported == ["sim-0001"]
     node = cloud.node()
     assert (node.running_vms, node.vcpus_used, node.memory_mb_used, node.local_gb_used) == (5, 5, 5 * 512 + 512, 5)
     cloud.bus.cast(guest_commands.guest_destroy, Destroy(ticket("s0", workflow="w0", step="destroy")), to="a1")
-    agent._beat()
-    agent._beat()
+    agent._heartbeat()
+    agent._heartbeat()
     assert cloud.reported == ["sim-0001"] * 2
     assert cloud.node().running_vms == 4
 
@@ -196,9 +196,9 @@ def test_usage_that_was_not_reported_before_a_kill_is_reported_after_it(cloud: C
 def test_reports_that_fail_are_sent_with_a_later_beat(cloud: Cloud, agent: Agent) -> None:
     cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")
     cloud.end_conductor()
-    agent._beat()
+    agent._heartbeat()
     cloud.conduct()
-    agent._beat()
+    agent._heartbeat()
     assert cloud.node().running_vms == 1
 
 
@@ -213,7 +213,7 @@ def test_a_refresh_brings_the_disabled_trait_at_once(cloud: Cloud, agent: Agent)
 def test_a_lost_refresh_is_made_good_by_a_beat_that_asks(cloud: Cloud, agent: Agent) -> None:
     cloud.disable("sim-0002")
     agent._ask_at = 0.0
-    agent._beat()
+    agent._heartbeat()
     until(lambda: "COMPUTE_STATUS_DISABLED" in traits(cloud, "sim-0002"))
 
 
@@ -242,10 +242,10 @@ def test_an_agent_goes_on_after_its_driver_could_not_say_what_its_hosts_do(
     def refuse(_driver: SimulatedDriver, _hosts: Any) -> Any:
         raise GuestUnharmed(reason="the hypervisor is busy")
 
-    agent._reporter.mark("sim-0001")
+    agent._reporter.mark_changed("sim-0001")
     with monkeypatch.context() as patch:
         patch.setattr(SimulatedDriver, "usage", refuse)
-        agent._beat()
+        agent._heartbeat()
     cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")
     assert cloud.bus.call(calls.console_output, ConsoleOutput("sim-0001", "s1", 3), to="a1").output
 

@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
-from kilonova.agent.tracker import FIRST, Tracker
+from kilonova.agent.tracker import FIRST_BATCH_SIZE, ResourceTracker
 from kilonova.core import ids
 from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.simulated.driver import SimulatedDriver
@@ -21,7 +21,7 @@ class Rig:
         directory.mkdir(exist_ok=True)
         self.placement = placement
         self.driver = SimulatedDriver(str(directory / "guests.db"), hosts=hosts)
-        self.tracker = Tracker(placement, self.driver, AgentState(directory), settings or AgentSettings())
+        self.tracker = ResourceTracker(placement, self.driver, AgentState(directory), settings or AgentSettings())
         self.hosts = list(self.driver.hosts())
 
     def settle(self) -> None:
@@ -139,11 +139,11 @@ def test_a_name_taken_by_another_provider_holds_up_nobody(rig: Rig) -> None:
 
 
 def test_the_first_hosts_are_done_first(placement: Placement, directory: Path) -> None:
-    rig = Rig(placement, directory, FIRST + 20)
+    rig = Rig(placement, directory, FIRST_BATCH_SIZE + 20)
     rig.start()
     made = [name for part, name in placement.writes if part == "provider"]
-    assert set(made[:FIRST]) == set(rig.hosts[:FIRST])
-    assert len(made) == FIRST + 20
+    assert set(made[:FIRST_BATCH_SIZE]) == set(rig.hosts[:FIRST_BATCH_SIZE])
+    assert len(made) == FIRST_BATCH_SIZE + 20
 
 
 def test_no_thread_stays_when_there_is_nothing_to_do(rig: Rig) -> None:

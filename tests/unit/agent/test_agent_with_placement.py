@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
-from kilonova.agent.tracker import Tracker
+from kilonova.agent.tracker import ResourceTracker
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core import ids
@@ -53,7 +53,7 @@ def client(app: Counting) -> HttpPlacement:
 def bring(app: Counting, directory: Path, count: int = 3, disabled: tuple[str, ...] = ()) -> SimulatedDriver:
     """One life of an agent's tracker."""
     driver = SimulatedDriver(str(directory / "guests.db"), hosts=count)
-    tracker = Tracker(client(app), driver, AgentState(directory), AgentSettings())
+    tracker = ResourceTracker(client(app), driver, AgentState(directory), AgentSettings())
     tracker.set_disabled(driver.hosts(), disabled)
     tracker.start(driver.hosts())
     tracker.update(driver.hosts())

@@ -33,14 +33,16 @@ def driver(tmp_path: Path) -> Iterator[Emulator]:
 
 
 def test_the_overhead_is_reserved_in_placement(driver: Emulator) -> None:
-    provider = inventory.provider(driver.identity(driver.hosts()[0]), STATE, SETTINGS, frozenset(), disabled=False)
+    provider = inventory.build_provider(
+        driver.identity(driver.hosts()[0]), STATE, SETTINGS, frozenset(), disabled=False
+    )
     assert provider.inventory["MEMORY_MB"]["reserved"] == 512 + 128
 
 
 def test_of_guests_that_come_at_once_only_those_that_fit_are_made(driver: Emulator) -> None:
     claims, host = MemoryClaims(driver, SETTINGS), driver.hosts()[0]
     first, second = (GuestSpec(name, name, name, "project", "user", 1, 192, 1) for name in "ab")
-    with claims.made(host, first), pytest.raises(GuestFailed, match=r"320 MiB .* 192 are"), claims.made(host, second):
+    with claims.claim(host, first), pytest.raises(GuestFailed, match=r"320 MiB .* 192 are"), claims.claim(host, second):
         pass
-    with claims.made(host, second):
+    with claims.claim(host, second):
         driver.start(host, second)

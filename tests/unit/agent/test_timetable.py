@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.agent.periodic import Task, Timetable
+from kilonova.agent.periodic import PeriodicTasks, Task
 
 
 class Killed(BaseException):
@@ -19,7 +19,7 @@ def test_a_task_that_ended_its_thread_comes_again_in_the_next_one() -> None:
         if len(seen) == 1:
             raise Killed
 
-    timetable = Timetable([Task("beat", 0.0, beat)])
+    timetable = PeriodicTasks([Task("beat", 0.0, beat)])
     with pytest.raises(Killed):
         timetable.run_due()
     timetable.run_due()

@@ -199,7 +199,7 @@ def test_import_shows_both_sides_and_what_was_done(site: Site, store: Store) -> 
     there.claim({host: {"VCPU": 2}})
     site.run("import", "--from", there.url, "--dry-run")
     assert "Would be done: 1 allocations made, " in site.err
-    assert store.snapshots.current().snapshot.row_of_uuid == {}
+    assert store.snapshots.get_current().snapshot.row_of_uuid == {}
     rows = {row["what"]: row for row in site.rows("import", "--from", there.url)}
     assert rows["allocations"] == {"what": "allocations", "source": 1, "here": 1, "difference": 0}
     assert rows["VCPU allocated"]["here"] == 2

@@ -14,7 +14,7 @@ import pytest
 from kilonova.cmd.guests import ssh
 from kilonova.cmd.main import main
 from kilonova.cmd.support import guest_checks, server_names, state_dir
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 REAL, SIMULATED = {"hosts": 1, "guests": "qemu"}, {"hosts": 4}
 REFUSALS = {
@@ -53,7 +53,7 @@ def test_a_refusal_says_why_and_changes_nothing(case: str, state: Path, capsys: 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_a_planted_socket_directory_is_not_used(state: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    planted = Yard(state / "yard").runtime_dir
+    planted = RootlessNamespace(state / "yard").runtime_dir
     planted.symlink_to(state)
     try:
         assert main(["inside", "false"]) == 1
@@ -70,7 +70,7 @@ def test_all_problems_of_the_machine_are_told_together(
     (tmp_path / "kernel").mkdir()
     (tmp_path / "kernel/apparmor_restrict_unprivileged_userns").write_text("1\n")
     monkeypatch.setattr(platform, "uname", lambda: Mock(system="Linux", machine="x86_64"))
-    monkeypatch.setattr(guest_checks, "search_path", lambda: str(tmp_path))
+    monkeypatch.setattr(guest_checks, "get_search_path", lambda: str(tmp_path))
     monkeypatch.setattr(guest_checks, "_SYSCTL", tmp_path)
     monkeypatch.setattr(guest_checks, "_TUN", tmp_path / "tun")
     assert main(["up", "--port=0", "--guests=qemu", f"--state-dir={tmp_path / 'state'}"]) == 1

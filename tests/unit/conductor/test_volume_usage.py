@@ -11,7 +11,7 @@ import pytest
 from kilonova.bus.diagnostics import Diagnostics, DiskUse
 from kilonova.bus.notification_sender import Notification
 from kilonova.bus.notifications import Notifications
-from kilonova.conductor.volume_usage import VolumeUsage
+from kilonova.conductor.volume_usage import VolumeUsagePoller
 from kilonova.core import states
 from kilonova.core.server import BlockDevice, ServerExtra
 from kilonova.db.queries import block_devices, servers
@@ -62,7 +62,7 @@ def running(cell: Database) -> str:
 def test_usage_is_summed_up_over_restarts_and_sent_by_one_conductor(cell: Database, running: str) -> None:
     host, listener = Host(), Listener()
     api: Any = SimpleNamespace(bus=host, agent_of=lambda _host: SimpleNamespace(agent="a", up=True))
-    conductors = [VolumeUsage(api, cell, Notifications(lambda: listener), 600) for _ in range(2)]
+    conductors = [VolumeUsagePoller(api, cell, Notifications(lambda: listener), 600) for _ in range(2)]
     with jumping_clock() as jumping:
         for minute, counted in enumerate((100, 250, 30)):  # it was restarted before the last one
             jumping.seconds = 600 * minute

@@ -11,15 +11,15 @@ from kilonova.core import json
 from kilonova.placement.api import candidate_view
 from kilonova.placement.candidates import search, snapshot_update
 from kilonova.placement.candidates.request import Candidates, Query
-from kilonova.placement.candidates.snapshot import ProviderRecord, Snapshot
-from kilonova.placement.store.names import Names
+from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot
+from kilonova.placement.store.names import NameTables
 from tests.unit.placement.candidates.worlds import CLASSES, SHARES, TRAITS, queries, worlds
 
 fuzz = settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 
 _CLASSES = {id_: f"CUSTOM_CLASS_{id_}" for id_ in CLASSES}
 _TRAITS = {id_: f"CUSTOM_TRAIT_{id_}" for id_ in (*TRAITS, SHARES)}
-_NAMES = Names(
+_NAMES = NameTables(
     {name: id_ for id_, name in _CLASSES.items()},
     _CLASSES,
     {},
@@ -30,7 +30,7 @@ _NAMES = Names(
 )
 
 
-def _built(answers: Candidates, snapshot: Snapshot) -> list[dict[str, Any]]:
+def _built(answers: Candidates, snapshot: ProviderSnapshot) -> list[dict[str, Any]]:
     found = []
     for rows in answers.rows:
         allocations: dict[str, dict[str, int]] = {}

@@ -7,7 +7,7 @@ import pytest
 from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.scheduler import aggregate_values, host_state, registry
 from kilonova.scheduler import request as requests
-from kilonova.scheduler.host_lists import HostLists
+from kilonova.scheduler.host_lists import HostListCache
 from tests.scheduler.states import SMALL, WHEN, aggregate, request, row, state
 
 APART = GroupSpec(uuid="g", policy="anti-affinity")
@@ -65,5 +65,5 @@ def test_a_copy_of_a_built_in_filter_shares_no_results_between_projects():
     ours, asked = registry.FILTERS["ComputeFilter"], request()
     other = replace(asked, spec=requests.RequestSpec(project_id="other", user_id="user", flavor=asked.spec.flavor))
     for plugin, kinds in ((ours, 1), (replace(ours, prepare=lambda _request: None), 2)):
-        lists = HostLists(None, [plugin])
-        assert len({lists.kind("", asked), lists.kind("", other)}) == kinds
+        lists = HostListCache(None, [plugin])
+        assert len({lists.build_key("", asked), lists.build_key("", other)}) == kinds

@@ -44,7 +44,7 @@ def example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.mark.usefixtures("example")
 def test_its_filter_is_enabled_by_its_name_and_keeps_room() -> None:
-    (row,) = registry.enabled_filters(SchedulerSettings(enabled_filters=("RoomyFilter",)))
+    (row,) = registry.load_enabled_filters(SchedulerSettings(enabled_filters=("RoomyFilter",)))
     check = row.prepare(request(extra_specs={"roomy:min_free_mb": "1000"}))
     assert check is not None
     assert check(state(free_ram_mb=3048)).passed
@@ -56,22 +56,22 @@ def test_its_filter_is_enabled_by_its_name_and_keeps_room() -> None:
 
 @pytest.mark.usefixtures("example")
 def test_its_weigher_stands_beside_ours_with_a_multiplier_of_its_own() -> None:
-    rows = registry.enabled_weighers(
+    rows = registry.load_enabled_weighers(
         SchedulerSettings(weight_classes=("nova.scheduler.weights.all_weighers", "QuietestWeigher"))
     )
     assert [row.name for row in rows] == [*registry.WEIGHERS, "QuietestWeigher"]
     few, many = state("few", num_instances=1), state("many", num_instances=3)
-    scores, _ = Ranking(rows[-1:], request(), [few, many]).scores([0, 1])
+    scores, _ = Ranking(rows[-1:], request(), [few, many]).compute_scores([0, 1])
     assert scores.tolist() == [0.5, 0.0]
     loud = aggregate("loud", "few", metadata={"quietest_weight_multiplier": "4"})
     states = [state("few", num_instances=1, aggregates=(loud,)), many]
-    scores, _ = Ranking(rows[-1:], request(aggregates=(loud,)), states).scores([0, 1])
+    scores, _ = Ranking(rows[-1:], request(aggregates=(loud,)), states).compute_scores([0, 1])
     assert scores.tolist() == [4.0, 0.0]
 
 
 @pytest.mark.usefixtures("example")
 def test_its_request_filter_runs_after_ours() -> None:
-    rows = registry.enabled_request_filters(SchedulerSettings(request_filters=("licensed_filter",)))
+    rows = registry.load_enabled_request_filters(SchedulerSettings(request_filters=("licensed_filter",)))
     assert rows[:-1] == registry.REQUEST_FILTERS
     licensed = request(image_spec=ImageSpec(properties={"license_vendor": "acme"}))
     assert rows[-1].apply(licensed) == Additions(required=frozenset({"CUSTOM_LICENSE_ACME"}))
@@ -81,7 +81,7 @@ def test_its_request_filter_runs_after_ours() -> None:
 @pytest.mark.usefixtures("example")
 def test_a_name_that_is_not_there_is_answered_with_those_that_are() -> None:
     with pytest.raises(UnknownPlugin, match="request_filters names licenced_filter, which is none of: licensed_filter"):
-        registry.enabled_request_filters(SchedulerSettings(request_filters=("licenced_filter",)))
+        registry.load_enabled_request_filters(SchedulerSettings(request_filters=("licenced_filter",)))
 
 
 @pytest.mark.parametrize(
@@ -98,4 +98,4 @@ def test_a_package_that_cannot_be_used_stops_the_start(
     installed(tmp_path, "broken", {"kilonova.scheduler.filters": {"Broken": target}})
     monkeypatch.syspath_prepend(str(tmp_path))
     with pytest.raises(PluginBroken, match=words):
-        registry.enabled_filters(SchedulerSettings(enabled_filters=("Broken",)))
+        registry.load_enabled_filters(SchedulerSettings(enabled_filters=("Broken",)))

@@ -13,8 +13,8 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.scheduler.host_state import (
     Aggregates,
     HostActivity,
+    HostSnapshot,
     HostState,
-    Snapshot,
     UnreportedClaims,
     build_states,
     consume,
@@ -32,7 +32,7 @@ def loaded(
 ) -> HostState:
     host = row("h", **values)
     found = build_states(
-        Snapshot({host.uuid: host}, {"agent": WHEN}, Aggregates()),
+        HostSnapshot({host.uuid: host}, {"agent": WHEN}, Aggregates()),
         {host.uuid: used or {}},
         HostActivity({host.uuid: unreported} if unreported else {}, lambda last: last == WHEN),
     )
@@ -108,7 +108,7 @@ def test_a_host_lives_while_its_agent_beats_and_nobody_forces_it_down(values: di
 
 
 def test_providers_that_are_no_hypervisors_of_ours_have_no_state() -> None:
-    snapshot = Snapshot({}, {}, Aggregates())
+    snapshot = HostSnapshot({}, {}, Aggregates())
     assert build_states(snapshot, {"pool": {}}, HostActivity({}, lambda _last: True)) == []
 
 

@@ -20,8 +20,8 @@ from kilonova.scheduler.filters import numa_topology_filter, pci_passthrough_fil
 from kilonova.scheduler.host_state import (
     Aggregates,
     HostActivity,
+    HostSnapshot,
     HostState,
-    Snapshot,
     UnreportedClaims,
     build_states,
     consume,
@@ -174,7 +174,7 @@ def test_a_server_placed_takes_its_cpus_pages_and_devices_from_the_next() -> Non
 def test_what_was_claimed_counts_until_the_row_shows_it() -> None:
     asked = flavor(6, 1024, cpu_policy="dedicated")
     known = row(numa_topology=host_text(HostTopology(CELLS)))
-    snapshot = Snapshot({known.uuid: known}, {}, Aggregates())
+    snapshot = HostSnapshot({known.uuid: known}, {}, Aggregates())
     claimed = UnreportedClaims(WHEN).plus(asked, WHEN, requested_hardware(request(flavor=asked).spec))
     for at, free in ((WHEN, 6), (WHEN - timedelta(seconds=1), 12)):
         unreported = {known.uuid: replace(claimed, at=at)}

@@ -22,7 +22,7 @@ def test_the_key_of_every_row_is_its_name() -> None:
 
 def test_filters_are_enabled_in_the_order_of_the_option() -> None:
     chosen = SchedulerSettings(enabled_filters=("ImagePropertiesFilter", "ComputeFilter"))
-    assert [row.name for row in registry.enabled_filters(chosen)] == ["ImagePropertiesFilter", "ComputeFilter"]
+    assert [row.name for row in registry.load_enabled_filters(chosen)] == ["ImagePropertiesFilter", "ComputeFilter"]
 
 
 @pytest.mark.parametrize(
@@ -36,22 +36,22 @@ def test_filters_are_enabled_in_the_order_of_the_option() -> None:
 )
 def test_weighers_are_all_or_those_named(classes: tuple[str, ...], expected: list[str]) -> None:
     chosen = SchedulerSettings(weight_classes=classes)
-    assert [row.name for row in registry.enabled_weighers(chosen)] == expected
+    assert [row.name for row in registry.load_enabled_weighers(chosen)] == expected
 
 
 def test_an_unknown_name_stops_the_start_and_is_named() -> None:
     with pytest.raises(UnknownPlugin, match="enabled_filters names RetryFilter, which is none of: Aggregate"):
-        registry.enabled_filters(SchedulerSettings(enabled_filters=("RetryFilter",)))
+        registry.load_enabled_filters(SchedulerSettings(enabled_filters=("RetryFilter",)))
     with pytest.raises(UnknownPlugin, match="weight_classes names NoWeigher"):
-        registry.enabled_weighers(SchedulerSettings(weight_classes=("NoWeigher",)))
+        registry.load_enabled_weighers(SchedulerSettings(weight_classes=("NoWeigher",)))
 
 
 def test_only_filters_that_are_offered_can_be_enabled() -> None:
     offered = ("nova.scheduler.filters.compute_filter.ComputeFilter",)
     chosen = SchedulerSettings(available_filters=offered, enabled_filters=("ComputeFilter",))
-    assert len(registry.enabled_filters(chosen)) == 1
+    assert len(registry.load_enabled_filters(chosen)) == 1
     with pytest.raises(UnknownPlugin, match="enabled_filters names AllHostsFilter, which is none of: ComputeFilter"):
-        registry.enabled_filters(SchedulerSettings(available_filters=offered, enabled_filters=("AllHostsFilter",)))
+        registry.load_enabled_filters(SchedulerSettings(available_filters=offered, enabled_filters=("AllHostsFilter",)))
 
 
 def test_an_installed_package_adds_a_filter_by_entry_point(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -62,7 +62,7 @@ def test_an_installed_package_adds_a_filter_by_entry_point(monkeypatch: pytest.M
         return [SimpleNamespace(load=lambda: row)]
 
     monkeypatch.setattr(registry, "entry_points", installed)
-    assert registry.enabled_filters(SchedulerSettings(enabled_filters=("SiteFilter",))) == (row,)
+    assert registry.load_enabled_filters(SchedulerSettings(enabled_filters=("SiteFilter",))) == (row,)
 
 
 def test_every_multiplier_that_a_weigher_names_is_a_setting() -> None:

@@ -12,8 +12,8 @@ from kilonova.core.scheduling.request_spec import Destination
 from kilonova.scheduler.filters import compute_filter
 from kilonova.scheduler.host_state import HostState
 from kilonova.scheduler.plugins import Filter
-from kilonova.scheduler.stages import no_valid_host, restrict_to_named_hosts, run_filters, target_nodes
-from kilonova.scheduler.trace import REASONS, FilterResult, Trace
+from kilonova.scheduler.stages import build_no_valid_host, find_target_nodes, restrict_to_named_hosts, run_filters
+from kilonova.scheduler.trace import MAX_REASONS, FilterResult, Trace
 from kilonova.scheduler.verdict import PASS, fail
 from tests.scheduler.states import request, row, state
 
@@ -94,7 +94,7 @@ HOSTS = (row("a", cell_uuid="one"), row("b", cell_uuid="two"), row("b2", node="b
 )
 def test_the_hypervisors_a_request_names_are_looked_up(asked: dict[str, Any], found: list[str]) -> None:
     made = request(hosts=HOSTS, **asked)
-    assert [row.host for row in target_nodes(made.spec, made.snapshot)] == found
+    assert [row.host for row in find_target_nodes(made.spec, made.snapshot)] == found
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_the_hypervisors_a_request_names_are_looked_up(asked: dict[str, Any], fo
 def test_a_host_that_is_named_and_not_there_is_said_so(asked: dict[str, Any]) -> None:
     made = request(hosts=HOSTS, **asked)
     with pytest.raises(NoValidHost, match=r"No valid host was found\. No such host - host: .* node: .*"):
-        target_nodes(made.spec, made.snapshot)
+        find_target_nodes(made.spec, made.snapshot)
 
 
 def refusing(name: str, *hosts: str) -> Filter:
@@ -149,15 +149,15 @@ def test_the_culprit_is_logged_by_name(caplog: pytest.LogCaptureFixture) -> None
 
 
 def test_reasons_are_kept_for_the_first_hosts_only() -> None:
-    states = [state(f"h{n}", alive=False) for n in range(REASONS + 5)]
+    states = [state(f"h{n}", alive=False) for n in range(MAX_REASONS + 5)]
     trace = trace_of(states)
     run_filters([compute_filter.FILTER], request(), states, list(range(len(states))), trace)
-    assert len(trace.filters[0].reasons) == REASONS
+    assert len(trace.filters[0].reasons) == MAX_REASONS
     assert set(trace.dropped_by) == {1}
 
 
 def short(trace: Trace, wanted: int, got: int) -> str:
-    error = no_valid_host(trace, wanted, got)
+    error = build_no_valid_host(trace, wanted, got)
     assert str(error).startswith("No valid host was found. There are not enough hosts available. Reason: ")
     return str(error.details["explanation"])
 

@@ -14,11 +14,11 @@ from kilonova.scheduler import registry
 from kilonova.scheduler.host_state import Aggregates, HostState, consume
 from kilonova.scheduler.plugins import Weigher
 from kilonova.scheduler.settings import SchedulerSettings
-from kilonova.scheduler.stages import pick_order
-from kilonova.scheduler.weighing import Ranking, normalise, ordered
+from kilonova.scheduler.stages import order_hosts
+from kilonova.scheduler.weighing import Ranking, normalise, sort_by_score
 from tests.scheduler.states import SMALL, aggregate, request, state
 
-WEIGHERS = registry.enabled_weighers(SchedulerSettings())
+WEIGHERS = registry.load_enabled_weighers(SchedulerSettings())
 NONE = math.nan
 finite = st.floats(-1e9, 1e9, allow_nan=False)
 
@@ -30,7 +30,7 @@ def one(values: list[float], minimum: float = NONE, maximum: float = NONE) -> li
 def scores(states: list[HostState], *names: str, **asked: object) -> list[float]:
     rows = [registry.WEIGHERS[name] for name in names]
     ranking = Ranking(rows, request(**asked), states)  # type: ignore[arg-type]
-    return [float(v) for v in ranking.scores(range(len(states)))[0]]
+    return [float(v) for v in ranking.compute_scores(range(len(states)))[0]]
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_a_score_does_not_depend_on_the_order_of_the_hosts(rows: list[tuple[int,
     chance.shuffle(shuffled)  # type: ignore[attr-defined]
 
     def by_host(these: list[HostState]) -> dict[str, float]:
-        totals = Ranking(WEIGHERS, request(), these).scores(range(len(these)))[0]
+        totals = Ranking(WEIGHERS, request(), these).compute_scores(range(len(these)))[0]
         return {host.host: total for host, total in zip(these, totals, strict=True)}
 
     assert by_host(states) == pytest.approx(by_host(shuffled))
@@ -82,7 +82,7 @@ def test_a_score_does_not_depend_on_the_order_of_the_hosts(rows: list[tuple[int,
 
 @given(st.lists(st.integers(-3, 3), min_size=1, max_size=12))
 def test_equal_scores_keep_their_order(raw: list[int]) -> None:
-    order = ordered(range(len(raw)), np.array(raw, dtype=float))
+    order = sort_by_score(range(len(raw)), np.array(raw, dtype=float))
     assert order == sorted(range(len(raw)), key=lambda index: -raw[index])
 
 
@@ -100,12 +100,12 @@ def test_more_free_memory_cpus_and_disk_win_and_more_io_loses() -> None:
 def test_a_host_with_failed_builds_comes_after_all_others() -> None:
     states = [state("bad", free_ram_mb=10**6, failed_builds=1), state("good", free_ram_mb=1, vcpus_used=31)]
     ranking = Ranking(WEIGHERS, request(), states)
-    assert ordered([0, 1], ranking.scores([0, 1])[0]) == [1, 0]
+    assert sort_by_score([0, 1], ranking.compute_scores([0, 1])[0]) == [1, 0]
 
 
 def test_a_single_host_is_not_weighed() -> None:
     ranking = Ranking(WEIGHERS, request(), [state("a"), state("b")])
-    assert ranking.scores([1])[0].tolist() == [0.0]
+    assert ranking.compute_scores([1])[0].tolist() == [0.0]
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ def test_weighing_one_changed_host_again_equals_weighing_all(
         states[index] = consume(states[index], SMALL)
         ranking.update(asked, index, states[index])
         alive = [number for number in order if number < len(states)][:most]
-        found, expected = ranking.scores(alive), Ranking(WEIGHERS, asked, states).scores(alive)
+        found, expected = ranking.compute_scores(alive), Ranking(WEIGHERS, asked, states).compute_scores(alive)
         assert [part.tolist() for part in found] == [part.tolist() for part in expected]
 
 
@@ -168,19 +168,19 @@ def test_a_weigher_with_nothing_to_say_takes_no_part() -> None:
 
 def test_one_host_of_the_subset_is_drawn_and_moved_to_the_front() -> None:
     settings = SchedulerSettings(host_subset_size=3)
-    orders = [pick_order([0, 1, 2, 3, 4], np.array([5.0, 4, 3, 2, 1]), settings) for _ in range(200)]
+    orders = [order_hosts([0, 1, 2, 3, 4], np.array([5.0, 4, 3, 2, 1]), settings) for _ in range(200)]
     assert {tuple(order) for order in orders} == {(0, 1, 2, 3, 4), (1, 0, 2, 3, 4), (2, 0, 1, 3, 4)}
 
 
 def test_a_subset_larger_than_the_hosts_is_all_of_them() -> None:
-    assert pick_order([7], np.array([0.0]), SchedulerSettings(host_subset_size=100)) == [7]
-    assert pick_order([], np.array([]), SchedulerSettings(host_subset_size=100)) == []
+    assert order_hosts([7], np.array([0.0]), SchedulerSettings(host_subset_size=100)) == [7]
+    assert order_hosts([], np.array([]), SchedulerSettings(host_subset_size=100)) == []
 
 
 def test_ties_with_the_best_are_shuffled_only_when_asked() -> None:
     tied = np.array([1.0, 3.0, 3.0, 3.0])
-    assert {tuple(pick_order([0, 1, 2, 3], tied, SchedulerSettings())) for _ in range(50)} == {(1, 2, 3, 0)}
+    assert {tuple(order_hosts([0, 1, 2, 3], tied, SchedulerSettings())) for _ in range(50)} == {(1, 2, 3, 0)}
     settings = SchedulerSettings(shuffle_best_same_weighed_hosts=True)
-    found = {tuple(pick_order([0, 1, 2, 3], tied, settings)) for _ in range(300)}
+    found = {tuple(order_hosts([0, 1, 2, 3], tied, settings)) for _ in range(300)}
     assert len(found) == 6
     assert all(order[3] == 0 for order in found)

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kilonova.virt.driver import HypervisorSilent
+from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host import connection
 from tests.support.waiting import until
 
@@ -20,7 +20,7 @@ def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.M
     monkeypatch.setattr(connection, "_start_event_loop", lambda: None)
 
     def answers() -> bool:
-        with suppress(HypervisorSilent):
+        with suppress(HypervisorUnreachable):
             return bool(daemon.get())
         return False
 

@@ -23,7 +23,7 @@ def test_a_record_has_no_secrets_and_survives_any_name() -> None:
         "id", "<&\x01\uffff", "h", "p", "u", 1, 1, 1,
         admin_password="SECRET", user_data="SECRET", disks=(disk,), shares=(share,),
     )  # fmt: skip
-    text = ET.tostring(record.element(Record(spec)), encoding="unicode")
+    text = ET.tostring(record.to_element(Record(spec)), encoding="unicode")
     read = record.from_element(ET.fromstring(text)).spec
     assert "SECRET" not in text
     assert (read.name, read.disks[0].connection) == (spec.name, {"data": {"secret_uuid": "u"}})
@@ -31,7 +31,7 @@ def test_a_record_has_no_secrets_and_survives_any_name() -> None:
 
 def test_a_reason_names_no_places_of_the_host() -> None:
     error = OSError("I/O error on '/srv/my guests/disk' and /dev/sdb: no route to 10.0.0.1 by qemu+tcp://b/system")
-    assert errors.reason(error) == "I/O error on '…' and …: no route to … by …"
+    assert errors.format_reason(error) == "I/O error on '…' and …: no route to … by …"
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_a_removal_keeps_the_disks_that_it_is_told_to(tmp_path: Path, keep: Keep
     for name in ("disk", "disk.eph0", "disk.rescue", "nvram.fd"):
         (directory.path / name).touch()
     directory.delete(keep)
-    assert sorted(path.name for path in directory.files()) == left.split()
+    assert sorted(path.name for path in directory.list_files()) == left.split()
     assert directory.path.exists() == bool(left)
 
 
@@ -60,9 +60,9 @@ def test_an_sr_iov_port_is_the_function_that_its_profile_names() -> None:
         )
 
     domain, ports = ET.Element("domain"), [port("0000:81:0a.1"), port("0000:81:0a.2")]
-    devices = [sr_iov.device(one) for one in ports]
+    devices = [sr_iov.build_device(one) for one in ports]
     ET.SubElement(domain, "devices").extend(devices)
     assert [sr_iov.find(domain, one) for one in ports] == devices
     assert devices[0].find("vlan/tag[@id='7']") is not None
     with pytest.raises(GuestAborted):
-        sr_iov.device(port(""))
+        sr_iov.build_device(port(""))

@@ -43,21 +43,21 @@ def shell() -> Shell:
     ],
 )
 def test_the_shell_answers(shell: Shell, typed: str, line: str) -> None:
-    assert shell.typed(typed).endswith(f"\r\n{line}\r\n$ ")
+    assert shell.handle_input(typed).endswith(f"\r\n{line}\r\n$ ")
 
 
 def test_every_command_answers(shell: Shell) -> None:
     for name in COMMANDS:
-        assert name in shell.typed("help\r")
-        assert len(shell.typed(f"{name}\r").splitlines()) > 1
+        assert name in shell.handle_input("help\r")
+        assert len(shell.handle_input(f"{name}\r").splitlines()) > 1
 
 
 def test_a_screen_wraps_and_scrolls() -> None:
     screen = Screen()
     screen.write("x" * (COLUMNS + 1) + "\r\n\tone\b\b\btwo")
-    assert screen.text().splitlines()[:3] == ["x" * COLUMNS, "x", "        two"]
+    assert screen.get_text().splitlines()[:3] == ["x" * COLUMNS, "x", "        two"]
     screen.write("\r\n" * LINES + "end")
-    assert screen.text().split("\n") == [""] * (LINES - 1) + ["end"]
+    assert screen.get_text().split("\n") == [""] * (LINES - 1) + ["end"]
 
 
 @pytest.mark.parametrize("bits", [8, 16, 32])
@@ -66,9 +66,9 @@ def test_pixels_have_the_format_that_the_client_wants(bits: int) -> None:
     assert PixelFormat.unpack(wanted.pack()) == wanted
     screen = Screen()
     screen.write("A")
-    pixels = screen.pixels(0, wanted)
+    pixels = screen.render_line(0, wanted)
     assert len(pixels) == WIDTH * CELL_HEIGHT * bits // 8
-    assert wanted.pixel((208, 208, 208)) in pixels
+    assert wanted.encode_pixel((208, 208, 208)) in pixels
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from kilonova.bus.guest import Disk, FixedIp, GuestSpec, Image, Share, Vif
 from kilonova.core import clock, ids, states
 from kilonova.virt import conformance
 from kilonova.virt import driver as protocols
-from kilonova.virt.conformance import Bench, Rule
+from kilonova.virt.conformance import DriverHarness, Rule
 from kilonova.virt.driver import (
     Console,
     GuestAborted,
@@ -27,7 +27,7 @@ from kilonova.virt.driver import (
 )
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.faults import FaultInvalid, parse
-from kilonova.virt.simulated.settings import Delays, SimulatedSettings, Sizes, host_names
+from kilonova.virt.simulated.settings import Delays, SimulatedSettings, Sizes, generate_host_names
 from kilonova.virt.simulated.store import GuestStore, Incident
 
 HOST = "sim-0001"
@@ -74,15 +74,15 @@ def broken(tmp_path: Path, *faults: str) -> SimulatedDriver:
 
 
 @pytest.fixture
-def bench(driver: SimulatedDriver, tmp_path: Path) -> Bench:
+def bench(driver: SimulatedDriver, tmp_path: Path) -> DriverHarness:
     path = str(tmp_path / "guests.db")
 
     def shut_down(server: str) -> None:
         store = GuestStore(path)  # as another process has it
-        store.order(Incident(server, states.SHUTDOWN, "shut down by the guest"))
+        store.add_incident(Incident(server, states.SHUTDOWN, "shut down by the guest"))
         store.close()
 
-    return Bench(
+    return DriverHarness(
         driver,
         HOST,
         guest,
@@ -102,7 +102,7 @@ def bench(driver: SimulatedDriver, tmp_path: Path) -> Bench:
 @pytest.mark.parametrize(
     "rule", [one for one in conformance.RULES if one.protocol != protocols.Health], ids=lambda rule: rule.name
 )
-def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, bench: Bench) -> None:
+def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, bench: DriverHarness) -> None:
     rule.check(bench)
 
 
@@ -118,7 +118,7 @@ def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, bench: Benc
     ],
 )
 def test_a_driver_that_does_nothing_breaks_the_rules(
-    method: str, rule: str, bench: Bench, monkeypatch: pytest.MonkeyPatch
+    method: str, rule: str, bench: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = GuestState("", "", states.NOSTATE)
     monkeypatch.setattr(SimulatedDriver, method, lambda *_, **__: state)
@@ -311,7 +311,7 @@ def test_capabilities_are_standard_traits(driver: SimulatedDriver) -> None:
 
 
 def test_names_have_at_least_four_digits() -> None:
-    assert host_names(2, "x") == ("x0001", "x0002")
+    assert generate_host_names(2, "x") == ("x0001", "x0002")
 
 
 PROTOCOLS = [

@@ -84,7 +84,7 @@ def test_a_reported_command_is_not_sent_again(made: Desk) -> None:
     made.outbox.close("w1/s/1")
     made.sent()
     made.jump()
-    made.outbox.agent_seen("a1", 2, [])
+    made.outbox.on_heartbeat("a1", 2, [])
     assert made.sent() == []
 
 
@@ -92,11 +92,11 @@ def test_a_restarted_agent_gets_its_open_commands_at_once_and_others_do_not(made
     made.open("w1")
     made.open("w2", "h2")
     made.sent()
-    made.outbox.agent_seen("a1", 1, ["w1/s/1"])
+    made.outbox.on_heartbeat("a1", 1, ["w1/s/1"])
     assert made.sent() == []
-    made.outbox.agent_seen("a1", 2, [])
+    made.outbox.on_heartbeat("a1", 2, [])
     assert made.sent() == ["a1:w1"]
-    made.outbox.agent_seen("a1", 2, ["w1/s/1"])
+    made.outbox.on_heartbeat("a1", 2, ["w1/s/1"])
     assert made.sent() == []
 
 
@@ -104,11 +104,11 @@ def test_a_command_omitted_by_two_beats_in_a_row_is_sent_again(made: Desk) -> No
     made.open("w1")
     made.sent()
     for in_hand in ([], ["w1/s/1"], []):
-        made.outbox.agent_seen("a1", 1, in_hand)
+        made.outbox.on_heartbeat("a1", 1, in_hand)
         assert made.sent() == []
-    made.outbox.agent_seen("a1", 1, [])
+    made.outbox.on_heartbeat("a1", 1, [])
     assert made.sent() == ["a1:w1"]
-    made.outbox.agent_seen("a1", 1, [])
+    made.outbox.on_heartbeat("a1", 1, [])
     assert made.sent() == []
 
 
@@ -117,7 +117,7 @@ def test_no_more_commands_are_open_at_an_agent_than_the_bound_and_the_rest_go_in
         made.open(f"w{number}")
     made.open("w9", "h2")
     assert made.sent() == ["a1:w1", "a1:w2", "a2:w9"]
-    assert made.outbox.open_counts("a1") == (2, 3)
+    assert made.outbox.count_open("a1") == (2, 3)
     made.outbox.close_all((CELL, "w3"))  # gives up its place in the queue
     made.outbox.close("w2/s/1")
     assert made.sent() == ["a1:w4"]
@@ -125,7 +125,7 @@ def test_no_more_commands_are_open_at_an_agent_than_the_bound_and_the_rest_go_in
     assert made.sent() == ["a1:w5"]
     for number in (4, 5):
         made.outbox.close(f"w{number}/s/1")
-    assert made.outbox.open_counts("a1") == (0, 0)
+    assert made.outbox.count_open("a1") == (0, 0)
     assert made.sent() == []
 
 
@@ -135,7 +135,7 @@ def test_of_the_commands_that_wait_for_their_turn_urgent_ones_go_first(made: Des
     for number in (8, 9):
         made.open(f"w{number}", row=guest_commands.guest_destroy)
     made.sent()
-    assert made.outbox.open_counts("a1") == (2, 4)
+    assert made.outbox.count_open("a1") == (2, 4)
     for number in (1, 2, 8, 9):
         made.outbox.close(f"w{number}/s/1")
     assert made.sent() == ["a1:w8", "a1:w9", "a1:w3", "a1:w4"]
@@ -155,14 +155,14 @@ def test_a_host_that_moved_to_another_agent_process_is_asked_there(made: Desk) -
     made.agents["h1"] = AgentAddress("a2", 5, True)
     made.jump()
     assert made.sent() == ["a2:w1"]
-    assert (made.outbox.open_counts("a1"), made.outbox.open_counts("a2")) == ((0, 0), (1, 0))
+    assert (made.outbox.count_open("a1"), made.outbox.count_open("a2")) == ((0, 0), (1, 0))
 
 
 def test_an_adopted_workflow_sends_its_command_with_the_new_epoch(made: Desk) -> None:
     made.open("w1", epoch=1)
     made.open("w1", epoch=2)
     assert made.sent() == ["a1:w1"] * 2
-    assert made.outbox.open_counts("a1") == (1, 0)
+    assert made.outbox.count_open("a1") == (1, 0)
 
 
 # -- as steps ----------------------------------------------------------------------------------------------------------
@@ -183,7 +183,7 @@ def test_the_report_becomes_the_steps_outputs(lab: Lab) -> None:
     lab.begin()
     assert seen == [{"host": "host-1"}]
     assert lab.api.agent.received == ["w1/s/1"]
-    assert lab.engine.outbox.open_counts("agent-1") == (0, 0)
+    assert lab.engine.outbox.count_open("agent-1") == (0, 0)
 
 
 @pytest.mark.parametrize("retriable", [True, False])

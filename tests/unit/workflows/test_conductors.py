@@ -12,7 +12,7 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.core.errors import TryAgain
 from kilonova.db.queries import journal as sql
 from kilonova.sql.engine import Database
-from kilonova.workflows.engine.context import SilentRecorder
+from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step, Workflow
 from tests.unit.workflows.lab import Seen, said, steps, waiting
@@ -41,7 +41,7 @@ class Two:
         for me in names:
             self.pools[me] = ManualPool()
             self.engines[me] = Engine(
-                self.api, workflows, SilentRecorder(), me=me, pool=self.pools[me], timers=ManualTimers(self.clock)
+                self.api, workflows, NullRecorder(), me=me, pool=self.pools[me], timers=ManualTimers(self.clock)
             )
             self.api.bus.serve("conductor", _handlers(self.engines[me]), address=me)
             self.engines[me].recover()
@@ -253,7 +253,7 @@ def test_a_restarted_conductor_takes_its_own_work_back_at_once(two: Two) -> None
     two.open(workflow, names="a")
     two.begin("a")
     two.run()
-    again = Engine(two.api, [workflow], SilentRecorder(), me="a", pool=two.pool, timers=ManualTimers(two.clock))
+    again = Engine(two.api, [workflow], NullRecorder(), me="a", pool=two.pool, timers=ManualTimers(two.clock))
     again.recover()
     two.run()
     assert (again.live, two.row().owner, two.row().epoch) == (1, "a", 2)

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.bus.bus import NoAnswer
 from kilonova.core.context import Context
-from kilonova.workflows.steps.disks import HostSilent, connector_of
+from kilonova.workflows.steps.disks import HostUnreachable, get_connector
 
 
 def silent(*_arguments: object, **_options: object) -> NoReturn:
@@ -21,6 +21,6 @@ def test_without_an_answer_another_host_may_be_tried(up: bool) -> None:
     api: Any = SimpleNamespace(
         agent_of=lambda _host: SimpleNamespace(up=up, agent="a"), bus=SimpleNamespace(call=silent)
     )
-    with pytest.raises(HostSilent) as failed:
-        connector_of(api, Context(overwrite=False), "h1")
+    with pytest.raises(HostUnreachable) as failed:
+        get_connector(api, Context(overwrite=False), "h1")
     assert failed.value.retriable

@@ -14,7 +14,7 @@ from kilonova.core.errors import Conflict, Unavailable
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Failure, Run, Step
-from kilonova.workflows.steps.preempt import others_end
+from kilonova.workflows.steps.preempt import wait_for_cancelled
 from tests.unit.workflows.lab import Lab, Seen, said, steps, waiting
 from tests.workflows.toy import CELL, SERVER, begin, kept_events, untyped
 
@@ -288,7 +288,7 @@ def test_a_later_workflow_makes_an_earlier_one_give_way_and_waits_for_its_end(la
     undo_waits = waiting([], ("let go", ""))
     lab.open(
         untyped("build", (*steps(seen, "a"), Step("b", waiting([], ("e", "")), undo=undo_waits))),
-        untyped("delete", (Step("others", others_end(all_before=True), undo=NOTHING), *steps(seen, "gone"))),
+        untyped("delete", (Step("others", wait_for_cancelled(all_before=True), undo=NOTHING), *steps(seen, "gone"))),
     )
     lab.begin("build", "w1")
     lab.clock.seconds += 1
@@ -307,7 +307,7 @@ def test_giving_way_never_waits_for_a_younger_one_and_not_for_ever(lab: Lab) -> 
         untyped(
             "delete",
             (
-                Step("others", others_end(all_before=True, seconds=100), undo=NOTHING),
+                Step("others", wait_for_cancelled(all_before=True, seconds=100), undo=NOTHING),
                 Step("hold", waiting([], ("go", ""), seconds=1000), undo=waiting([], ("never", ""), seconds=1000)),
             ),
             on_failed=lambda api, run, failure: seen.append(failure.code),

@@ -16,7 +16,7 @@ from kilonova.conductor.service import Conductor
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
-from kilonova.workflows.engine.context import AgentAddress, SilentRecorder
+from kilonova.workflows.engine.context import AgentAddress, NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step
@@ -72,7 +72,7 @@ def test_thousands_of_parked_workflows_hold_no_thread_connection_or_transaction(
     engine = Engine(
         api,
         [untyped("w", (Step("s", wait_for("go"), undo=NOTHING),))],
-        SilentRecorder(),
+        NullRecorder(),
         me="a",
         settings=EngineSettings(kept_runs=200, unjournaled_s=0),
     )
@@ -106,7 +106,7 @@ def test_one_thread_at_most_has_a_workflow_and_no_wake_up_is_lost(api: World) ->
         return Done() if found >= 20 else Parked(tuple(("e", str(n)) for n in range(20)), 600)
 
     api.insert(8)
-    engine = Engine(api, [untyped("w", (Step("s", do, undo=NOTHING),))], SilentRecorder(), me="a")
+    engine = Engine(api, [untyped("w", (Step("s", do, undo=NOTHING),))], NullRecorder(), me="a")
 
     def send(offset: int) -> None:
         for event in range(offset, 20, 2):
@@ -130,14 +130,14 @@ def test_one_thread_at_most_has_a_workflow_and_no_wake_up_is_lost(api: World) ->
 def test_a_conductor_serves_its_rows_keeps_its_lease_and_finds_what_nobody_told_it(api: World) -> None:
     settings = EngineSettings(lease_s=3, renew_s=0.1, poll_s=0.05, sweep_s=60, prune_s=60, unjournaled_s=0)
     conductor = Conductor(
-        api, [untyped("w", (Step("s", wait_for("go"), undo=NOTHING),))], SilentRecorder(), me="a", settings=settings
+        api, [untyped("w", (Step("s", wait_for("go"), undo=NOTHING),))], NullRecorder(), me="a", settings=settings
     )
     conductor.start(api.bus)
     api.insert(2)
     api.bus.cast(wake_workflow, Wake("cell", "w0"))
     until(lambda: api.count("parked") == 2)  # one told, one found
     time.sleep(3.2)  # longer than the lease
-    other = Engine(api, [], SilentRecorder(), me="b")
+    other = Engine(api, [], NullRecorder(), me="b")
     assert other.poll() == 0
     api.bus.cast(deliver_events, Events((Event("cell", "s0", "go"), Event("cell", "s1", "go"))))
     until(lambda: api.count("done") == 2)
@@ -147,7 +147,7 @@ def test_a_conductor_serves_its_rows_keeps_its_lease_and_finds_what_nobody_told_
 
 def test_deadlines_fire_by_themselves(api: World) -> None:
     api.insert(1)
-    engine = Engine(api, [untyped("w", (Step("s", wait_for("never", 0.05), undo=NOTHING),))], SilentRecorder(), me="a")
+    engine = Engine(api, [untyped("w", (Step("s", wait_for("never", 0.05), undo=NOTHING),))], NullRecorder(), me="a")
     engine.wake("cell", "w0")
     until(lambda: api.count("done") == 1)
     engine.close()
@@ -162,7 +162,7 @@ def test_closing_lets_the_running_step_end_and_the_next_process_goes_on(api: Wor
         seen.append("slow")
 
     steps = (Step("s", slow, undo=NOTHING), Step("t", lambda w, r: seen.append("t"), undo=NOTHING))
-    engine = Engine(api, [untyped("w", steps)], SilentRecorder(), me="a")
+    engine = Engine(api, [untyped("w", steps)], NullRecorder(), me="a")
     api.insert(1)
     engine.wake("cell", "w0")
     assert began.wait(60)
@@ -172,7 +172,7 @@ def test_closing_lets_the_running_step_end_and_the_next_process_goes_on(api: Wor
     go.set()
     closing.join(60)
     assert seen == ["slow"]
-    again = Engine(api, [untyped("w", steps)], SilentRecorder(), me="a")
+    again = Engine(api, [untyped("w", steps)], NullRecorder(), me="a")
     again.recover()
     until(lambda: api.count("done") == 1)
     assert seen == ["slow", "t"]

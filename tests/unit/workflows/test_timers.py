@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from kilonova.workflows.engine.timers import Heap, TimerThread
+from kilonova.workflows.engine.timers import TimerHeap, TimerThread
 
 
 def test_timers_fire_in_order_of_their_deadline_and_an_earlier_one_overtakes() -> None:
@@ -30,7 +30,7 @@ def test_a_cancelled_timer_never_fires_and_a_failing_one_stops_nothing() -> None
 
 
 def test_cancelled_timers_do_not_stay_in_memory() -> None:
-    heap = Heap()
+    heap = TimerHeap()
     kept = [heap.push(3600.0, print, ())[0] for _ in range(10)]
     for _ in range(20_000):
         heap.push(3600.0, print, ())[0].cancel()
@@ -40,7 +40,7 @@ def test_cancelled_timers_do_not_stay_in_memory() -> None:
 
 
 def test_cancelling_twice_or_after_firing_is_harmless() -> None:
-    heap = Heap()
+    heap = TimerHeap()
     timer, _ = heap.push(1.0, print, ())
     assert len(heap.pop(1.0)) == 1
     timer.cancel()

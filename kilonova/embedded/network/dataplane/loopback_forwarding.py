@@ -20,7 +20,7 @@ from kilonova.embedded.network.dataplane.external_gateway import HOST
 from kilonova.embedded.network.dataplane.listeners import Listeners, shut_down
 from kilonova.embedded.network.dataplane.model import LOOPBACK, Port, Topology
 from kilonova.embedded.network.dataplane.port_forwards_file import Forward
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 _FALLBACK_OFFSET: Final = 20_000  # offset added to a host port that is privileged or in use
 _MAX_LISTENERS: Final = 500
@@ -56,7 +56,7 @@ def _find_open_ports(port: Port) -> set[int]:
 class LoopbackForwarder:
     """The forwarder that listens on the host's loopback and relays connections to floating IPs."""
 
-    def __init__(self, yard: Yard) -> None:
+    def __init__(self, yard: RootlessNamespace) -> None:
         self._yard = yard
         self.listeners = Listeners[Forward]("floating-ips", self._relay, lambda to, _: to.address, _MAX_CONNECTIONS)
 

@@ -21,7 +21,7 @@ from kilonova.embedded.network.dataplane.model import Network, Port
 from kilonova.embedded.network.dataplane.network_namespace import list_service_addresses
 from kilonova.embedded.network.dataplane.reconciler import ReconcileResult
 from kilonova.http.server.environ import of_scope
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 _MAX_CONNECTIONS: Final = 8  # of one port
 _MAX_REQUEST_BYTES: Final = 16 * 1024  # of a request
@@ -59,7 +59,9 @@ class MetadataProxy:
     app: the metadata service's WSGI application. sign: returns the signature of a server id for that service.
     """
 
-    def __init__(self, yard: Yard, app: Callable[..., Iterable[bytes]], sign: Callable[[str], str]) -> None:
+    def __init__(
+        self, yard: RootlessNamespace, app: Callable[..., Iterable[bytes]], sign: Callable[[str], str]
+    ) -> None:
         self._yard, self._app, self._sign = yard, app, sign
         self._ports: dict[tuple[str, str], Port] = {}
         self.listeners = Listeners("metadata-proxy", self._serve, self._find_port_id, _MAX_CONNECTIONS)

@@ -22,7 +22,7 @@ from kilonova.embedded.network.dataplane import (
 from kilonova.embedded.network.dataplane.links import IpRecord, Link, Namespace
 from kilonova.embedded.network.dataplane.model import Network, Topology
 from kilonova.embedded.network.dataplane.ruleset import Ruleset
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 LOG = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ class Reconciler:
     It caches the applied state only to skip work, and discovers existing objects by their names.
     """
 
-    def __init__(self, yard: Yard) -> None:
+    def __init__(self, yard: RootlessNamespace) -> None:
         self._yard = yard
         self._outer = Ruleset(yard, None)
         self._rulesets: dict[str, Ruleset] = {}
@@ -85,9 +85,9 @@ class Reconciler:
         servers = {
             names.format_dhcp_daemon(net.id): line for net in topology.networks if (line := dhcp.build_command(net))
         }
-        for daemon in self._yard.daemons():
+        for daemon in self._yard.list_daemons():
             if daemon.startswith(names.DHCP_PREFIX) and daemon not in servers:
-                self._yard.end(daemon)
+                self._yard.stop_daemon(daemon)
         seen = self._reconcile_outer_links(topology.networks, list(spaces.values()), result)
         for network in topology.networks:
             with result.attempt(network.id):
@@ -142,7 +142,7 @@ class Reconciler:
         if space is not None:
             self._reconcile_namespace(space)
             if server is not None:
-                self._yard.ensure(names.format_dhcp_daemon(network.id), server, netns=space.name)
+                self._yard.ensure_daemon(names.format_dhcp_daemon(network.id), server, netns=space.name)
             result.cables[network.id] = seen[space.cables[0].name]["ifindex"]
         self._outer.write({f"bridge {network.bridge}": bridge_rules.build_table(network, taps)})
         plugged = [Link(tap, master=network.bridge) for own in taps.values() for tap in own]

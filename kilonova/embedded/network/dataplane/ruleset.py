@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from kilonova.embedded.network.dataplane.nft import Chain, Table
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 _TABLE: Final = re.compile(r"^table (\S+ \S+) \{$(.*?)^\}$", re.MULTILINE | re.DOTALL)
 _ALTERNATE_SUFFIX: Final = ".b"
@@ -25,7 +25,7 @@ class Ruleset:
     All methods raise an OSError if `nft` fails.
     """
 
-    def __init__(self, yard: Yard, netns: str | None) -> None:
+    def __init__(self, yard: RootlessNamespace, netns: str | None) -> None:
         self._yard, self._netns = yard, netns
         self._written: dict[str, Table] = {}
         self._listed: dict[str, str] = {}  # nft's listing differs from the text that was written

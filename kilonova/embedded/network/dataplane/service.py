@@ -19,7 +19,7 @@ from kilonova.embedded.network.api_conventions import NetworkContext
 from kilonova.embedded.network.dataplane import desired_state, external_gateway, loopback_forwarding, port_status
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.reconciler import Reconciler, ReconcileResult
-from kilonova.rootless.client import Yard
+from kilonova.rootless.client import RootlessNamespace
 
 LOG = logging.getLogger(__name__)
 
@@ -36,7 +36,7 @@ class DataPlane:
     """
 
     def __init__(
-        self, yard: Yard, api: NetworkContext, metadata: MetadataProxy, tap_prefixes: Mapping[str, str]
+        self, yard: RootlessNamespace, api: NetworkContext, metadata: MetadataProxy, tap_prefixes: Mapping[str, str]
     ) -> None:
         self._yard, self._api, self._metadata, self._tap_prefixes = yard, api, metadata, tap_prefixes
         self._loopback, self._reconciler = loopback_forwarding.LoopbackForwarder(yard), Reconciler(yard)
@@ -79,7 +79,7 @@ class DataPlane:
             return failures
 
     def _run_pass(self, thorough: bool) -> ReconcileResult:
-        if (identity := self._yard.identity()) != self._identity:
+        if (identity := self._yard.get_identity()) != self._identity:
             self._identity, self._reconciler, thorough = identity, Reconciler(self._yard), True
             self._metadata.update((), ReconcileResult())
         rows = desired_state.read(self._api.database)
@@ -123,11 +123,14 @@ class DataPlane:
                     selector.select(_WATCH_INTERVAL)
 
     def _follow_links(self, selector: selectors.BaseSelector) -> None:
-        environment = self._yard.identity(), external_gateway.read_host_addresses()
-        with self._yard.link_events() as events:
+        environment = self._yard.get_identity(), external_gateway.read_host_addresses()
+        with self._yard.open_link_events() as events:
             selector.register(events, selectors.EVENT_READ)
             self._api.changed.set()
-            while not self._stopping and environment == (self._yard.identity(), external_gateway.read_host_addresses()):
+            while not self._stopping and environment == (
+                self._yard.get_identity(),
+                external_gateway.read_host_addresses(),
+            ):
                 if selector.select(_WATCH_INTERVAL):
                     with suppress(BlockingIOError):
                         while events.recv(1, socket.MSG_DONTWAIT):

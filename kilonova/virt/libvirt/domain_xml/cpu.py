@@ -23,7 +23,7 @@ _EMULATED_MODEL: Final = "qemu64"
 _EMULATED_FLAGS: Final = ("ssse3", "sse4.1", "sse4.2", "popcnt", "-svm")
 
 
-def cpu_model(settings: LibvirtSettings) -> ET.Element:
+def build_cpu_model(settings: LibvirtSettings) -> ET.Element:
     """Return the <cpu> that all guests of a host have in common."""
     mode, models, flags = settings.cpu_mode or "host-model", settings.cpu_models, settings.cpu_model_extra_flags
     if settings.emulated and settings.cpu_mode is None:
@@ -46,8 +46,8 @@ def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cel
     shared = cpus.parse(settings.cpu_shared_set, every=all_cpus) if settings.cpu_shared_set else 0
     add(domain, "memory", spec.memory_mb, unit="MiB")
     add(domain, "vcpu", spec.vcpus, cpuset=cpus.text(shared) if shared and not claimed else None)
-    domain.append(cpu_model(settings))
-    for row, count in zip(properties.TOPOLOGY, _topology(spec, claimed), strict=True):
+    domain.append(build_cpu_model(settings))
+    for row, count in zip(properties.TOPOLOGY, _choose_topology(spec, claimed), strict=True):
         put(domain, row.becomes, count)
     if claimed:
         for cell in claimed.cells:
@@ -56,10 +56,10 @@ def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cel
         _add_realtime(domain, settings, spec)
 
 
-def _topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[int, ...]:
+def _choose_topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[int, ...]:
     """Choose (sockets, cores, threads) within the limits: the closest to the preferred counts, then most sockets."""
-    preferred = [row.of(spec) for row in properties.TOPOLOGY]
-    limits = [row.of(spec) or spec.vcpus for row in properties.TOPOLOGY_LIMITS]
+    preferred = [row.get_value(spec) for row in properties.TOPOLOGY]
+    limits = [row.get_value(spec) or spec.vcpus for row in properties.TOPOLOGY_LIMITS]
     if claimed and not any(preferred):
         threads = min((core.bit_count() for cell in claimed.cells for core in cell.siblings), default=1)
         preferred = [len(claimed.cells), None, threads]
@@ -95,9 +95,9 @@ def _add_pinning(domain: ET.Element, claimed: GuestTopology, floating: Mapping[i
 
 
 def _add_realtime(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec) -> None:
-    if not properties.REALTIME.of(spec):
+    if not properties.REALTIME.get_value(spec):
         return
-    all_cpus, mask = cpus.first(spec.vcpus), properties.REALTIME_MASK.of(spec)
+    all_cpus, mask = cpus.first(spec.vcpus), properties.REALTIME_MASK.get_value(spec)
     chosen = cpus.text(cpus.parse(mask, every=all_cpus) if mask else all_cpus)
     priority = settings.realtime_scheduler_priority
     add(domain, properties.REALTIME.becomes, vcpus=chosen, scheduler="fifo", priority=priority)

@@ -15,23 +15,23 @@ from kilonova.virt.libvirt.storage import disks
 _OTHER_BUSES: Final = ("scsi", "ide", "usb")  # the non-PCI buses of the metadata format
 
 
-def of(spec: GuestSpec, domain: ET.Element) -> tuple[DeviceAddress, ...]:
+def read_addresses(spec: GuestSpec, domain: ET.Element) -> tuple[DeviceAddress, ...]:
     """Return the addresses of the ports and of the tagged disks in the XML of a defined domain."""
-    ports = [(vif.id, interfaces.element_of(domain, vif)) for vif in spec.vifs]
-    tagged = [(disk.device, _element_of(domain, spec, disk)) for disk in spec.disks if disk.tag and disk.device]
+    ports = [(vif.id, interfaces.find_element(domain, vif)) for vif in spec.vifs]
+    tagged = [(disk.device, _find_disk_element(domain, spec, disk)) for disk in spec.disks if disk.tag and disk.device]
     return tuple(
-        address for name, element in ports + tagged if element is not None for address in _address(name, element)
+        address for name, element in ports + tagged if element is not None for address in _parse_address(name, element)
     )
 
 
-def _element_of(domain: ET.Element, spec: GuestSpec, disk: Disk) -> ET.Element | None:
+def _find_disk_element(domain: ET.Element, spec: GuestSpec, disk: Disk) -> ET.Element | None:
     if disk.volume_id:
         return domain.find(f"devices/disk[serial='{disk.volume_id}']")
-    targets = {Path(file).name: target for file, target in domains.disk_files(domain).items()}
-    return domain.find(f"devices/disk/target[@dev='{targets.get(disks.file_name(spec, disk))}']/..")
+    targets = {Path(file).name: target for file, target in domains.get_disk_files(domain).items()}
+    return domain.find(f"devices/disk/target[@dev='{targets.get(disks.get_file_name(spec, disk))}']/..")
 
 
-def _address(name: str, element: ET.Element) -> Iterator[DeviceAddress]:
+def _parse_address(name: str, element: ET.Element) -> Iterator[DeviceAddress]:
     if (pci := element.find("address[@type='pci']")) is not None:
         parts = {part: int(pci.attrib[part], 16) for part in ("domain", "bus", "slot", "function")}
         yield DeviceAddress(name, "pci", "{domain:04x}:{bus:02x}:{slot:02x}.{function:x}".format_map(parts))

@@ -13,17 +13,17 @@ from xml.etree import ElementTree as ET
 from kilonova.bus.guest import GuestSpec, Vif
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import cpu, machine, peripherals, properties, storage
-from kilonova.virt.libvirt.domain_xml.elements import add, as_text, put
+from kilonova.virt.libvirt.domain_xml.elements import add, put, to_text
 from kilonova.virt.libvirt.guest import domains
-from kilonova.virt.libvirt.guest.record import Record, element
+from kilonova.virt.libvirt.guest.record import Record, to_element
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import sr_iov
 from kilonova.virt.libvirt.storage.drives import Drive
 
-_MOST_TAP_QUEUES: Final = 256
+_MAX_TAP_QUEUES: Final = 256
 
 
-def domain_xml(
+def build_domain_xml(
     host: Hypervisor,
     record: Record,
     drives: Sequence[Drive],
@@ -39,51 +39,51 @@ def domain_xml(
     """
     spec = record.spec
     domain = ET.Element("domain", type=host.settings.virt_type)
-    add(domain, "name", domains.name(spec.uuid))
+    add(domain, "name", domains.format_name(spec.uuid))
     add(domain, "uuid", spec.uuid)
     add(domain, "title", "".join(filter(str.isprintable, spec.name)) or spec.uuid)
-    add(domain, "metadata").append(element(record))
+    add(domain, "metadata").append(to_element(record))
     devices = add(domain, "devices")
     cpu.add_cpus(domain, host.settings, spec, cells)
     machine.add_machine(domain, host, spec, drives)
     storage.add_disks(devices, host, spec, drives)
-    devices.extend([_interface(host, spec, vif) for vif in spec.vifs])
+    devices.extend([_build_interface(host, spec, vif) for vif in spec.vifs])
     storage.add_shares(domain, mounts)
-    properties.apply(properties.OF_DOMAIN, spec, domain)
+    properties.apply(properties.DOMAIN_PROPERTIES, spec, domain)
     peripherals.add_peripherals(domain, host, spec, serial_port)
-    return as_text(domain)
+    return to_text(domain)
 
 
-def disk_xml(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> str:
+def build_disk_xml(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> str:
     """Build the XML of a disk to attach. taken: the target names in use, such as vda."""
-    return as_text(storage.disk(host, spec, drive, taken))
+    return to_text(storage.build_disk(host, spec, drive, taken))
 
 
-def interface_xml(host: Hypervisor, spec: GuestSpec, vif: Vif) -> str:
+def build_interface_xml(host: Hypervisor, spec: GuestSpec, vif: Vif) -> str:
     """Build the XML of an interface to attach. It uses the tap device that `interfaces.plug` creates."""
-    return as_text(_interface(host, spec, vif))
+    return to_text(_build_interface(host, spec, vif))
 
 
-def queues(host: Hypervisor, spec: GuestSpec) -> int:
+def count_queues(host: Hypervisor, spec: GuestSpec) -> int:
     """Return the number of queues of each of the guest's interfaces."""
-    if properties.MULTIQUEUE.of(spec) and properties.VIF_MODEL.of(spec) == "virtio":
-        return min(spec.vcpus, host.settings.max_queues or spec.vcpus, _MOST_TAP_QUEUES)
+    if properties.MULTIQUEUE.get_value(spec) and properties.VIF_MODEL.get_value(spec) == "virtio":
+        return min(spec.vcpus, host.settings.max_queues or spec.vcpus, _MAX_TAP_QUEUES)
     return 1
 
 
-def _interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
+def _build_interface(host: Hypervisor, spec: GuestSpec, vif: Vif) -> ET.Element:
     if vif.vif_type in sr_iov.VIF_TYPES:
-        return sr_iov.device(vif)
-    model, count = properties.VIF_MODEL.of(spec), queues(host, spec)
+        return sr_iov.build_device(vif)
+    model, count = properties.VIF_MODEL.get_value(spec), count_queues(host, spec)
     interface = ET.Element("interface", type="ethernet")
     put(interface, "mac/@address", vif.mac or None)
-    add(interface, "target", dev=host.tap(vif.id), managed="no")
+    add(interface, "target", dev=host.get_tap_name(vif.id), managed="no")
     add(interface, "model", type=model)
     add(interface, "rom", enabled="no")  # guests do not boot from the network, and loading iPXE takes time
     if model == "virtio":
         put(interface, "mtu/@size", vif.network.mtu)
         put(interface, "driver/@queues", count if count > 1 else None)
         put(interface, "driver/@rx_queue_size", host.settings.rx_queue_size)
-        put(interface, "driver/@packed", properties.PACKED_RING.of(spec))
-    properties.apply(properties.OF_INTERFACE, spec, interface)
+        put(interface, "driver/@packed", properties.PACKED_RING.get_value(spec))
+    properties.apply(properties.INTERFACE_PROPERTIES, spec, interface)
     return interface

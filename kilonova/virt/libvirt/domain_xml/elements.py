@@ -13,7 +13,7 @@ def add(parent: ET.Element, path: str, text: object = None, /, **attributes: obj
     """Append a new element at a path, and create its missing ancestors. Attributes that are None are left out."""
     *ancestors, tag = path.split("/")
     present = {name: str(value) for name, value in attributes.items() if value is not None}
-    element = ET.SubElement(_reach(parent, ancestors), tag, present)
+    element = ET.SubElement(_find_or_create(parent, ancestors), tag, present)
     element.text = None if text is None else str(text)
     return element
 
@@ -26,19 +26,19 @@ def put(parent: ET.Element, path: str, value: object) -> None:
     if value is None:
         return
     steps, _, attribute = path.partition("/@")
-    element = _reach(parent, steps.split("/"))
+    element = _find_or_create(parent, steps.split("/"))
     if attribute:
         element.set(attribute, str(value))
     else:
         element.text = str(value)
 
 
-def as_text(element: ET.Element) -> str:
+def to_text(element: ET.Element) -> str:
     """Serialize an element to an XML string for libvirt."""
     return ET.tostring(element, encoding="unicode")
 
 
-def _reach(element: ET.Element, steps: list[str]) -> ET.Element:
+def _find_or_create(element: ET.Element, steps: list[str]) -> ET.Element:
     for step in steps:
         child = element.find(step)
         if child is None:

@@ -22,14 +22,16 @@ _PCIE_PORTS: Final = 16
 _PRODUCT: Final = "OpenStack Compute"  # cloud-init looks for the metadata service only on products that it knows
 
 
-def machine_type(host: Hypervisor, spec: GuestSpec) -> str:
+def choose_machine_type(host: Hypervisor, spec: GuestSpec) -> str:
     """Return the image's machine type, else the host's, or q35 if secure boot or an IOMMU needs it.
 
     Raises GuestAborted if the guest needs q35 but the image requests another type.
     """
-    requested = properties.MACHINE.of(spec)
+    requested = properties.MACHINE.get_value(spec)
     machine: str = requested or lookup(host.settings.hw_machine_type, ARCHITECTURE) or "pc"
-    if "q35" in machine or not (properties.SECURE_BOOT.of(spec) == "required" or properties.IOMMU.of(spec)):
+    if "q35" in machine or not (
+        properties.SECURE_BOOT.get_value(spec) == "required" or properties.IOMMU.get_value(spec)
+    ):
         return machine
     if requested:
         raise GuestAborted(reason=f"Secure boot and IOMMUs need a q35 machine, but hw_machine_type is {requested}.")
@@ -38,12 +40,12 @@ def machine_type(host: Hypervisor, spec: GuestSpec) -> str:
 
 def is_q35(host: Hypervisor, spec: GuestSpec) -> bool:
     """Return whether the guest has a q35 machine type, which has PCIe and no IDE."""
-    return "q35" in machine_type(host, spec)
+    return "q35" in choose_machine_type(host, spec)
 
 
 def add_machine(domain: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
     """Add the machine type, firmware, kernel, SMBIOS and clock elements to the domain."""
-    add(domain, "os/type", "hvm", arch=ARCHITECTURE, machine=machine_type(host, spec))
+    add(domain, "os/type", "hvm", arch=ARCHITECTURE, machine=choose_machine_type(host, spec))
     add(domain, "features/acpi")
     add(domain, "features/apic")
     if host.settings.emulated:
@@ -59,8 +61,8 @@ def add_machine(domain: ET.Element, host: Hypervisor, spec: GuestSpec, drives: S
 
 
 def _add_firmware(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
-    secure_boot = properties.SECURE_BOOT.of(spec)
-    if properties.FIRMWARE.of(spec) == "bios" and secure_boot != "required":
+    secure_boot = properties.SECURE_BOOT.get_value(spec)
+    if properties.FIRMWARE.get_value(spec) == "bios" and secure_boot != "required":
         add(domain, "os/bios", useserial="yes")  # so that the console log shows a boot failure
         return
     secure = secure_boot in ("required", "optional") and is_q35(host, spec)
@@ -69,10 +71,10 @@ def _add_firmware(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None
         add(domain, properties.SECURE_BOOT.becomes, enabled="yes" if secure else "no", name=feature)
     if secure:
         add(domain, "features/smm", state="on")
-    if properties.STATELESS.of(spec):
+    if properties.STATELESS.get_value(spec):
         put(domain, properties.STATELESS.becomes, "yes")
     else:
-        add(domain, "os/nvram", host.directory(spec.uuid).nvram)
+        add(domain, "os/nvram", host.get_directory(spec.uuid).nvram)
 
 
 def _add_kernel(domain: ET.Element, spec: GuestSpec, drives: Sequence[Drive]) -> None:
@@ -90,7 +92,7 @@ def _add_smbios(domain: ET.Element, spec: GuestSpec) -> None:
 
 
 def _add_clock(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
-    windows = properties.OS_TYPE.of(spec) == "windows"
+    windows = properties.OS_TYPE.get_value(spec) == "windows"
     clock = add(domain, "clock", offset="localtime" if windows else "utc")
     if host.settings.emulated:
         return

@@ -32,10 +32,10 @@ def add_peripherals(domain: ET.Element, host: Hypervisor, spec: GuestSpec, seria
 def _add_serial_port(domain: ET.Element, host: Hypervisor, spec: GuestSpec, port: int | None) -> None:
     serial = add(domain, "devices/serial", type="unix" if host.socket_dir else "tcp" if port else "pty")
     if host.socket_dir:
-        add(serial, "source", mode="bind", path=host.console_socket(spec.uuid, "serial"))
+        add(serial, "source", mode="bind", path=host.get_console_socket(spec.uuid, "serial"))
     elif port:
         add(serial, "source", mode="bind", host=host.settings.serial_address, service=port)
-    add(serial, "log", file=host.directory(spec.uuid).console_log, append="on")
+    add(serial, "log", file=host.get_directory(spec.uuid).console_log, append="on")
 
 
 def _add_graphics(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
@@ -46,7 +46,7 @@ def _add_graphics(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None
     }
     for kind, (enabled, address) in kinds.items():
         if enabled and host.socket_dir:
-            socket = host.console_socket(spec.uuid, kind)
+            socket = host.get_console_socket(spec.uuid, kind)
             add(add(domain, "devices/graphics", type=kind), "listen", type="socket", socket=socket)
         elif enabled:
             add(add(domain, "devices/graphics", type=kind, autoport="yes"), "listen", type="address", address=address)
@@ -54,7 +54,7 @@ def _add_graphics(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None
 
 def _add_video(domain: ET.Element, spec: GuestSpec) -> None:
     properties.apply([properties.VIDEO_MODEL], spec, domain)
-    requested, limit = properties.VIDEO_RAM.of(spec), properties.VIDEO_RAM_LIMIT.of(spec)
+    requested, limit = properties.VIDEO_RAM.get_value(spec), properties.VIDEO_RAM_LIMIT.get_value(spec)
     if requested and limit:
         if requested > limit:
             raise GuestAborted(reason=f"The image asks for {requested} MiB of video memory; the flavor allows {limit}.")
@@ -62,27 +62,31 @@ def _add_video(domain: ET.Element, spec: GuestSpec) -> None:
 
 
 def _add_input(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
-    if bus := properties.INPUT_BUS.of(spec):
+    if bus := properties.INPUT_BUS.get_value(spec):
         add(domain, "devices/input", type="keyboard", bus=bus)
-    default_bus = None if host.settings.emulated or properties.USB_MODEL.of(spec) == "none" else "usb"
-    if bus := bus or properties.POINTER.of(spec) or default_bus:
+    default_bus = None if host.settings.emulated or properties.USB_MODEL.get_value(spec) == "none" else "usb"
+    if bus := bus or properties.POINTER.get_value(spec) or default_bus:
         add(domain, "devices/input", type="tablet", bus=bus)
 
 
 def _add_usb_controller(domain: ET.Element, spec: GuestSpec) -> None:
     needed = any("usb" in (element.get("bus"), element.get("model")) for element in domain.iterfind("devices//*"))
-    put(domain, properties.USB_MODEL.becomes, properties.USB_MODEL.of(spec) or ("qemu-xhci" if needed else "none"))
+    put(
+        domain,
+        properties.USB_MODEL.becomes,
+        properties.USB_MODEL.get_value(spec) or ("qemu-xhci" if needed else "none"),
+    )
 
 
 def _add_virtio_services(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
     balloon = add(domain, "devices/memballoon", model="virtio")
     add(balloon, "stats", period=max(host.settings.mem_stats_period_seconds, 0))
-    if properties.RNG.of(spec):
+    if properties.RNG.get_value(spec):
         rng = add(domain, properties.RNG.becomes, model="virtio")
         add(rng, "backend", host.settings.rng_dev_path, model="random")
-        if limit := properties.RNG_BYTES.of(spec):
-            add(rng, "rate", bytes=limit, period=properties.RNG_PERIOD.of(spec) or None)
-    if properties.GUEST_AGENT.of(spec):
+        if limit := properties.RNG_BYTES.get_value(spec):
+            add(rng, "rate", bytes=limit, period=properties.RNG_PERIOD.get_value(spec) or None)
+    if properties.GUEST_AGENT.get_value(spec):
         channel = add(domain, properties.GUEST_AGENT.becomes, type="unix")
         if host.socket_dir:  # the path that libvirt would choose may be too long for a socket
             add(channel, "source", mode="bind", path=host.socket_dir / f"{spec.uuid}.agent")
@@ -90,16 +94,16 @@ def _add_virtio_services(domain: ET.Element, host: Hypervisor, spec: GuestSpec) 
 
 
 def _add_tpm(domain: ET.Element, host: Hypervisor, spec: GuestSpec) -> None:
-    if version := properties.TPM_VERSION.of(spec):
+    if version := properties.TPM_VERSION.get_value(spec):
         if not host.settings.swtpm_enabled:
             raise GuestFailed(reason="The host offers no emulated TPMs.")
-        tpm = add(domain, "devices/tpm", model=properties.TPM_MODEL.of(spec))
+        tpm = add(domain, "devices/tpm", model=properties.TPM_MODEL.get_value(spec))
         add(tpm, "backend", type="emulator", version=version, persistent_state="yes")
 
 
 def _add_iommu(domain: ET.Element, spec: GuestSpec) -> None:
     properties.apply([properties.IOMMU], spec, domain)
-    if properties.IOMMU.of(spec) == "intel":
+    if properties.IOMMU.get_value(spec) == "intel":
         add(domain, "devices/iommu/driver", intremap="on", caching_mode="on")
         add(domain, "features/ioapic", driver="qemu")
 

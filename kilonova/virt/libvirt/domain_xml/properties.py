@@ -31,7 +31,7 @@ class Property:
     meaning: str
     default: str | None = None
 
-    def of(self, spec: GuestSpec) -> Any:
+    def get_value(self, spec: GuestSpec) -> Any:
         """Return the guest's value of this property, else the default, else None.
 
         Raises GuestAborted if the value is invalid.
@@ -52,7 +52,7 @@ class Property:
 def apply(rows: Iterable[Property], spec: GuestSpec, element: ET.Element) -> None:
     """Write the guest's value of each property to the property's XPath below `element`."""
     for row in rows:
-        put(element, row.becomes, row.of(spec))
+        put(element, row.becomes, row.get_value(spec))
 
 
 BUSES: Final = one_of("virtio", "scsi", "sata", "ide", "usb")
@@ -138,7 +138,7 @@ COMBINED: Final = (
 
 # -- rows that need no other code: `apply` writes them to the domain, to each disk, or to each interface
 
-OF_DOMAIN: Final = (
+DOMAIN_PROPERTIES: Final = (
     Property("hw:boot_menu hw_boot_menu", flag("yes", None), "os/bootmenu/@enable", "The firmware's boot menu."),
     Property("hw:pmu hw_pmu", flag("on", "off"), "features/pmu/@state", "Performance counters."),
     Property("hw:hide_hypervisor_id img_hide_hypervisor_id", flag("on", None), "features/kvm/hidden/@state",
@@ -157,10 +157,10 @@ OF_DOMAIN: Final = (
     Property("quota:cpu_period", number(), "cputune/period", "Microseconds of a period."),
     Property("quota:cpu_quota", number(-1), "cputune/quota", "Microseconds that each CPU may run in a period."),
 )
-OF_DISK: Final = tuple(
+DISK_PROPERTIES: Final = tuple(
     Property(f"quota:disk_{way}_{unit}_sec", number(), f"iotune/{way}_{unit}_sec", f"Limit of {way} {what} a second.")
     for unit, what in (("bytes", "bytes"), ("iops", "operations")) for way in ("read", "write", "total"))
-OF_INTERFACE: Final = tuple(
+INTERFACE_PROPERTIES: Final = tuple(
     Property(f"quota:vif_{way}_{limit}", number(), f"bandwidth/{way}/@{limit}", f"The {limit} {way} traffic in {unit}.")
     for way in ("inbound", "outbound") for limit, unit in (("average", "KiB/s"), ("peak", "KiB/s"), ("burst", "KiB")))
 # fmt: on

@@ -19,7 +19,7 @@ from kilonova.virt.libvirt.settings import lookup
 from kilonova.virt.libvirt.storage.drives import Drive
 
 _PREFIXES: Final = {"virtio": "vd", "scsi": "sd", "sata": "sd", "usb": "sd", "ide": "hd", "fdc": "fd"}
-_PLACES: Final = {"ide": 4, "fdc": 2}
+_MAX_SLOTS: Final = {"ide": 4, "fdc": 2}
 _LETTERS: Final = tuple(first + last for first in ("", *ascii_lowercase) for last in ascii_lowercase)
 _DEVICE_PREFIX: Final = re.compile(r"^(/dev/)?(x?v|s|h)d")
 _VIRTIO_SCSI: Final = "virtio-scsi"
@@ -27,15 +27,15 @@ _VIRTIO_SCSI: Final = "virtio-scsi"
 
 def add_disks(devices: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive]) -> None:
     """Add a <disk> for each drive except kernel and ramdisk, and a SCSI controller if one is needed."""
-    drives = sorted((drive for drive in drives if drive.role not in DIRECT_BOOT), key=_naming_order)
-    booting = _boot_order(drives)
+    drives = sorted((drive for drive in drives if drive.role not in DIRECT_BOOT), key=_get_naming_key)
+    booting = _list_boot_drives(drives)
     for drive in drives:
-        element = disk(host, spec, drive, {target.attrib["dev"] for target in devices.iterfind("disk/target")})
+        element = build_disk(host, spec, drive, {target.attrib["dev"] for target in devices.iterfind("disk/target")})
         if drive in booting:
             add(element, "boot", order=booting.index(drive) + 1)
         devices.append(element)
-    needed = devices.find("disk/target[@bus='scsi']") is not None or properties.DISK_BUS.of(spec) == "scsi"
-    model = properties.SCSI_MODEL.of(spec)
+    needed = devices.find("disk/target[@bus='scsi']") is not None or properties.DISK_BUS.get_value(spec) == "scsi"
+    model = properties.SCSI_MODEL.get_value(spec)
     if model or needed:
         add(devices, "controller", type="scsi", index=0, model=model or _VIRTIO_SCSI)
 
@@ -52,20 +52,20 @@ def add_shares(domain: ET.Element, mounts: Mapping[str, Path]) -> None:
         put(domain, "memoryBacking/access/@mode", "shared")
 
 
-def disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> ET.Element:
+def build_disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]) -> ET.Element:
     """Build a <disk> element whose target name is not in `taken`.
 
     Raises GuestAborted if its bus has no free slot.
     """
-    settings, bus = host.settings, _bus(host, spec, drive)
-    slot = _free_place(drive, bus, taken)
+    settings, bus = host.settings, _choose_bus(host, spec, drive)
+    slot = _find_free_slot(drive, bus, taken)
     element = ET.Element("disk", type=drive.type, device=drive.device)
     cache = "none" if drive.shareable else lookup(settings.disk_cachemodes, drive.type)  # caches are per host
     cache = cache or ("writeback" if settings.emulated and drive.type == "file" else "none")
     add(element, "driver", name="qemu", type=drive.format, cache=cache, discard=settings.hw_disk_discard)
     _add_source(element, drive)
     add(element, "target", dev=_PREFIXES[bus] + _LETTERS[slot], bus=bus)
-    if bus == "scsi" and properties.SCSI_MODEL.of(spec) in (None, _VIRTIO_SCSI):
+    if bus == "scsi" and properties.SCSI_MODEL.get_value(spec) in (None, _VIRTIO_SCSI):
         add(element, "address", type="drive", controller=0, unit=slot)  # else libvirt adds a controller per 7 disks
     if drive.device == "cdrom" or (drive.read_only and (drive.role != "config" or bus not in ("ide", "sata"))):
         add(element, "readonly")  # IDE and SATA have no read-only disks
@@ -73,7 +73,7 @@ def disk(host: Hypervisor, spec: GuestSpec, drive: Drive, taken: Collection[str]
         add(element, "shareable")
     put(element, "serial", drive.disk.volume_id)
     if drive.disk.volume_id is None:
-        properties.apply(properties.OF_DISK, spec, element)
+        properties.apply(properties.DISK_PROPERTIES, spec, element)
     return element
 
 
@@ -87,39 +87,39 @@ def _add_source(element: ET.Element, drive: Drive) -> None:
         add(add(source, "auth", username=user), "secret", type=kind, uuid=secret)
 
 
-def _bus(host: Hypervisor, spec: GuestSpec, drive: Drive) -> str:
+def _choose_bus(host: Hypervisor, spec: GuestSpec, drive: Drive) -> str:
     q35 = is_q35(host, spec)
-    default_buses = {"cdrom": properties.CDROM_BUS.of(spec) or ("scsi" if q35 else "ide"), "floppy": "fdc"}
-    bus: str = drive.disk.bus or default_buses.get(drive.device) or properties.DISK_BUS.of(spec)
+    default_buses = {"cdrom": properties.CDROM_BUS.get_value(spec) or ("scsi" if q35 else "ide"), "floppy": "fdc"}
+    bus: str = drive.disk.bus or default_buses.get(drive.device) or properties.DISK_BUS.get_value(spec)
     if bus not in _PREFIXES or (bus == "ide" and q35):
         raise GuestAborted(reason=f"The guest's machine type has no disk bus {bus!r}.")
     return bus
 
 
-def _named_place(drive: Drive) -> int | None:
+def _get_requested_slot(drive: Drive) -> int | None:
     """Return the slot that the drive's device name implies, such as 1 for /dev/vdb."""
     letters = _DEVICE_PREFIX.sub("", drive.disk.device or "")
     return _LETTERS.index(letters) if letters in _LETTERS else None
 
 
-def _free_place(drive: Drive, bus: str, taken: Collection[str]) -> int:
-    free = [at for at, letters in enumerate(_LETTERS[: _PLACES.get(bus)]) if _PREFIXES[bus] + letters not in taken]
+def _find_free_slot(drive: Drive, bus: str, taken: Collection[str]) -> int:
+    free = [at for at, letters in enumerate(_LETTERS[: _MAX_SLOTS.get(bus)]) if _PREFIXES[bus] + letters not in taken]
     if not free:
         raise GuestAborted(reason=f"The guest's {bus} bus has no place for another disk.")
-    named = _named_place(drive)
+    named = _get_requested_slot(drive)
     return named if named is not None and named in free else free[0]
 
 
-def _naming_order(drive: Drive) -> tuple[bool, bool, bool, int]:
+def _get_naming_key(drive: Drive) -> tuple[bool, bool, bool, int]:
     """Return the sort key that decides the order in which drives get target names.
 
     A rescue disk is first, unless it has an explicit bus: then the guest's own disks keep their names.
     """
-    leads, named = drive.role == "rescue" and not drive.disk.bus, _named_place(drive)
+    leads, named = drive.role == "rescue" and not drive.disk.bus, _get_requested_slot(drive)
     return not leads, drive.role != "root", named is None, named or 0
 
 
-def _boot_order(drives: Sequence[Drive]) -> list[Drive]:
+def _list_boot_drives(drives: Sequence[Drive]) -> list[Drive]:
     bootable = (
         drive
         for drive in drives

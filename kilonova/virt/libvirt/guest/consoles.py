@@ -16,20 +16,20 @@ from kilonova.virt.driver import ConsoleUnavailable, GuestFailed, GuestOff
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
-SHOWN_BYTES: Final = 100 * 1024
-LONGEST_LOG: Final = 4 * 1024 * 1024
+MAX_OUTPUT_BYTES: Final = 100 * 1024
+MAX_LOG_BYTES: Final = 4 * 1024 * 1024
 """Bytes. Where virtlogd writes the log, it rotates it at half of this."""
 
 _TERMINAL_CONTROL: Final = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]|\x1b[ -/]*[0-~]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
-_turns = itertools.count()
+_port_counter = itertools.count()
 
 
 def console_output(host: Hypervisor, server: str) -> str:
     """Return the end of the guest's console log, with terminal control sequences removed."""
     domains.get(host, server)
-    log = host.directory(server).console_log
-    newest = _tail(log, SHOWN_BYTES)
-    text = (_tail(_rotated(log), SHOWN_BYTES - len(newest)) + newest).decode(errors="replace")
+    log = host.get_directory(server).console_log
+    newest = _read_tail(log, MAX_OUTPUT_BYTES)
+    text = (_read_tail(_get_rotated_path(log), MAX_OUTPUT_BYTES - len(newest)) + newest).decode(errors="replace")
     return _TERMINAL_CONTROL.sub("", text)
 
 
@@ -38,21 +38,21 @@ def rotate_log(host: Hypervisor, server: str) -> None:
 
     QEMU opens them in append mode, so it continues at the new end of the file.
     """
-    log = host.directory(server).console_log
+    log = host.get_directory(server).console_log
     with suppress(OSError):  # the guest is gone, or the disk is full
-        if log.stat().st_size > LONGEST_LOG:
-            end = _tail(log, SHOWN_BYTES)
+        if log.stat().st_size > MAX_LOG_BYTES:
+            end = _read_tail(log, MAX_OUTPUT_BYTES)
             os.truncate(log, 0)
-            _rotated(log).write_bytes(end)
+            _get_rotated_path(log).write_bytes(end)
     if host.log_path:  # a guest that misuses its devices can flood QEMU's log
         with suppress(OSError):
-            if (qemu_log := host.log_path / f"{domains.name(server)}.log").stat().st_size > LONGEST_LOG:
+            if (qemu_log := host.log_path / f"{domains.format_name(server)}.log").stat().st_size > MAX_LOG_BYTES:
                 os.truncate(qemu_log, 0)
 
 
-def prepare(host: Hypervisor, server: str) -> None:
+def create_log(host: Hypervisor, server: str) -> None:
     """Create the console log before the guest starts. If libvirt created it, only root could read it."""
-    if not (log := host.directory(server).console_log).exists():
+    if not (log := host.get_directory(server).console_log).exists():
         log.touch(0o600)
 
 
@@ -69,20 +69,20 @@ def console_address(host: Hypervisor, server: str, kind: ConsoleKind) -> Console
     """
     domain, settings = domains.get(host, server), host.settings
     path = "devices/serial/source[@mode='bind']" if kind == "serial" else f"devices/graphics[@type='{kind}']"
-    console = domains.xml(domain).find(path)
+    console = domains.read_xml(domain).find(path)
     if console is None:
         raise ConsoleUnavailable(type=kind)
     if not domain.isActive():
         raise GuestOff(server=server)
     if host.socket_dir is not None:
-        return ConsoleAddress(str(host.console_socket(server, kind)))
+        return ConsoleAddress(str(host.get_console_socket(server, kind)))
     if kind == "serial":
-        return ConsoleAddress(settings.serial_address, _port(console, "service"))
+        return ConsoleAddress(settings.serial_address, _get_port(console, "service"))
     address = settings.vnc_address if kind == "vnc" else settings.spice_address
-    return ConsoleAddress(address, _port(console, "port"), _port(console, "tlsPort") or None)
+    return ConsoleAddress(address, _get_port(console, "port"), _get_port(console, "tlsPort") or None)
 
 
-def free_serial_port(host: Hypervisor) -> int | None:
+def find_free_serial_port(host: Hypervisor) -> int | None:
     """Return a free TCP port for a serial console, or None if the host's consoles need none.
 
     Ports are tried round-robin, so guests that are defined concurrently get different ports. Raises GuestFailed if none
@@ -91,10 +91,12 @@ def free_serial_port(host: Hypervisor) -> int | None:
     if host.socket_dir is not None or not host.settings.serial_enabled:
         return None
     first, last = map(int, host.settings.serial_port_range.split(":"))
-    serials = (domains.xml(domain).find("devices/serial/source") for domain, _ in domains.all_of(host))
-    ports, taken = range(first, last + 1), {_port(serial, "service") for serial in serials if serial is not None}
+    serials = (domains.read_xml(domain).find("devices/serial/source") for domain, _ in domains.list_with_records(host))
+    ports, taken = range(first, last + 1), {_get_port(serial, "service") for serial in serials if serial is not None}
     for _ in ports:
-        if (port := ports[next(_turns) % len(ports)]) not in taken and _can_listen(host.settings.serial_address, port):
+        if (port := ports[next(_port_counter) % len(ports)]) not in taken and _can_listen(
+            host.settings.serial_address, port
+        ):
             return port
     raise GuestFailed(reason="no port of [serial_console] port_range is free")
 
@@ -106,15 +108,15 @@ def _can_listen(address: str, port: int) -> bool:
     return False
 
 
-def _port(element: ET.Element, attribute: str) -> int:
+def _get_port(element: ET.Element, attribute: str) -> int:
     return max(0, int(element.get(attribute, 0)))
 
 
-def _rotated(log: Path) -> Path:
+def _get_rotated_path(log: Path) -> Path:
     return log.with_name(f"{log.name}.0")
 
 
-def _tail(path: Path, size: int) -> bytes:
+def _read_tail(path: Path, size: int) -> bytes:
     with suppress(FileNotFoundError), path.open("rb") as file:
         file.seek(max(0, file.seek(0, os.SEEK_END) - size))
         return file.read(size)

@@ -22,20 +22,22 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import volumes
 
-_ASK_EACH: Final = 2.0  # seconds, besides the five that libvirt waits: a guest that is booting misses the request
+_DETACH_RETRY_INTERVAL: Final = (
+    2.0  # seconds, besides the five that libvirt waits: a guest that is booting misses the request
+)
 
 
 def attach(host: Hypervisor, server: str, device: Device) -> None:
     """Connect a volume or port to the host and attach it to the guest. Idempotent."""
     domain = domains.get(host, server)
-    _refuse_in(domain, states.POWER_SUSPENDED)
+    _reject_power_states(domain, states.POWER_SUSPENDED)
     try:
-        with errors.translated(server, GuestUnharmed):
-            _note(domain, device, present=True)
+        with errors.translate(server, GuestUnharmed):
+            _update_record(domain, device, present=True)
             _add(domain, device, _connect(host, domain, device))
     except (GuestUnharmed, GuestFailed, GuestAborted):
         if _find(domain, device) is None:
-            _forget(host, domain, device)
+            _clean_up(host, domain, device)
         raise
 
 
@@ -46,84 +48,86 @@ def detach(host: Hypervisor, server: str, device: Device, timeout: int) -> None:
     """
     domain, deadline = domains.get(host, server), clock.monotonic() + timeout
     if _find(domain, device) is not None:
-        _refuse_in(domain, states.POWER_SUSPENDED, states.POWER_PAUSED)  # the detach would complete later
-    with errors.translated(server, GuestUnharmed):
-        while (element := _in_use(domain, device)) is not None:
-            _ask_to_release(domain, device, element)
-            released = domains.wait_until(lambda: _in_use(domain, device) is None, _ASK_EACH)
+        _reject_power_states(domain, states.POWER_SUSPENDED, states.POWER_PAUSED)  # the detach would complete later
+    with errors.translate(server, GuestUnharmed):
+        while (element := _find_live(domain, device)) is not None:
+            _request_detach(domain, device, element)
+            released = domains.wait_until(lambda: _find_live(domain, device) is None, _DETACH_RETRY_INTERVAL)
             if not released and clock.monotonic() >= deadline:
                 raise GuestUnharmed(reason=f"the guest has not released the device within {timeout} seconds")
-    _forget(host, domain, device)
+    _clean_up(host, domain, device)
 
 
-def _refuse_in(domain: Domain, *power_states: int) -> None:
-    if (now := domains.power_state(domain)) in power_states:
+def _reject_power_states(domain: Domain, *power_states: int) -> None:
+    if (now := domains.get_power_state(domain)) in power_states:
         raise GuestUnharmed(reason=f"its devices cannot change while it is {states.POWER_NAMES[now].lower()}")
 
 
 def _connect(host: Hypervisor, domain: Domain, device: Device) -> str:
     """Connect a device to the host. Returns its XML."""
-    spec = domains.record_of(domain).spec
+    spec = domains.read_record(domain).spec
     if isinstance(device, Disk):
-        versions = domains.xml(domain), domains.xml(domain, inactive=True)
+        versions = domains.read_xml(domain), domains.read_xml(domain, inactive=True)
         taken = {target.attrib["dev"] for xml in versions for target in xml.iterfind("devices/disk/target")}
-        return domain_xml.disk_xml(host, spec, volumes.connect(host, spec.uuid, device), taken)
+        return domain_xml.build_disk_xml(host, spec, volumes.connect(host, spec.uuid, device), taken)
     interfaces.plug(host, spec, device)
-    return domain_xml.interface_xml(host, spec, device)
+    return domain_xml.build_interface_xml(host, spec, device)
 
 
 def _add(domain: Domain, device: Device, xml: str) -> None:
-    running, defined = _in_use(domain, device), _find(domain, device, inactive=True)
+    running, defined = _find_live(domain, device), _find(domain, device, inactive=True)
     flags = libvirt.VIR_DOMAIN_AFFECT_LIVE if domain.isActive() and running is None else 0
     flags |= libvirt.VIR_DOMAIN_AFFECT_CONFIG if defined is None else 0
     if flags:
         domain.attachDeviceFlags(running or defined or xml, flags)
 
 
-def _ask_to_release(domain: Domain, device: Device, xml: str) -> None:
+def _request_detach(domain: Domain, device: Device, xml: str) -> None:
     try:
         domain.detachDeviceFlags(xml, libvirt.VIR_DOMAIN_AFFECT_LIVE)
     except libvirt.libvirtError as error:
         in_progress = "already in the process of unplug" in str(error)  # libvirt has no error code for this
-        if not in_progress and not domains.wait_until(lambda: _in_use(domain, device) is None, _ASK_EACH):
+        if not in_progress and not domains.wait_until(
+            lambda: _find_live(domain, device) is None, _DETACH_RETRY_INTERVAL
+        ):
             raise
 
 
-def _forget(host: Hypervisor, domain: Domain, device: Device) -> None:
+def _clean_up(host: Hypervisor, domain: Domain, device: Device) -> None:
     """Remove an unused device from the domain's definition, the host and the guest's record."""
     if (defined := _find(domain, device, inactive=True)) is not None:
         domain.detachDeviceFlags(defined, libvirt.VIR_DOMAIN_AFFECT_CONFIG)
-    spec = domains.record_of(domain).spec
+    spec = domains.read_record(domain).spec
     if isinstance(device, Disk):
         known = (disk for disk in (device, *spec.disks) if disk.volume_id == device.volume_id and disk.connection)
         if (disk := next(known, None)) is not None:
             volumes.disconnect(host, spec.uuid, disk)
     else:
         interfaces.unplug_guest(host, spec.uuid, spec.vifs, keep=[vif for vif in spec.vifs if vif.id != device.id])
-    _note(domain, device, present=False)
+    _update_record(domain, device, present=False)
 
 
-def _note(domain: Domain, device: Device, *, present: bool) -> None:
-    record = domains.record_of(domain)
+def _update_record(domain: Domain, device: Device, *, present: bool) -> None:
+    record = domains.read_record(domain)
     if isinstance(device, Disk):
         disks = tuple(disk for disk in record.spec.disks if not disk.volume_id or disk.volume_id != device.volume_id)
         spec = replace(record.spec, disks=(*disks, device) if present else disks)
     else:
         vifs = tuple(vif for vif in record.spec.vifs if vif.id != device.id)
         spec = replace(record.spec, vifs=(*vifs, device) if present else vifs)
-    domains.keep_record(domain, replace(record, spec=spec))
+    domains.write_record(domain, replace(record, spec=spec))
 
 
-def _in_use(domain: Domain, device: Device) -> str | None:
+def _find_live(domain: Domain, device: Device) -> str | None:
     return _find(domain, device) if domain.isActive() else None
 
 
 def _find(domain: Domain, device: Device, *, inactive: bool = False) -> str | None:
     """Return the XML of a device in the live domain or, if `inactive`, in its persistent definition."""
-    xml = domains.xml(domain, inactive=inactive)
+    xml = domains.read_xml(domain, inactive=inactive)
     if isinstance(device, Disk):
         element = xml.find(f"devices/disk[serial='{device.volume_id}']")
     else:  # the caller may know only the id of a port that was deleted
-        vif = next((vif for vif in domains.record_of(domain).spec.vifs if vif.id == device.id), device)
-        element = interfaces.element_of(xml, vif)
+        vif = next((vif for vif in domains.read_record(domain).spec.vifs if vif.id == device.id), device)
+        element = interfaces.find_element(xml, vif)
     return None if element is None else ET.tostring(element, encoding="unicode")

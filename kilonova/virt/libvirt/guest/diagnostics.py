@@ -26,10 +26,10 @@ _DISK: Final = {
 }  # fmt: skip
 
 
-def diagnostics(host: Hypervisor, server: str) -> Diagnostics:
+def get_diagnostics(host: Hypervisor, server: str) -> Diagnostics:
     """Return the CPU, memory, disk and network statistics of a guest. Raises GuestNotFound."""
     domain = domains.get(host, server)
-    spec, xml = domains.record_of(domain).spec, domains.xml(domain)
+    spec, xml = domains.read_record(domain).spec, domains.read_xml(domain)
     groups = libvirt.VIR_DOMAIN_STATS_VCPU | libvirt.VIR_DOMAIN_STATS_BALLOON
     groups |= libvirt.VIR_DOMAIN_STATS_INTERFACE | libvirt.VIR_DOMAIN_STATS_BLOCK
     records = domain.connect().domainListGetStats([domain], groups, libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT)
@@ -37,33 +37,33 @@ def diagnostics(host: Hypervisor, server: str) -> Diagnostics:
         raise GuestNotFound(server=server)
     stats = records[0][1]
     return Diagnostics(
-        domains.power_state(domain),
+        domains.get_power_state(domain),
         driver="libvirt",
         hypervisor=xml.get("type"),
         hypervisor_os="linux",
-        uptime=processes.uptime(server),
+        uptime=processes.get_uptime(server),
         config_drive=spec.config_drive,
         cpus=tuple(Cpu(number, stats.get(f"vcpu.{number}.time")) for number in range(spec.vcpus)),
-        nics=tuple(Nic(vif.mac, **_counters(stats, "net", host.tap(vif.id), _NIC)) for vif in spec.vifs),
-        disks=tuple(_disk(stats, disk) for disk in xml.iterfind("devices/disk")),
-        memory=Memory(spec.memory_mb, _used_mb(stats, spec.memory_mb)),
-        addresses=device_addresses.of(spec, xml),
+        nics=tuple(Nic(vif.mac, **_get_counters(stats, "net", host.get_tap_name(vif.id), _NIC)) for vif in spec.vifs),
+        disks=tuple(_get_disk_stats(stats, disk) for disk in xml.iterfind("devices/disk")),
+        memory=Memory(spec.memory_mb, _get_used_mb(stats, spec.memory_mb)),
+        addresses=device_addresses.read_addresses(spec, xml),
     )
 
 
-def _disk(stats: Stats, disk: ET.Element) -> DiskUse:
+def _get_disk_stats(stats: Stats, disk: ET.Element) -> DiskUse:
     target = next(disk.iterfind("target")).attrib["dev"]
-    return DiskUse(volume_id=disk.findtext("serial"), **_counters(stats, "block", target, _DISK))
+    return DiskUse(volume_id=disk.findtext("serial"), **_get_counters(stats, "block", target, _DISK))
 
 
-def _counters(stats: Stats, group: str, device: str, fields: Mapping[str, str]) -> dict[str, Any]:
+def _get_counters(stats: Stats, group: str, device: str, fields: Mapping[str, str]) -> dict[str, Any]:
     for number in range(stats.get(f"{group}.count", 0)):
         if stats.get(f"{group}.{number}.name") == device:
             return {field: stats.get(f"{group}.{number}.{key}") for field, key in fields.items()}
     return {}
 
 
-def _used_mb(stats: Stats, maximum: int) -> int | None:
+def _get_used_mb(stats: Stats, maximum: int) -> int | None:
     """Return the guest's used memory in MiB, from its balloon driver or else from QEMU's resident size."""
     kib = maximum * 1024 - stats["balloon.unused"] if "balloon.unused" in stats else stats.get("balloon.rss")
     return None if kib is None else max(0, min(maximum, int(kib) // 1024))

@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 
 from kilonova.core import clock, states
 from kilonova.virt.driver import GuestNotFound, GuestState
-from kilonova.virt.libvirt.errors import ignoring
+from kilonova.virt.libvirt.errors import ignore
 from kilonova.virt.libvirt.guest import record
 from kilonova.virt.libvirt.guest.record import Record
 from kilonova.virt.libvirt.host.binding import Domain, libvirt
@@ -21,7 +21,7 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 _POLL_SECONDS: Final = 0.1
 
 
-def name(server: str) -> str:
+def format_name(server: str) -> str:
     """Return the name of a guest's domain. The domain's uuid is the server's."""
     return f"kn-{server}"
 
@@ -35,14 +35,14 @@ def find(host: Hypervisor, server: str) -> Domain | None:
 def is_foreign(host: Hypervisor, server: str) -> bool:
     """Return whether the host has a domain with the server's uuid that Kilonova did not create."""
     domain, xml_text = _look_up(host, server), None
-    with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+    with ignore(libvirt.VIR_ERR_NO_DOMAIN):
         xml_text = None if domain is None else domain.XMLDesc()
     return xml_text is not None and record.from_xml(xml_text) is None
 
 
 def _has_record(domain: Domain) -> bool:
     metadata = None
-    with ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
+    with ignore(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
         metadata = domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)
     return metadata is not None
 
@@ -64,38 +64,40 @@ def get(host: Hypervisor, server: str) -> Domain:
     return domain
 
 
-def all_of(host: Hypervisor) -> list[tuple[Domain, Record]]:
+def list_with_records(host: Hypervisor) -> list[tuple[Domain, Record]]:
     """Return the domains of all guests of a host, with their records."""
     guests = []
     for domain in host.connection.get().listAllDomains():
-        with ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
-            guests.append((domain, record_of(domain)))
+        with ignore(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
+            guests.append((domain, read_record(domain)))
     return guests
 
 
-def record_of(domain: Domain) -> Record:
+def read_record(domain: Domain) -> Record:
     """Read Kilonova's record from the domain's metadata."""
     return record.from_element(ET.fromstring(domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)))
 
 
-def keep_record(domain: Domain, changed: Record) -> None:
+def write_record(domain: Domain, changed: Record) -> None:
     """Replace the record in the running domain and in its definition."""
-    text = ET.tostring(record.element(changed, qualified=False), encoding="unicode")
-    domain.setMetadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, text, record.PREFIX, record.NAMESPACE, scope(domain))
+    text = ET.tostring(record.to_element(changed, qualified=False), encoding="unicode")
+    domain.setMetadata(
+        libvirt.VIR_DOMAIN_METADATA_ELEMENT, text, record.PREFIX, record.NAMESPACE, get_affect_flags(domain)
+    )
 
 
-def scope(domain: Domain) -> int:
+def get_affect_flags(domain: Domain) -> int:
     """Return the flags that apply a change to the running domain and to its definition, as far as these exist."""
     live = libvirt.VIR_DOMAIN_AFFECT_LIVE if domain.isActive() else 0
     return int(live | (libvirt.VIR_DOMAIN_AFFECT_CONFIG if domain.isPersistent() else 0))
 
 
-def xml(domain: Domain, *, inactive: bool = False) -> ET.Element:
+def read_xml(domain: Domain, *, inactive: bool = False) -> ET.Element:
     """Return the parsed XML of the live domain or, if `inactive`, of its persistent definition."""
     return ET.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE if inactive else 0))
 
 
-def disk_files(domain: ET.Element) -> dict[Path, str]:
+def get_disk_files(domain: ET.Element) -> dict[Path, str]:
     """Return the target name, such as vda, of each file-backed disk in a domain's XML, by path."""
     return {
         Path(source.attrib["file"]): target.attrib["dev"]
@@ -105,7 +107,7 @@ def disk_files(domain: ET.Element) -> dict[Path, str]:
     }
 
 
-def power_state(domain: Domain) -> int:
+def get_power_state(domain: Domain) -> int:
     """Return the domain's power state as a `core.states` constant. Shutting down counts as running."""
     now, _reason = domain.state()
     if now == libvirt.VIR_DOMAIN_SHUTOFF:
@@ -117,23 +119,23 @@ def power_state(domain: Domain) -> int:
     }.get(now, states.RUNNING)
 
 
-def state(domain: Domain) -> GuestState:
+def get_state(domain: Domain) -> GuestState:
     """Return the current GuestState of a domain."""
-    return GuestState(domain.UUIDString(), record_of(domain).spec.name, power_state(domain))
+    return GuestState(domain.UUIDString(), read_record(domain).spec.name, get_power_state(domain))
 
 
 def stop(domain: Domain) -> None:
     """Force a domain off, and delete its managed save image."""
-    with ignoring(libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN):  # it is off, or gone
+    with ignore(libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN):  # it is off, or gone
         domain.destroy()
-    with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+    with ignore(libvirt.VIR_ERR_NO_DOMAIN):
         if domain.hasManagedSaveImage():
             domain.managedSaveRemove()
 
 
 def undefine(domain: Domain) -> None:
     """Undefine a domain, preserving its UEFI variables and TPM state."""
-    with ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+    with ignore(libvirt.VIR_ERR_NO_DOMAIN):
         domain.undefineFlags(
             libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE
             | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA

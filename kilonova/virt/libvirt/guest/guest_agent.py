@@ -20,15 +20,15 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 LOG = logging.getLogger(__name__)
 
 _CHANNEL: Final = "devices/channel/target[@name='org.qemu.guest_agent.0']"
-_ANSWER_SECONDS: Final = 20
+_RESPONSE_TIMEOUT: Final = 20
 
 
 def set_password(host: Hypervisor, server: str, password: str) -> None:
     """Set the guest's admin password. The image property os_admin_user overrides the user name."""
     domain = domains.get(host, server)
-    image = domains.record_of(domain).spec.image.properties
+    image = domains.read_record(domain).spec.image.properties
     user = image.get("os_admin_user") or ("Administrator" if image.get("os_type") == "windows" else "root")
-    with _agent(domain):
+    with _use_agent(domain):
         domain.setUserPassword(user, password)
 
 
@@ -38,7 +38,7 @@ def quiesce(host: Hypervisor, server: str, on: bool) -> None:
 
 
 @contextmanager
-def frozen(domain: Domain) -> Iterator[None]:
+def freeze_file_systems(domain: Domain) -> Iterator[None]:
     """Freeze the guest's file systems during the block, if the guest supports it.
 
     Raises GuestUnharmed if freezing fails and the image has os_require_quiesce.
@@ -47,8 +47,8 @@ def frozen(domain: Domain) -> Iterator[None]:
         try:
             _freeze(domain)
         except GuestUnharmed as error:
-            required = domains.record_of(domain).spec.image.properties.get("os_require_quiesce")
-            if str(required).lower() in ("yes", "true", "1") and domains.power_state(domain) == states.RUNNING:
+            required = domains.read_record(domain).spec.image.properties.get("os_require_quiesce")
+            if str(required).lower() in ("yes", "true", "1") and domains.get_power_state(domain) == states.RUNNING:
                 raise
             LOG.debug("Guest %s is not frozen: %s", domain.UUIDString(), error.text)
         yield
@@ -60,7 +60,7 @@ def frozen(domain: Domain) -> Iterator[None]:
 
 
 def _freeze(domain: Domain) -> None:
-    with _agent(domain):
+    with _use_agent(domain):
         try:
             domain.fsFreeze()
         except libvirt.libvirtError as error:
@@ -69,24 +69,24 @@ def _freeze(domain: Domain) -> None:
 
 
 def _thaw(domain: Domain) -> None:
-    if _obstacle(domain) is None:
-        with _agent(domain):
+    if _get_unavailable_reason(domain) is None:
+        with _use_agent(domain):
             domain.fsThaw()
 
 
 @contextmanager
-def _agent(domain: Domain) -> Iterator[None]:
-    if (obstacle := _obstacle(domain)) is not None:
+def _use_agent(domain: Domain) -> Iterator[None]:
+    if (obstacle := _get_unavailable_reason(domain)) is not None:
         raise GuestUnharmed(reason=obstacle)
-    with errors.translated(domain.UUIDString(), GuestUnharmed):
-        domain.agentSetResponseTimeout(_ANSWER_SECONDS)
+    with errors.translate(domain.UUIDString(), GuestUnharmed):
+        domain.agentSetResponseTimeout(_RESPONSE_TIMEOUT)
         yield
 
 
-def _obstacle(domain: Domain) -> str | None:
+def _get_unavailable_reason(domain: Domain) -> str | None:
     """Return the reason why the guest agent is unavailable, or None if it is available."""
-    if domains.power_state(domain) != states.RUNNING:
+    if domains.get_power_state(domain) != states.RUNNING:
         return "the guest is not running"
-    if (channel := domains.xml(domain).find(_CHANNEL)) is None:
+    if (channel := domains.read_xml(domain).find(_CHANNEL)) is None:
         return "its image does not have the property hw_qemu_guest_agent=yes"
     return None if channel.get("state") == "connected" else "the QEMU guest agent does not run in the guest"

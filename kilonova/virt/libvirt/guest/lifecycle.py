@@ -33,7 +33,7 @@ from kilonova.virt.libvirt.storage.drives import Drive
 
 LOG = logging.getLogger(__name__)
 
-OFF: Final = (states.SHUTDOWN, states.CRASHED)
+OFF_STATES: Final = (states.SHUTDOWN, states.CRASHED)
 
 _STARTING_SECONDS: Final = 60.0
 _locks: WeakValueDictionary[tuple[Hypervisor, str], threading.RLock] = WeakValueDictionary()
@@ -46,19 +46,19 @@ def start(host: Hypervisor, guest: GuestSpec, *, paused: bool = False) -> GuestS
     if existing is not None:
         starting = [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP]  # for an agent that was killed
         settled = domains.wait_until(lambda: existing.state() != starting, _STARTING_SECONDS)
-        if settled and (now := domains.state(existing)).power_state not in OFF:
+        if settled and (now := domains.get_state(existing)).power_state not in OFF_STATES:
             return now
         domains.stop(existing)
-    if not host.directory(guest.uuid).path.exists() and host.other_versions(guest.uuid):
+    if not host.get_directory(guest.uuid).path.exists() and host.list_inactive_versions(guest.uuid):
         raise GuestFailed(reason="its disks were set aside by a resize that has not ended")
-    _refuse_foreign(host, guest.uuid)
+    _reject_foreign_domain(host, guest.uuid)
     if guest.existing or existing is not None:
-        disks.require_root(guest, host.directory(guest.uuid))
-    with _undone_on_failure(host, guest, new=existing is None):
-        host.directory(guest.uuid).borrow(host.name)
+        disks.require_root(guest, host.get_directory(guest.uuid))
+    with _roll_back_on_failure(host, guest, new=existing is None):
+        host.get_directory(guest.uuid).claim_tentatively(host.name)
         started = launch(host, define(host, guest), paused=paused)
     if not paused:  # an evacuation starts its guest paused, and may still be undone until `power` is called
-        host.directory(guest.uuid).keep(host.name)
+        host.get_directory(guest.uuid).confirm_claim(host.name)
     return started
 
 
@@ -67,12 +67,12 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
     if domains.is_foreign(host, server):
         LOG.warning("The domain %s on %s stays: Kilonova did not create it", server, host.name)
         return
-    directory = host.directory(server)
-    dismantle(host, server, disks, keep_tpm=keep in ("root", "all"))
+    directory = host.get_directory(server)
+    tear_down(host, server, disks, keep_tpm=keep in ("root", "all"))
     shares.unmount_all(host, server)
     if keep == "nothing":
-        directory.give_back(host.name)
-        for version in host.other_versions(server):
+        directory.restore_owner(host.name)
+        for version in host.list_inactive_versions(server):
             version.delete()
     if directory.belongs_to(host.name):
         directory.delete(keep)
@@ -80,40 +80,40 @@ def remove(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep: Keep =
 
 def define(host: Hypervisor, spec: GuestSpec) -> Domain:
     """Create a guest's missing disks, connect its volumes, and define its domain without starting it."""
-    drives = drives_of(host, spec)
-    domain = define_with(host, Record.of(spec), drives)
+    drives = prepare_drives(host, spec)
+    domain = define_domain(host, Record.from_spec(spec), drives)
     if spec.config_drive:
-        addresses = device_addresses.of(spec, domains.xml(domain, inactive=True))
+        addresses = device_addresses.read_addresses(spec, domains.read_xml(domain, inactive=True))
         disks.write_config_drive(host, replace(spec, addresses=addresses), drives)
     return domain
 
 
-def drives_of(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
+def prepare_drives(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
     """Prepare a guest's local disks and connect its volumes; the config drive is written later.
 
     Can take minutes if an image must be downloaded.
     """
-    directory = host.directory(spec.uuid)
+    directory = host.get_directory(spec.uuid)
     directory.claim(host.name)
     return [*disks.prepare(host, spec, directory), *_connect_volumes(host, spec)]
 
 
-def define_with(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Domain:
+def define_domain(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> Domain:
     """Define a domain, or replace its definition. The taps of ports that it no longer has are deleted."""
     server = record.spec.uuid
-    _refuse_foreign(host, server)
-    with _lock(host, server):
+    _reject_foreign_domain(host, server)
+    with _get_lock(host, server):
         if (existing := domains.find(host, server)) is not None:
-            interfaces.unplug_guest(host, server, domains.record_of(existing).spec.vifs, keep=record.spec.vifs)
-        return host.connection.get().defineXML(describe(host, record, drives))
+            interfaces.unplug_guest(host, server, domains.read_record(existing).spec.vifs, keep=record.spec.vifs)
+        return host.connection.get().defineXML(build_xml(host, record, drives))
 
 
-def describe(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
+def build_xml(host: Hypervisor, record: Record, drives: Sequence[Drive]) -> str:
     """Return the XML of a guest's domain on this host."""
-    mounts = {share.tag: shares.mount_point(host, share) for share in record.spec.shares}
-    port, cells = consoles.free_serial_port(host), resources.cells(host)
-    xml = domain.domain_xml(host, record, drives, serial_port=port, cells=cells, mounts=mounts)
-    return dirty_tracking.made_reliable(host, xml, record.spec.memory_mb)
+    mounts = {share.tag: shares.get_mount_point(host, share) for share in record.spec.shares}
+    port, cells = consoles.find_free_serial_port(host), resources.get_cells(host)
+    xml = domain.build_domain_xml(host, record, drives, serial_port=port, cells=cells, mounts=mounts)
+    return dirty_tracking.apply_workaround(host, xml, record.spec.memory_mb)
 
 
 def connect(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
@@ -128,25 +128,25 @@ def launch(host: Hypervisor, domain: Domain, *, paused: bool = False) -> GuestSt
 
     If the domain dies right after the start, the `events` module reports that.
     """
-    with _lock(host, domain.UUIDString()):
-        spec = domains.record_of(domain).spec
+    with _get_lock(host, domain.UUIDString()):
+        spec = domains.read_record(domain).spec
         if not domain.isActive():
             for vif in spec.vifs:
                 interfaces.plug(host, spec, vif)
             tpm.restore(host, spec.uuid)
-            consoles.prepare(host, spec.uuid)
+            consoles.create_log(host, spec.uuid)
             domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED if paused else 0)
     return GuestState(spec.uuid, spec.name, states.POWER_PAUSED if paused else states.RUNNING)
 
 
-def dismantle(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm: bool = True) -> None:
+def tear_down(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm: bool = True) -> None:
     """Remove a guest's domain, taps, sockets and volume connections, but not its directory."""
     if (running := domains.find(host, server)) is not None:
         domains.stop(running)  # before the lock, since it ends a start that hangs
-    with _lock(host, server):
+    with _get_lock(host, server):
         domain, spec = domains.find(host, server), None
         if domain is not None:
-            spec = domains.record_of(domain).spec
+            spec = domains.read_record(domain).spec
             domains.stop(domain)
         interfaces.unplug_guest(host, server, spec.vifs if spec else ())
         connected = {disk.volume_id: disk for disk in (*(spec.disks if spec else ()), *disks) if disk.connection}
@@ -154,16 +154,16 @@ def dismantle(host: Hypervisor, server: str, disks: Sequence[Disk], *, keep_tpm:
             volumes.disconnect(host, server, disk)
         consoles.delete_sockets(host, server)
         if keep_tpm:
-            tpm.stow(host, server)
+            tpm.save(host, server)
         elif host.log_path is not None:  # this guest will not start again
-            for log in host.log_path.glob(f"{domains.name(server)}*"):
+            for log in host.log_path.glob(f"{domains.format_name(server)}*"):
                 guest_files.delete(log)
         guest_files.delete(host.tpm_path / server)
         if domain is not None:
             domains.undefine(domain)
 
 
-def _refuse_foreign(host: Hypervisor, server: str) -> None:
+def _reject_foreign_domain(host: Hypervisor, server: str) -> None:
     if domains.is_foreign(host, server):
         raise GuestFailed(reason="the host has a domain with this server's id that Kilonova did not create")
 
@@ -173,25 +173,25 @@ def _connect_volumes(host: Hypervisor, spec: GuestSpec) -> list[Drive]:
 
 
 @contextmanager
-def _undone_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> Iterator[None]:
+def _roll_back_on_failure(host: Hypervisor, spec: GuestSpec, *, new: bool) -> Iterator[None]:
     """Roll back the domain and files of a new guest if the block fails, unless the start will be retried."""
-    directory = host.directory(spec.uuid)
-    owner, files = directory.owner, directory.files()
+    directory = host.get_directory(spec.uuid)
+    owner, files = directory.owner, directory.list_files()
     try:
         yield
     except Exception as error:
-        if new and not isinstance(error, TryAgain) and not errors.connection_lost(error):
-            dismantle(host, spec.uuid, spec.disks, keep_tpm=bool(files))
-            for path in directory.files() - files - {directory.tpm}:
+        if new and not isinstance(error, TryAgain) and not errors.is_connection_lost(error):
+            tear_down(host, spec.uuid, spec.disks, keep_tpm=bool(files))
+            for path in directory.list_files() - files - {directory.tpm}:
                 guest_files.delete(path)
-            if not directory.files():
+            if not directory.list_files():
                 directory.delete()
             elif owner is not None:
                 directory.claim(owner)
         raise
 
 
-def _lock(host: Hypervisor, server: str) -> threading.RLock:
+def _get_lock(host: Hypervisor, server: str) -> threading.RLock:
     """Return the guest's lock, which serializes a removal with the short steps of a start.
 
     It is never held while disks are created.

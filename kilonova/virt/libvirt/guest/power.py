@@ -16,8 +16,8 @@ from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import volumes
 
-_PRESS_EACH: Final = 2.0  # seconds: a guest that is still booting does not notice its power button
-_LONGEST_SHUTDOWN: Final = 500  # seconds that an image may ask for; workflows wait 600
+_POWER_BUTTON_INTERVAL: Final = 2.0  # seconds: a guest that is still booting does not notice its power button
+_MAX_SHUTDOWN_TIMEOUT: Final = 500  # seconds that an image may ask for; workflows wait 600
 
 
 def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> GuestState:
@@ -26,10 +26,10 @@ def power(host: Hypervisor, server: str, state: PowerTarget, timeout: int) -> Gu
     Raises GuestNotRunning on a request to pause or suspend a stopped guest.
     """
     domain = domains.get(host, server)
-    guest = domains.state(domain)
-    if state in ("paused", "suspended") and guest.power_state in lifecycle.OFF:
+    guest = domains.get_state(domain)
+    if state in ("paused", "suspended") and guest.power_state in lifecycle.OFF_STATES:
         raise GuestNotRunning(server=server, state=state)
-    host.directory(server).keep(host.name)
+    host.get_directory(server).confirm_claim(host.name)
     return replace(guest, power_state=_TARGETS[state](host, domain, timeout))
 
 
@@ -43,37 +43,37 @@ def shut_down(host: Hypervisor, domain: Domain, timeout: int) -> int:
 
     def ended() -> bool:
         now = domains.find(host, server)
-        if now is None or now.ID() not in (run, -1) or _destroyed(now):
+        if now is None or now.ID() not in (run, -1) or _is_destroyed(now):
             raise GuestUnharmed(reason="another command has switched it off meanwhile")
-        return domains.power_state(now) != states.RUNNING
+        return domains.get_power_state(now) != states.RUNNING
 
-    if timeout and domains.power_state(domain) == states.RUNNING:
-        deadline = clock.monotonic() + _seconds_to_shut_down(domain, timeout)
+    if timeout and domains.get_power_state(domain) == states.RUNNING:
+        deadline = clock.monotonic() + _get_shutdown_timeout(domain, timeout)
         while not ended() and (remaining := deadline - clock.monotonic()) > 0:
             with suppress(libvirt.libvirtError):  # `ended` finds out why
                 domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
-            domains.wait_until(ended, min(remaining, _PRESS_EACH))
+            domains.wait_until(ended, min(remaining, _POWER_BUTTON_INTERVAL))
     domains.stop(domain)
     return states.SHUTDOWN
 
 
 def crash_dump(host: Hypervisor, server: str) -> None:
     """Inject a non-maskable interrupt into the guest to trigger a crash dump."""
-    with errors.translated(server, GuestUnharmed):
+    with errors.translate(server, GuestUnharmed):
         domains.get(host, server).injectNMI()
 
 
-def _destroyed(domain: Domain) -> bool:
+def _is_destroyed(domain: Domain) -> bool:
     return bool(domain.state() == [libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_DESTROYED])
 
 
-def _seconds_to_shut_down(domain: Domain, default: int) -> int:
-    requested = str(domains.record_of(domain).spec.image.properties.get("os_shutdown_timeout", ""))
-    return min(int(requested), _LONGEST_SHUTDOWN) if requested.isdecimal() else default
+def _get_shutdown_timeout(domain: Domain, default: int) -> int:
+    requested = str(domains.read_record(domain).spec.image.properties.get("os_shutdown_timeout", ""))
+    return min(int(requested), _MAX_SHUTDOWN_TIMEOUT) if requested.isdecimal() else default
 
 
 def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
-    if domains.power_state(domain) == states.CRASHED:
+    if domains.get_power_state(domain) == states.CRASHED:
         domains.stop(domain)
     if not domain.isActive():
         _reconnect_volumes(host, domain)
@@ -88,7 +88,7 @@ def _run(host: Hypervisor, domain: Domain, _timeout: int) -> int:
 
 def _reconnect_volumes(host: Hypervisor, domain: Domain) -> None:
     """Reconnect the volumes whose devices are missing, as they are after a reboot of the host."""
-    spec, defined = domains.record_of(domain).spec, domains.xml(domain)
+    spec, defined = domains.read_record(domain).spec, domains.read_xml(domain)
     for disk in spec.disks:
         for source in defined.iterfind(f"devices/disk[serial='{disk.volume_id}']/source"):
             if (path := source.get("dev") or source.get("file")) and not Path(path).exists():
@@ -96,14 +96,14 @@ def _reconnect_volumes(host: Hypervisor, domain: Domain) -> None:
 
 
 def _pause(_host: Hypervisor, domain: Domain, _timeout: int) -> int:
-    with errors.translated(domain.UUIDString(), GuestUnharmed):
+    with errors.translate(domain.UUIDString(), GuestUnharmed):
         domain.suspend()
     return states.POWER_PAUSED
 
 
 def _suspend(_host: Hypervisor, domain: Domain, _timeout: int) -> int:
     if domain.isActive():
-        with errors.translated(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt resumes the guest
+        with errors.translate(domain.UUIDString(), GuestUnharmed):  # after a failure, libvirt resumes the guest
             domain.managedSave()
     return states.POWER_SUSPENDED
 

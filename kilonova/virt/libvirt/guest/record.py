@@ -33,18 +33,18 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True):
     rescue_image: str | None = None
 
     @classmethod
-    def of(cls, spec: GuestSpec, rescue_image: str | None = None) -> Record:
+    def from_spec(cls, spec: GuestSpec, rescue_image: str | None = None) -> Record:
         """Build a record from a guest's spec, with the secrets removed."""
-        return cls(_without_secrets(spec), rescue_image)
+        return cls(_strip_secrets(spec), rescue_image)
 
 
-def element(record: Record, *, qualified: bool = True) -> ET.Element:
+def to_element(record: Record, *, qualified: bool = True) -> ET.Element:
     """Serialize a record as a child element of <metadata>.
 
     qualified: include the XML namespace. libvirt's `setMetadata` needs the element without it.
     """
     node = ET.Element(f"{{{NAMESPACE}}}guest" if qualified else "guest")
-    public = replace(record, spec=_without_secrets(record.spec))
+    public = replace(record, spec=_strip_secrets(record.spec))
     node.text = json.dumps(msgspec.to_builtins(public))  # ASCII, since XML forbids some characters that names may have
     return node
 
@@ -60,7 +60,7 @@ def from_xml(domain_xml: str) -> Record | None:
     return None if node is None else from_element(node)
 
 
-def _without_secrets(spec: GuestSpec) -> GuestSpec:
+def _strip_secrets(spec: GuestSpec) -> GuestSpec:
     return replace(
         spec,
         existing=False,  # applies to one command, not to the guest
@@ -68,12 +68,12 @@ def _without_secrets(spec: GuestSpec) -> GuestSpec:
         user_data=None,
         key_data=None,
         metadata={},
-        disks=tuple(replace(disk, connection=_public(disk.connection)) for disk in spec.disks),
+        disks=tuple(replace(disk, connection=_strip_secret_keys(disk.connection)) for disk in spec.disks),
         shares=tuple(replace(share, key=None) for share in spec.shares),
     )
 
 
-def _public(value: Any) -> Any:
+def _strip_secret_keys(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: _public(inner) for key, inner in value.items() if not _SECRET.search(key)}
-    return [_public(inner) for inner in value] if isinstance(value, list) else value
+        return {key: _strip_secret_keys(inner) for key, inner in value.items() if not _SECRET.search(key)}
+    return [_strip_secret_keys(inner) for inner in value] if isinstance(value, list) else value

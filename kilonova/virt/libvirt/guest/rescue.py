@@ -21,20 +21,21 @@ _SHUTDOWN_SECONDS: Final = 60
 
 def rescue(host: Hypervisor, guest: GuestSpec, with_image: Image, device: str | None, bus: str | None) -> GuestState:
     """Reboot a guest from a rescue image. The guest keeps running until the rescue disk is ready."""
-    domain, directory = domains.find(host, guest.uuid), host.directory(guest.uuid)
+    domain, directory = domains.find(host, guest.uuid), host.get_directory(guest.uuid)
     disks.require_root(guest, directory)
-    if domain is None or domains.record_of(domain).rescue_image != with_image.id:
-        with errors.translated(guest.uuid, GuestUnharmed):
+    if domain is None or domains.read_record(domain).rescue_image != with_image.id:
+        with errors.translate(guest.uuid, GuestUnharmed):
             directory.claim(host.name)
             directory.delete_files(guest_files.RESCUE_FILES)
             drives = [
-                _attached_as(drive, device, bus) for drive in disks.prepare_rescue(host, guest, with_image, directory)
+                _set_rescue_device(drive, device, bus)
+                for drive in disks.prepare_rescue(host, guest, with_image, directory)
             ]
         if domain is not None:
             power.shut_down(host, domain, _SHUTDOWN_SECONDS)
         replaced = {"kernel", "ramdisk", *(drive.role for drive in drives)}
-        drives += [drive for drive in lifecycle.drives_of(host, guest) if drive.role not in replaced]
-        domain = lifecycle.define_with(host, Record.of(guest, with_image.id), drives)
+        drives += [drive for drive in lifecycle.prepare_drives(host, guest) if drive.role not in replaced]
+        domain = lifecycle.define_domain(host, Record.from_spec(guest, with_image.id), drives)
     return lifecycle.launch(host, domain)
 
 
@@ -43,17 +44,17 @@ def unrescue(host: Hypervisor, guest: GuestSpec) -> GuestState:
 
     The rescue disk is deleted last, so that a retry can detect an unfinished unrescue.
     """
-    domain, directory = domains.get(host, guest.uuid), host.directory(guest.uuid)
-    if domains.record_of(domain).rescue_image is not None:
+    domain, directory = domains.get(host, guest.uuid), host.get_directory(guest.uuid)
+    if domains.read_record(domain).rescue_image is not None:
         power.shut_down(host, domain, _SHUTDOWN_SECONDS)  # so that the repairs are written to the disk
     elif not any(directory.path.glob(guest_files.RESCUE_FILES)):
-        return domains.state(domain)
+        return domains.get_state(domain)
     started = lifecycle.start(host, guest)
     directory.delete_files(guest_files.RESCUE_FILES)
     return started
 
 
-def _attached_as(drive: Drive, device: str | None, bus: str | None) -> Drive:
+def _set_rescue_device(drive: Drive, device: str | None, bus: str | None) -> Drive:
     if drive.role != "rescue" or not (device or bus):
         return drive
     return dataclasses.replace(drive, device=device or drive.device, disk=replace(drive.disk, bus=bus))

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.core import clock
-from kilonova.virt.driver import HypervisorSilent
-from kilonova.virt.libvirt.errors import translated
+from kilonova.virt.driver import HypervisorUnreachable
+from kilonova.virt.libvirt.errors import translate
 from kilonova.virt.libvirt.guest import domains, lifecycle
 from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.connection import Connection
@@ -34,7 +34,7 @@ def _press_buttons(connection: Connection) -> bool:
     """Send an ACPI shutdown to all active domains, and return whether any may still be running."""
     try:
         active = connection.get().listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
-    except (HypervisorSilent, libvirt.libvirtError):
+    except (HypervisorUnreachable, libvirt.libvirtError):
         return True
     for domain in active:
         with suppress(libvirt.libvirtError):  # it has just stopped
@@ -46,16 +46,16 @@ def _press_buttons(connection: Connection) -> bool:
 
 def is_migrating(host: Hypervisor) -> bool:
     """Return whether a live migration from this host is running, during which memory cannot be saved."""
-    for domain, _ in domains.all_of(host):
+    for domain, _ in domains.list_with_records(host):
         with suppress(libvirt.libvirtError):  # it is off, or incoming: the source has the job
             if domain.jobStats().get("operation") == libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
                 return True
     return False
 
 
-def memory_in_use(host: Hypervisor) -> int:
+def get_used_memory(host: Hypervisor) -> int:
     """Return the memory of all active guests in bytes, which is the most that `save` writes."""
-    return sum(record.spec.memory_mb << 20 for domain, record in domains.all_of(host) if domain.isActive())
+    return sum(record.spec.memory_mb << 20 for domain, record in domains.list_with_records(host) if domain.isActive())
 
 
 def save(host: Hypervisor, note: Path) -> None:
@@ -63,10 +63,10 @@ def save(host: Hypervisor, note: Path) -> None:
 
     note: the file that receives their ids, for `resume`.
     """
-    active = [domain for domain, _ in domains.all_of(host) if domain.isActive()]
+    active = [domain for domain, _ in domains.list_with_records(host) if domain.isActive()]
     note.write_text("\n".join(domain.UUIDString() for domain in active))
     for domain in active:
-        with translated(domain.UUIDString()):
+        with translate(domain.UUIDString()):
             domain.managedSave()
 
 
@@ -80,7 +80,7 @@ def resume(host: Hypervisor, note: Path) -> None:
             domain = domains.get(host, server)
             domains.wait_until(partial(_is_idle, domain), _SAVE_TIMEOUT)
             if not domain.isActive():
-                lifecycle.connect(host, domains.record_of(domain).spec)
+                lifecycle.connect(host, domains.read_record(domain).spec)
                 domain.create()
         except Exception:
             LOG.exception("The guest of server %s could not be resumed", server)

@@ -26,7 +26,7 @@ Domain = Any
 """A `virDomain`. The binding has no type annotations."""
 
 
-def missing() -> str | None:
+def get_import_error() -> str | None:
     """Return a message with install instructions if the libvirt binding cannot be loaded, else None."""
     try:
         _load()

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
-from kilonova.virt.driver import HypervisorSilent
+from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.binding import libvirt
 
 LOG = logging.getLogger(__name__)
@@ -30,9 +30,9 @@ class Connection:
     """
 
     def __init__(self, uri: str, patience: int = 20) -> None:
-        self.uri, self._patience = uri, patience
+        self.uri, self._timeout = uri, patience
         self._lock = threading.Lock()
-        self._open: Any = None
+        self._connection: Any = None
         self._opener: threading.Thread | None = None
         self._deadline = 0.0
         self._failure = ""
@@ -40,23 +40,23 @@ class Connection:
     def get(self) -> Any:
         """Return a live `virConnect`. Raises HypervisorUnreachable, at once if the daemon is known to hang."""
         with self._lock:
-            if self._open is not None and self._open.isAlive():
-                return self._open
+            if self._connection is not None and self._connection.isAlive():
+                return self._connection
             if self._opener is None or not self._opener.is_alive():
                 with _starting:
                     _start_event_loop()
-                self._open, self._deadline = None, clock.monotonic() + self._patience / 2
+                self._connection, self._deadline = None, clock.monotonic() + self._timeout / 2
                 self._opener = threads.start("libvirt-connect", self._connect)
             opener = self._opener
         opener.join(max(0.0, self._deadline - clock.monotonic()))
-        if (opened := self._open) is None:
-            raise HypervisorSilent
+        if (opened := self._connection) is None:
+            raise HypervisorUnreachable
         return opened
 
     def close(self) -> None:
         """Release the connection. libvirt closes it when the pending calls have ended."""
         with self._lock:
-            self._open = None
+            self._connection = None
 
     def _connect(self) -> None:
         try:
@@ -67,9 +67,9 @@ class Connection:
             self._failure = str(error)
             return
         with suppress(libvirt.libvirtError):  # not supported by drivers that need no daemon
-            opened.setKeepAlive(max(1, self._patience // (_KEEPALIVES + 1)), _KEEPALIVES)
+            opened.setKeepAlive(max(1, self._timeout // (_KEEPALIVES + 1)), _KEEPALIVES)
         LOG.info("Connected to libvirt at %s", self.uri)
-        self._open, self._failure = opened, ""
+        self._connection, self._failure = opened, ""
 
 
 @cache

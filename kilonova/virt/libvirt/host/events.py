@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 from kilonova.bus.calls import CHANGED_UNSEEN
 from kilonova.core import clock, states
 from kilonova.core.concurrency import threads
-from kilonova.virt.driver import Changed, GuestState, HypervisorSilent
+from kilonova.virt.driver import Changed, GuestState, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import consoles, domains
 from kilonova.virt.libvirt.host.binding import Domain, libvirt
@@ -24,7 +24,7 @@ from kilonova.virt.libvirt.migration import live_state
 
 T = TypeVar("T")
 
-_LOOK_EACH: Final = 1.0  # seconds
+_POLL_INTERVAL: Final = 1.0  # seconds
 _RESTART_SECONDS: Final = 5.0  # how long a restart of libvirt may leave it unreachable
 _REASONS: Final = (
     ("SHUTOFF", "SHUTDOWN", "shut down by the guest"),
@@ -51,16 +51,16 @@ class Watcher:
         self._lock = threading.Lock()
         self._known: dict[str, int] = {}  # the power states last reported to the agent
         self._unseen: set[str] = set()  # guests that are older than this watcher, until their first check
-        self._suspects: set[str] = set()
+        self._pending_checks: set[str] = set()
         self._busy = Counter[str]()
         self._wake, self._closed = threading.Event(), False
         self._subscription: tuple[Any, int] | None = None
-        self._silent_since: float | None = None
+        self._unreachable_since: float | None = None
 
     @property
-    def silent(self) -> bool:
+    def unreachable(self) -> bool:
         """Whether libvirt has been unreachable for longer than a restart of it takes."""
-        since = self._silent_since
+        since = self._unreachable_since
         return since is not None and clock.monotonic() - since > _RESTART_SECONDS
 
     def start(self, changed: Changed) -> None:
@@ -72,7 +72,7 @@ class Watcher:
         self._closed = True
         self._wake.set()
 
-    def during(self, server: str, command: Callable[[], T]) -> T:
+    def run_command(self, server: str, command: Callable[[], T]) -> T:
         """Run a command that changes a guest, without reporting the guest's intermediate power states.
 
         Afterwards, a change is reported only if the state differs from the one that the command returned.
@@ -88,27 +88,27 @@ class Watcher:
                 self._busy -= Counter([server])
                 if isinstance(result, GuestState):
                     self._known[server] = result.power_state
-            self._suspect(server)
+            self._schedule_check(server)
 
-    def _suspect(self, server: str) -> None:
+    def _schedule_check(self, server: str) -> None:
         with self._lock:
-            self._suspects.add(server)
+            self._pending_checks.add(server)
         self._wake.set()
 
     def _loop(self, changed: Changed) -> None:
         while not self._closed:
             self._wake.clear()
             try:
-                with errors.translated(self._host.name):
+                with errors.translate(self._host.name):
                     self._subscribe()
-                    for server in list(self._suspects):
-                        self._look(server, changed)
-                self._silent_since = None
-            except HypervisorSilent:
-                self._silent_since = self._silent_since or clock.monotonic()
+                    for server in list(self._pending_checks):
+                        self._check(server, changed)
+                self._unreachable_since = None
+            except HypervisorUnreachable:
+                self._unreachable_since = self._unreachable_since or clock.monotonic()
             for server in list(self._known):
                 consoles.rotate_log(self._host, server)
-            self._wake.wait(_LOOK_EACH)
+            self._wake.wait(_POLL_INTERVAL)
         self._unsubscribe()
 
     def _subscribe(self) -> None:
@@ -117,12 +117,15 @@ class Watcher:
             return
         self._unsubscribe()
         callback = connection.domainEventRegisterAny(
-            None, libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, lambda _, domain, *__: self._suspect(domain.UUIDString()), None
+            None,
+            libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE,
+            lambda _, domain, *__: self._schedule_check(domain.UUIDString()),
+            None,
         )
-        servers = {record.spec.uuid for _, record in domains.all_of(self._host)}
+        servers = {record.spec.uuid for _, record in domains.list_with_records(self._host)}
         with self._lock:
             self._unseen |= servers - self._known.keys()
-            self._suspects |= servers | self._known.keys()
+            self._pending_checks |= servers | self._known.keys()
         self._subscription = connection, callback
 
     def _unsubscribe(self) -> None:
@@ -132,12 +135,12 @@ class Watcher:
                 connection.domainEventDeregisterAny(callback)
             self._subscription = None
 
-    def _look(self, server: str, changed: Changed) -> None:
+    def _check(self, server: str, changed: Changed) -> None:
         with self._lock:
-            self._suspects.discard(server)
+            self._pending_checks.discard(server)
         guest, reason = self._read(server)
         with self._lock:
-            if self._busy[server] or server in self._suspects:  # the state may be stale; another check follows
+            if self._busy[server] or server in self._pending_checks:  # the state may be stale; another check follows
                 return
             unseen = server in self._unseen
             self._unseen.discard(server)
@@ -151,14 +154,14 @@ class Watcher:
         changed(self._host.name, guest, CHANGED_UNSEEN if unseen else reason)
 
     def _read(self, server: str) -> tuple[GuestState | None, str | None]:
-        with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
+        with errors.ignore(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
             if (domain := domains.find(self._host, server)) is not None:
-                migrating = live_state.is_under_way(self._host, server)  # a migration pauses and stops domains
-                return domains.state(domain), None if migrating else _reason(domain)
+                migrating = live_state.is_in_progress(self._host, server)  # a migration pauses and stops domains
+                return domains.get_state(domain), None if migrating else _get_reason(domain)
         return None, None
 
 
-def _reason(domain: Domain) -> str | None:
+def _get_reason(domain: Domain) -> str | None:
     now = domain.state()
     for state, reason, text in _REASONS:
         if now == [getattr(libvirt, f"VIR_DOMAIN_{state}"), getattr(libvirt, f"VIR_DOMAIN_{state}_{reason}")]:

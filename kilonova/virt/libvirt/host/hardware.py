@@ -13,9 +13,9 @@ from kilonova.core.pci.devices import DeviceType, PciDevice, is_address
 from kilonova.virt.host import CellFacts
 
 
-def cpu_info(capabilities: ET.Element) -> dict[str, Any]:
+def parse_cpu_info(capabilities: ET.Element) -> dict[str, Any]:
     """Return the host's CPU as the API shows it."""
-    topology = {"cells": len(cells(capabilities))}
+    topology = {"cells": len(parse_cells(capabilities))}
     for element in capabilities.iterfind("host/cpu/topology"):
         topology |= {level: int(element.attrib[level]) for level in ("sockets", "cores", "threads")}
     return {
@@ -25,12 +25,12 @@ def cpu_info(capabilities: ET.Element) -> dict[str, Any]:
     }
 
 
-def cells(capabilities: ET.Element) -> tuple[CellFacts, ...]:
+def parse_cells(capabilities: ET.Element) -> tuple[CellFacts, ...]:
     """Return the NUMA nodes, with the CPUs that are online."""
-    return tuple(map(_cell, capabilities.iterfind("host/topology/cells/cell")))
+    return tuple(map(_parse_cell, capabilities.iterfind("host/topology/cells/cell")))
 
 
-def _cell(cell: ET.Element) -> CellFacts:
+def _parse_cell(cell: ET.Element) -> CellFacts:
     online = [cpu.attrib for cpu in cell.iterfind("cpus/cpu[@siblings]")]
     sockets = {int(cpu["socket_id"]) for cpu in online}
     return CellFacts(
@@ -43,23 +43,23 @@ def _cell(cell: ET.Element) -> CellFacts:
     )
 
 
-def part_of(cell: CellFacts, fraction: float) -> CellFacts:
+def scale_cell(cell: CellFacts, fraction: float) -> CellFacts:
     """Return a NUMA node scaled to a fraction of its memory, for hosts that share one machine."""
     pages = tuple((size, int(count * fraction)) for size, count in cell.pages)
     return replace(cell, memory_mb=int(cell.memory_mb * fraction), pages=pages)
 
 
-def pci_devices(directory: Path = Path("/sys/bus/pci/devices")) -> tuple[PciDevice, ...]:
+def list_pci_devices(directory: Path = Path("/sys/bus/pci/devices")) -> tuple[PciDevice, ...]:
     """List all PCI devices from sysfs, sorted by address."""
     devices = []
     for path in sorted(directory.glob("*")):
         with suppress(FileNotFoundError):  # virtual functions come and go
             if is_address(path.name):
-                devices.append(_pci_device(path))
+                devices.append(_read_pci_device(path))
     return tuple(devices)
 
 
-def _pci_device(path: Path) -> PciDevice:
+def _read_pci_device(path: Path) -> PciDevice:
     vendor, product = ((path / name).read_text().strip().removeprefix("0x") for name in ("vendor", "device"))
     node = int((path / "numa_node").read_text()) if (path / "numa_node").exists() else -1
     parent = (path / "physfn").resolve().name if (path / "physfn").exists() else None

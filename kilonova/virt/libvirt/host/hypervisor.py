@@ -22,7 +22,7 @@ LOG = logging.getLogger(__name__)
 _COMMAND_SECONDS: Final = 120
 
 
-def run_here(argv: Sequence[str]) -> str:
+def run_locally(argv: Sequence[str]) -> str:
     """Run a program in the agent's own namespaces and return its output. Raises OSError and SubprocessError."""
     return subprocess.run(argv, capture_output=True, text=True, check=True, timeout=_COMMAND_SECONDS).stdout
 
@@ -46,7 +46,7 @@ class Hypervisor:
     """The URI by which the libvirt of another host reaches this one."""
     address: str = "127.0.0.1"
     """The address to which other hosts send a guest's memory and disks."""
-    run: Callable[[Sequence[str]], str] = run_here
+    run: Callable[[Sequence[str]], str] = run_locally
     """Runs `ip` or `ovs-vsctl` in the network namespace of libvirt."""
     tap_prefix: str = "tap"
     tap_owner: int | None = None
@@ -61,22 +61,22 @@ class Hypervisor:
             LOG.warning("%s on %s would be deleted without [reconcilers] report_only", leftover, self.name)
         return not self.settings.report_only
 
-    def tap(self, port: str) -> str:
+    def get_tap_name(self, port: str) -> str:
         """Return the name of a port's tap device. The network service matches it by the prefix of the port id."""
         return self.tap_prefix + port[:11]
 
-    def directory(self, server: str) -> GuestDirectory:
+    def get_directory(self, server: str) -> GuestDirectory:
         """Return the guest's directory under `instances_path`. During a resize it holds the current version."""
         return GuestDirectory(self.instances_path / server)
 
-    def other_versions(self, server: str = "*") -> list[GuestDirectory]:
+    def list_inactive_versions(self, server: str = "*") -> list[GuestDirectory]:
         """List the guest directories that resizes have set aside on this host, for one server or for all."""
         directories = (
             GuestDirectory(path) for path in sorted(self.instances_path.glob(f"{server}.*")) if path.is_dir()
         )
         return [directory for directory in directories if directory.owner == self.name]
 
-    def console_socket(self, server: str, kind: ConsoleKind) -> Path:
+    def get_console_socket(self, server: str, kind: ConsoleKind) -> Path:
         """Return the path of a console's unix socket. The host must have a `socket_dir`."""
         assert self.socket_dir is not None
         return self.socket_dir / f"{server}.{kind}"

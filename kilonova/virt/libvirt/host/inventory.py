@@ -8,7 +8,7 @@ from contextlib import suppress
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import states
 from kilonova.virt.driver import GuestState
-from kilonova.virt.host import Held, Usage
+from kilonova.virt.host import DedicatedResources, Usage
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains, record
 from kilonova.virt.libvirt.host import orphans, resources
@@ -16,46 +16,48 @@ from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 
-def guest(host: Hypervisor, server: str) -> GuestState:
+def get_guest(host: Hypervisor, server: str) -> GuestState:
     """Return the current state of a guest. Raises GuestNotFound."""
-    return domains.state(domains.get(host, server))
+    return domains.get_state(domains.get(host, server))
 
 
-def guests(host: Hypervisor) -> Sequence[GuestState]:
+def list_guests(host: Hypervisor) -> Sequence[GuestState]:
     """List the guests of a host. Files without a domain are listed as a NOSTATE guest, so they get cleaned up."""
-    by_server = {server: GuestState(server, "", states.NOSTATE) for server in sorted(orphans.with_files(host))}
-    for domain, guest_record in domains.all_of(host):
-        with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN):
+    by_server = {
+        server: GuestState(server, "", states.NOSTATE) for server in sorted(orphans.list_servers_with_files(host))
+    }
+    for domain, guest_record in domains.list_with_records(host):
+        with errors.ignore(libvirt.VIR_ERR_NO_DOMAIN):
             by_server[guest_record.spec.uuid] = GuestState(
-                guest_record.spec.uuid, guest_record.spec.name, domains.power_state(domain)
+                guest_record.spec.uuid, guest_record.spec.name, domains.get_power_state(domain)
             )
     return list(by_server.values())
 
 
-def usage(host: Hypervisor) -> Usage:
+def get_usage(host: Hypervisor) -> Usage:
     """Return the resources that the host's guests use, including QEMU's memory overhead."""
-    specs = _specs(host).values()
+    specs = _read_specs(host).values()
     return Usage(
         guests=len({spec.uuid for spec in specs}),
         vcpus=sum(spec.vcpus for spec in specs),
-        memory_mb=sum(spec.memory_mb + resources.overhead_mb(host) for spec in specs),
+        memory_mb=sum(spec.memory_mb + resources.get_overhead_mb(host) for spec in specs),
         disk_gb=sum(spec.root_gb + spec.ephemeral_gb for spec in specs),
     )
 
 
-def held(host: Hypervisor) -> list[Held]:
+def list_dedicated_resources(host: Hypervisor) -> list[DedicatedResources]:
     """List the CPUs, memory pages and PCI devices that are dedicated to each guest."""
     return [
-        Held(name, spec.numa_topology, spec.pci_devices)
-        for name, spec in _specs(host).items()
+        DedicatedResources(name, spec.numa_topology, spec.pci_devices)
+        for name, spec in _read_specs(host).items()
         if spec.numa_topology or spec.pci_devices
     ]
 
 
-def _specs(host: Hypervisor) -> dict[str, GuestSpec]:
+def _read_specs(host: Hypervisor) -> dict[str, GuestSpec]:
     """Return the specs of guests by server id, and those of inactive resize versions by directory name."""
-    specs = {guest_record.spec.uuid: guest_record.spec for _, guest_record in domains.all_of(host)}
-    for version in host.other_versions():
+    specs = {guest_record.spec.uuid: guest_record.spec for _, guest_record in domains.list_with_records(host)}
+    for version in host.list_inactive_versions():
         with suppress(FileNotFoundError):
             if (inactive := record.from_xml(version.domain_xml.read_text())) is not None:
                 specs[version.path.name] = inactive.spec

@@ -11,7 +11,7 @@ from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 _NOVA: Final = "{http://openstack.org/xmlns/libvirt/nova/"  # the version of the metadata follows
-_MOST_NAMED: Final = 5
+_MAX_LISTED_NAMES: Final = 5
 
 
 class NovaDomainsFound(Conflict):
@@ -28,11 +28,11 @@ def check_absent(host: Hypervisor) -> None:
     """Raise NovaDomainsFound if the host has a domain of Nova, running or not."""
     names = []
     for domain in host.connection.get().listAllDomains():
-        with errors.ignoring(libvirt.VIR_ERR_NO_DOMAIN):
-            tags = [element.tag for element in domains.xml(domain).iterfind("metadata/*")]
+        with errors.ignore(libvirt.VIR_ERR_NO_DOMAIN):
+            tags = [element.tag for element in domains.read_xml(domain).iterfind("metadata/*")]
             is_nova = any(tag.startswith(_NOVA) and tag.endswith("}instance") for tag in tags)
             if is_nova and f"{{{record.NAMESPACE}}}guest" not in tags:
                 names.append(domain.name())
     if names:
-        more = f" and {len(names) - _MOST_NAMED} more" if len(names) > _MOST_NAMED else ""
-        raise NovaDomainsFound(host=host.name, names=", ".join(sorted(names)[:_MOST_NAMED]) + more)
+        more = f" and {len(names) - _MAX_LISTED_NAMES} more" if len(names) > _MAX_LISTED_NAMES else ""
+        raise NovaDomainsFound(host=host.name, names=", ".join(sorted(names)[:_MAX_LISTED_NAMES]) + more)

@@ -15,11 +15,11 @@ LOG = logging.getLogger(__name__)
 
 def sweep(host: Hypervisor) -> None:
     """Delete half-written files, and unused taps without a domain. No command may be under way."""
-    for directory in (*map(host.directory, with_files(host)), *host.other_versions()):
+    for directory in (*map(host.get_directory, list_servers_with_files(host)), *host.list_inactive_versions()):
         for path in list(directory.path.glob(f"*{guest_files.PARTIAL}")) if directory.owner == host.name else ():
             if host.may_clean(f"The half-written file {path}"):
                 guest_files.delete(path)
-    taps, in_use = interfaces.plugged(host), interfaces.with_carrier(host)
+    taps, in_use = interfaces.list_taps(host), interfaces.list_links_with_carrier(host)
     for server in {server for server, _ in taps.values()}:
         if domains.find(host, server) is not None:
             continue
@@ -30,7 +30,7 @@ def sweep(host: Hypervisor) -> None:
             interfaces.unplug_guest(host, server, ())
 
 
-def with_files(host: Hypervisor) -> set[str]:
+def list_servers_with_files(host: Hypervisor) -> set[str]:
     """Return the ids of the servers that have a guest directory owned by this host.
 
     Only the control plane knows whether a directory is still needed.

@@ -13,18 +13,18 @@ from kilonova.virt.libvirt.guest import domains
 _START_TIME: Final = 19  # the field of /proc/PID/stat, counted from the one after the program's name
 
 
-def uptime(server: str) -> int | None:
+def get_uptime(server: str) -> int | None:
     """Return the seconds since the guest's QEMU process started, or None if the process is not visible."""
-    for pid in of_guest(server):
+    for pid in find_pids(server):
         with suppress(OSError):
             ticks = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[_START_TIME])
             return int(float(Path("/proc/uptime").read_text().split()[0]) - ticks / os.sysconf("SC_CLK_TCK"))
     return None
 
 
-def of_guest(server: str) -> Iterator[int]:
+def find_pids(server: str) -> Iterator[int]:
     """Yield the ids of a guest's QEMU processes."""
-    name = f"\0-name\0guest={domains.name(server)},".encode()
+    name = f"\0-name\0guest={domains.format_name(server)},".encode()
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
             if name in (process / "cmdline").read_bytes():

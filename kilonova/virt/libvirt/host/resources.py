@@ -18,15 +18,15 @@ from xml.etree import ElementTree as ET
 from kilonova.conf.load import ConfigError
 from kilonova.core import ids
 from kilonova.virt.host import CellFacts, HostIdentity, HostState
-from kilonova.virt.libvirt.domain_xml.cpu import cpu_model
-from kilonova.virt.libvirt.domain_xml.elements import add, as_text
+from kilonova.virt.libvirt.domain_xml.cpu import build_cpu_model
+from kilonova.virt.libvirt.domain_xml.elements import add, to_text
 from kilonova.virt.libvirt.domain_xml.machine import ARCHITECTURE
 from kilonova.virt.libvirt.host import hardware, traits
 from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
-_NODES: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"  # the namespace of compute node UUIDs
+_NODE_NAMESPACE: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"  # the namespace of compute node UUIDs
 _QEMU_MB: Final = 64  # what an emulating QEMU takes besides the guest's memory and the translated code
 _GIB: Final = 1024**3
 
@@ -41,22 +41,22 @@ class _Machine:
     traits: Mapping[str, bool]
 
 
-def identity(host: Hypervisor) -> HostIdentity:
+def get_identity(host: Hypervisor) -> HostIdentity:
     """Return the host's identity. Its UUID is derived from the host name."""
-    return _machine(host).identity
+    return _inspect_machine(host).identity
 
 
-def capabilities(host: Hypervisor) -> frozenset[str]:
+def get_capabilities(host: Hypervisor) -> frozenset[str]:
     """Return the COMPUTE_* traits of the host."""
-    return _machine(host).capabilities
+    return _inspect_machine(host).capabilities
 
 
-def cells(host: Hypervisor) -> tuple[CellFacts, ...]:
+def get_cells(host: Hypervisor) -> tuple[CellFacts, ...]:
     """Return the NUMA nodes of the host."""
-    return _machine(host).cells
+    return _inspect_machine(host).cells
 
 
-def overhead_mb(host: Hypervisor) -> int:
+def get_overhead_mb(host: Hypervisor) -> int:
     """Return QEMU's memory overhead per emulated guest in MiB.
 
     With KVM it is 0: as in Nova, `reserved_host_memory_mb` covers the overhead.
@@ -64,9 +64,9 @@ def overhead_mb(host: Hypervisor) -> int:
     return _QEMU_MB + host.settings.tb_cache_size if host.settings.emulated else 0
 
 
-def state(host: Hypervisor) -> HostState:
+def get_state(host: Hypervisor) -> HostState:
     """Return the sizes, devices and traits of the host."""
-    machine = _machine(host)
+    machine = _inspect_machine(host)
     disk = shutil.disk_usage(next(filter(Path.exists, (host.instances_path, *host.instances_path.parents))))
     local_gb = host.disk_gb or disk.total // _GIB
     return HostState(
@@ -76,19 +76,19 @@ def state(host: Hypervisor) -> HostState:
         free_disk_gb=min(disk.free // _GIB, local_gb),
         traits=machine.traits,
         cells=machine.cells,
-        devices=hardware.pci_devices(),
-        overhead_mb=overhead_mb(host) * (_guests(host) + 1) if host.settings.emulated else 0,
-        guest_overhead_mb=overhead_mb(host),
+        devices=hardware.list_pci_devices(),
+        overhead_mb=get_overhead_mb(host) * (_count_guests(host) + 1) if host.settings.emulated else 0,
+        guest_overhead_mb=get_overhead_mb(host),
     )
 
 
-def _guests(host: Hypervisor) -> int:
+def _count_guests(host: Hypervisor) -> int:
     directories = (GuestDirectory(path) for path in host.instances_path.glob("*") if ids.is_uuid_like(path.name))
     return sum(directory.owner == host.name for directory in directories)
 
 
 @lru_cache(maxsize=1024)
-def _machine(host: Hypervisor) -> _Machine:
+def _inspect_machine(host: Hypervisor) -> _Machine:
     connection, kind = host.connection.get(), host.settings.virt_type
     host_caps = ET.fromstring(connection.getCapabilities())
     if host_caps.find(f"guest/arch[@name='{ARCHITECTURE}']/domain[@type='{kind}']") is None:
@@ -100,22 +100,22 @@ def _machine(host: Hypervisor) -> _Machine:
     _model, total_mb, vcpus, *_ = connection.getInfo()
     memory_mb = host.memory_mb or total_mb
     return _Machine(
-        identity=_identity(host, connection.getVersion(), hardware.cpu_info(host_caps)),
+        identity=_build_identity(host, connection.getVersion(), hardware.parse_cpu_info(host_caps)),
         vcpus=vcpus,
         memory_mb=memory_mb,
-        cells=tuple(hardware.part_of(cell, memory_mb / total_mb) for cell in hardware.cells(host_caps)),
-        capabilities=traits.compute_traits(host.settings, domain_caps),
-        traits=traits.cpu_traits(_guest_cpu_flags(host, domain_caps)),
+        cells=tuple(hardware.scale_cell(cell, memory_mb / total_mb) for cell in hardware.parse_cells(host_caps)),
+        capabilities=traits.get_compute_traits(host.settings, domain_caps),
+        traits=traits.get_cpu_traits(_get_guest_cpu_flags(host, domain_caps)),
     )
 
 
-def _identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any]) -> HostIdentity:
+def _build_identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any]) -> HostIdentity:
     [booted] = re.findall(r"^btime (\d+)", Path("/proc/stat").read_text(), re.MULTILINE)
     kinds = sorted({"qemu", host.settings.virt_type})
     return HostIdentity(
         host=host.name,
         node=host.name,
-        uuid=ids.derived_uuid(_NODES, host.name),
+        uuid=ids.derived_uuid(_NODE_NAMESPACE, host.name),
         hypervisor_type="QEMU",
         hypervisor_version=version,
         host_ip=host.settings.my_ip or host.address,
@@ -125,9 +125,9 @@ def _identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any]) -> Ho
     )
 
 
-def _guest_cpu_flags(host: Hypervisor, domain_caps: ET.Element) -> set[str]:
+def _get_guest_cpu_flags(host: Hypervisor, domain_caps: ET.Element) -> set[str]:
     """Return the flags of the guests' CPU model, with those that the host and the options add and remove."""
-    configured = cpu_model(host.settings)
+    configured = build_cpu_model(host.settings)
     like_host = configured.get("mode", "").startswith("host-")
     layers = [*(domain_caps.iterfind("cpu/mode[@name='host-model']") if like_host else ()), configured]
     model = ET.Element("cpu")
@@ -135,7 +135,7 @@ def _guest_cpu_flags(host: Hypervisor, domain_caps: ET.Element) -> set[str]:
     add(model, "model", name := layers[0].findtext("model", "qemu64"))
     if name not in host.connection.get().getCPUModelNames(ARCHITECTURE):
         raise ConfigError(f"[libvirt] cpu_models has {name}, which `virsh cpu-models {ARCHITECTURE}` does not list.")
-    expanded = host.connection.get().baselineCPU([as_text(model)], libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES)
+    expanded = host.connection.get().baselineCPU([to_text(model)], libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES)
     features = (feature for layer in (ET.fromstring(expanded), *layers) for feature in layer.iterfind("feature"))
     policies = {feature.attrib["name"]: feature.get("policy") for feature in features}
     return {flag for flag, policy in policies.items() if policy != "disable"}

@@ -18,13 +18,13 @@ _ALWAYS: Final = (
     "NET_VIRTIO_PACKED", "RESCUE_BFV", "SOCKET_PCI_NUMA_AFFINITY", "VOLUME_ATTACH", "VOLUME_ATTACH_WITH_TAG",
     "VOLUME_EXTEND", "VOLUME_MULTI_ATTACH",
 )  # fmt: skip
-_OF_CHOICES: Final = {
+_CHOICE_TRAITS: Final = {
     "STORAGE_BUS": properties.DISK_BUS,
     "NET_VIF_MODEL": properties.VIF_MODEL,
     "USB_MODEL": properties.USB_MODEL,
     "VIOMMU_MODEL": properties.IOMMU,
 }
-_IF_FOUND: Final = {
+_CAPABILITY_PATHS: Final = {
     "FIRMWARE_UEFI": "os/enum[@name='firmware'][value='efi']",
     "SECURITY_UEFI_SECURE_BOOT": "os/loader/enum[@name='secure'][value='yes']",
     "SECURITY_STATELESS_FIRMWARE": "os/loader/enum[@name='type'][value='rom']",
@@ -35,7 +35,7 @@ _IF_FOUND: Final = {
         for model in properties.VIDEO_MODEL.values.choices
     },
 }
-_TPM_IF_FOUND: Final = {
+_TPM_CAPABILITY_PATHS: Final = {
     "SECURITY_TPM_1_2": "devices/tpm/enum[@name='backendVersion'][value='1.2']",
     "SECURITY_TPM_2_0": "devices/tpm/enum[@name='backendModel'][value='emulator']",
     "SECURITY_TPM_TIS": "devices/tpm/enum[@name='model'][value='tpm-tis']",
@@ -50,25 +50,24 @@ _FLAG_OF_TRAIT: Final = {
 }  # fmt: skip
 
 
-def compute_traits(settings: LibvirtSettings, domain_capabilities: ET.Element) -> frozenset[str]:
+def get_compute_traits(settings: LibvirtSettings, domain_capabilities: ET.Element) -> frozenset[str]:
     """Return the COMPUTE_* traits that the driver supports on a host, given its domain capabilities."""
-    paths = _IF_FOUND | (_TPM_IF_FOUND if settings.swtpm_enabled else {})
+    paths = _CAPABILITY_PATHS | (_TPM_CAPABILITY_PATHS if settings.swtpm_enabled else {})
     names = [*_ALWAYS, *(name for name, path in paths.items() if domain_capabilities.find(path) is not None)]
-    names += [f"{prefix}_{choice}" for prefix, row in _OF_CHOICES.items() for choice in row.values.choices]
+    names += [f"{prefix}_{choice}" for prefix, row in _CHOICE_TRAITS.items() for choice in row.values.choices]
     if settings.cpu_mode == "host-passthrough":
         names.append("ADDRESS_SPACE_PASSTHROUGH")
     return frozenset(f"COMPUTE_{name.upper().replace('-', '_')}" for name in names) & set(os_traits.get_traits())
 
 
-def cpu_traits(flags: Collection[str]) -> dict[str, bool]:
+def get_cpu_traits(flags: Collection[str]) -> dict[str, bool]:
     """Map each x86 CPU trait to whether a CPU with these flags has it."""
-    present = set(map(_letters_and_digits, flags))
+    present = set(map(_normalize, flags))
     names = (trait.removeprefix(_CPU) for trait in os_traits.get_traits(_CPU))
     return {"HW_ARCH_X86_64": True} | {
-        _CPU + name: _letters_and_digits(_FLAG_OF_TRAIT.get(name, name.removeprefix("INTEL_"))) in present
-        for name in names
+        _CPU + name: _normalize(_FLAG_OF_TRAIT.get(name, name.removeprefix("INTEL_"))) in present for name in names
     }
 
 
-def _letters_and_digits(name: str) -> str:
+def _normalize(name: str) -> str:
     return "".join(filter(str.isalnum, name.lower()))

@@ -32,13 +32,13 @@ def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
     domain = domains.get(host, server)
     if _find(host, server, migration, "original") is None:
         domains.stop(domain)
-        interfaces.unplug_guest(host, server, domains.record_of(domain).spec.vifs)
-        for earlier in host.other_versions(server):
+        interfaces.unplug_guest(host, server, domains.read_record(domain).spec.vifs)
+        for earlier in host.list_inactive_versions(server):
             earlier.delete()
-        tpm.stow(host, server)
-        host.directory(server).mark(_mark(migration, "original"))
-    host.directory(server).packed.touch()
-    return dict(msgspec.to_builtins(Origin.of(host, server)))
+        tpm.save(host, server)
+        host.get_directory(server).set_version(_format_version(migration, "original"))
+    host.get_directory(server).packed_marker.touch()
+    return dict(msgspec.to_builtins(Origin.for_guest(host, server)))
 
 
 def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
@@ -50,16 +50,19 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
     discard(host, server, migration, "copy", guest.disks)
     if origin.host != host.name:
         lifecycle.remove(host, server, ())  # leftovers from when the guest was last on this host
-    current, copy = host.directory(server), _aside(host, server, _mark(migration, "copy"))
-    if current.path.exists() and current.version != _mark(migration, "original"):
+    current, copy = (
+        host.get_directory(server),
+        _get_inactive_directory(host, server, _format_version(migration, "copy")),
+    )
+    if current.path.exists() and current.version != _format_version(migration, "original"):
         raise GuestFailed(reason="the destination has other disks of this server than those that are to be copied")
     copy.claim(host.name)
-    copy.mark(_mark(migration, "copy"))
+    copy.set_version(_format_version(migration, "copy"))
     transfer.fetch(host, origin, origin.names, copy.path)
     require_root(guest, copy)
-    if copy.root_disk.exists() and (image := image_cache.image_below(copy.root_disk)):
+    if copy.root_disk.exists() and (image := image_cache.get_backing_image(copy.root_disk)):
         transfer.fetch_image(host, origin, image, copy.path)
-    if current.path.exists() and not current.packed.exists():
+    if current.path.exists() and not current.packed_marker.exists():
         raise GuestFailed(reason="the resize was undone while its disks were copied")
     _make_current(host, server, copy)
     lifecycle.define(host, guest)
@@ -70,42 +73,42 @@ def activate(host: Hypervisor, server: str, migration: str, version: Version) ->
     directory = _find(host, server, migration, version)
     if directory is None:
         raise GuestNotFound(server=server)
-    directory.packed.unlink(missing_ok=True)
+    directory.packed_marker.unlink(missing_ok=True)
     _make_current(host, server, directory)
 
 
 def discard(host: Hypervisor, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
     """Delete the migration's original or copy, and make the other version current if this host has it."""
-    directory, current = _find(host, server, migration, version), host.directory(server)
+    directory, current = _find(host, server, migration, version), host.get_directory(server)
     if directory is not None:
         if directory == current or current.owner != host.name:  # otherwise the domain is that of the other version
-            lifecycle.dismantle(host, server, disks, keep_tpm=False)
+            lifecycle.tear_down(host, server, disks, keep_tpm=False)
             shares.unmount_all(host, server)
         (_rename_aside(host, server) if directory == current else directory).delete()
-    other = _mark(migration, "copy" if version == "original" else "original")
-    if not current.path.exists() and (aside := _aside(host, server, other)).path.exists():
+    other = _format_version(migration, "copy" if version == "original" else "original")
+    if not current.path.exists() and (aside := _get_inactive_directory(host, server, other)).path.exists():
         _make_current(host, server, aside)
     elif current.version == other:
-        _define_again(host, current)
+        _redefine(host, current)
 
 
-def _mark(migration: str, version: Version) -> str:
+def _format_version(migration: str, version: Version) -> str:
     return f"{migration}.{version}"
 
 
-def _aside(host: Hypervisor, server: str, mark: str) -> GuestDirectory:
-    return host.directory(f"{server}.{mark}")
+def _get_inactive_directory(host: Hypervisor, server: str, mark: str) -> GuestDirectory:
+    return host.get_directory(f"{server}.{mark}")
 
 
 def _find(host: Hypervisor, server: str, migration: str, version: Version) -> GuestDirectory | None:
     """Return the directory of a guest's original or copy, or None if this host does not own it."""
-    mark, current = _mark(migration, version), host.directory(server)
-    directory = current if current.version == mark else _aside(host, server, mark)
+    mark, current = _format_version(migration, version), host.get_directory(server)
+    directory = current if current.version == mark else _get_inactive_directory(host, server, mark)
     return directory if directory.path.exists() and directory.belongs_to(host.name) else None
 
 
 def _make_current(host: Hypervisor, server: str, directory: GuestDirectory) -> None:
-    current = host.directory(server)
+    current = host.get_directory(server)
     if directory != current:
         if current.owner == host.name:
             _undefine(host, server)
@@ -113,23 +116,25 @@ def _make_current(host: Hypervisor, server: str, directory: GuestDirectory) -> N
             _rename_aside(host, server)
         directory.path.rename(current.path)
         files.sync(host.instances_path)
-    _define_again(host, current)
+    _redefine(host, current)
 
 
 def _rename_aside(host: Hypervisor, server: str) -> GuestDirectory:
-    current = host.directory(server)
-    return GuestDirectory(current.path.rename(_aside(host, server, current.version or "unmarked").path))
+    current = host.get_directory(server)
+    return GuestDirectory(
+        current.path.rename(_get_inactive_directory(host, server, current.version or "unmarked").path)
+    )
 
 
 def _undefine(host: Hypervisor, server: str) -> None:
     """Move the definition of the current version into its directory: libvirt has only one domain for each server."""
     if (domain := domains.find(host, server)) is not None:
-        with files.created(host.directory(server).domain_xml) as partial:
+        with files.create_atomically(host.get_directory(server).domain_xml) as partial:
             partial.write_text(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE), encoding="utf-8")
-    lifecycle.dismantle(host, server, ())
+    lifecycle.tear_down(host, server, ())
 
 
-def _define_again(host: Hypervisor, current: GuestDirectory) -> None:
+def _redefine(host: Hypervisor, current: GuestDirectory) -> None:
     if current.owner == host.name and current.domain_xml.exists():
         host.connection.get().defineXML(current.domain_xml.read_text(encoding="utf-8"))
         current.domain_xml.unlink()

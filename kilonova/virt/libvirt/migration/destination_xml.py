@@ -26,13 +26,13 @@ class _Device:
     key: str
     of_host: tuple[str, ...]
 
-    def identity(self, device: ET.Element) -> str | None:
+    def get_key(self, device: ET.Element) -> str | None:
         child, _, attribute = self.key.partition("/@")
         element = device.find(child)
         return None if element is None else element.get(attribute) if attribute else element.text
 
 
-_OF_HOST: Final = ("metadata", "vcpu", "cputune", "numatune", "seclabel")
+_HOST_SPECIFIC_TAGS: Final = ("metadata", "vcpu", "cputune", "numatune", "seclabel")
 _DEVICES: Final = (
     _Device("disk[serial]", "volume", "serial", ("source", "auth")),
     _Device("interface", "interface", "mac/@address", ("source", "target", "virtualport", "vlan")),
@@ -43,29 +43,29 @@ _DEVICES: Final = (
 )
 
 
-def for_destination(running: str, offered: str, directory: str, new_directory: str) -> str:
+def rewrite(running: str, offered: str, directory: str, new_directory: str) -> str:
     """Return the running domain's XML with the host-specific parts of the destination's XML, `offered`.
 
     Raises CannotMigrate if `offered` lacks one of the guest's devices.
     """
     domain, offer = ET.fromstring(running), ET.fromstring(offered)
-    if _page_sizes(domain) != _page_sizes(offer):
+    if _get_page_sizes(domain) != _get_page_sizes(offer):
         raise CannotMigrate(reason="the destination offers memory pages of another size")
     for disk in domain.iterfind("devices/disk"):
         _remove(disk, "backingStore")  # the destination reads the names of its own files from their headers
     _move_paths(domain, f"{directory}/", f"{new_directory}/")
-    _take(domain, offer, _OF_HOST)
+    _replace_children(domain, offer, _HOST_SPECIFIC_TAGS)
     for kind in _DEVICES:
-        theirs = {kind.identity(device): device for device in offer.iterfind(f"devices/{kind.path}")}
+        theirs = {kind.get_key(device): device for device in offer.iterfind(f"devices/{kind.path}")}
         for device in domain.iterfind(f"devices/{kind.path}"):
-            if (offered_device := theirs.get(kind.identity(device))) is None:
-                raise CannotMigrate(reason=f"the destination does not offer the {kind.name} {kind.identity(device)}")
+            if (offered_device := theirs.get(kind.get_key(device))) is None:
+                raise CannotMigrate(reason=f"the destination does not offer the {kind.name} {kind.get_key(device)}")
             device.attrib = dict(offered_device.attrib)
-            _take(device, offered_device, kind.of_host)
+            _replace_children(device, offered_device, kind.of_host)
     return ET.tostring(domain, encoding="unicode")
 
 
-def _page_sizes(domain: ET.Element) -> list[dict[str, str]]:
+def _get_page_sizes(domain: ET.Element) -> list[dict[str, str]]:
     return [page.attrib for page in domain.iterfind("memoryBacking/hugepages/page")]
 
 
@@ -78,7 +78,7 @@ def _move_paths(domain: ET.Element, old: str, new: str) -> None:
         element.attrib = {name: relocate(value) for name, value in element.items()}
 
 
-def _take(ours: ET.Element, theirs: ET.Element, tags: Iterable[str]) -> None:
+def _replace_children(ours: ET.Element, theirs: ET.Element, tags: Iterable[str]) -> None:
     for tag in tags:
         _remove(ours, tag)
         ours.extend(deepcopy(theirs.findall(tag)))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 from xml.etree import ElementTree as ET
 
-from kilonova.virt.libvirt.domain_xml.elements import as_text
+from kilonova.virt.libvirt.domain_xml.elements import to_text
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 
 _FIXED_IN: Final = 9_000_000
@@ -20,7 +20,7 @@ _EXTRA_KIB: Final = 8  # the unit of QEMU's sizes
 _NEEDS_ROUND_SIZE: Final = ("cpu/numa", "memoryBacking", "os[@firmware='efi']", "os/loader")
 
 
-def made_reliable(host: Hypervisor, xml: str, memory_mb: int) -> str:
+def apply_workaround(host: Hypervisor, xml: str, memory_mb: int) -> str:
     """Return a new domain's XML with an unaligned memory size, if it needs the workaround and supports it."""
     domain = ET.fromstring(xml)
     if is_reliable(host, domain) or any(map(domain.findall, _NEEDS_ROUND_SIZE)):
@@ -28,7 +28,7 @@ def made_reliable(host: Hypervisor, xml: str, memory_mb: int) -> str:
     size, line = f"{memory_mb * 1024 + _EXTRA_KIB}k", ET.SubElement(domain, _COMMAND_LINE)
     for word in ("-m", size, "-object", f"memory-backend-ram,id=odd,size={size}", "-machine", "memory-backend=odd"):
         ET.SubElement(line, f"{{{_QEMU}}}arg", value=word)
-    return as_text(domain)
+    return to_text(domain)
 
 
 def is_reliable(host: Hypervisor, domain: ET.Element) -> bool:

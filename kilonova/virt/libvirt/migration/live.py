@@ -16,9 +16,9 @@ import msgspec
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.bus.live_migration import DriverData, Plan
 from kilonova.disk_images import files, qemu_img
-from kilonova.virt.driver import GuestNotFound, GuestState, HypervisorSilent
+from kilonova.virt.driver import GuestNotFound, GuestState, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.domain_xml.elements import as_text
+from kilonova.virt.libvirt.domain_xml.elements import to_text
 from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
 from kilonova.virt.libvirt.guest.record import Record
 from kilonova.virt.libvirt.host.binding import Domain, libvirt
@@ -27,15 +27,15 @@ from kilonova.virt.libvirt.migration import live_call, transfer
 from kilonova.virt.libvirt.migration.live_state import (
     Description,
     Destination,
-    Incoming,
+    IncomingState,
     LocalDisk,
+    get_kernel_id,
+    get_state_path,
     has_arrived,
-    in_post_copy,
-    kernel_id,
-    note_path,
-    post_copy_interrupted,
-    read_note,
-    write_note,
+    is_in_post_copy,
+    is_post_copy_interrupted,
+    read_state,
+    write_state,
 )
 from kilonova.virt.libvirt.migration.transfer import Origin
 from kilonova.virt.libvirt.storage import image_cache
@@ -49,11 +49,13 @@ _POST_COPY_SECONDS: Final = 10.0  # how long `land` waits for post-copy to end b
 
 def describe(host: Hypervisor, server: str) -> DriverData:
     """Return the source guest's local disks, machine type and CPU, for the destination to check."""
-    xml = domains.xml(_migratable(host, server))
-    cpu = next(map(as_text, xml.iterfind("cpu[model]")), None)
+    xml = domains.read_xml(_get_migratable_domain(host, server))
+    cpu = next(map(to_text, xml.iterfind("cpu[model]")), None)
     machine = next(xml.iterfind("os/type")).attrib["machine"]
-    disks = tuple(_local_disks(host.directory(server), xml))
-    return dict(msgspec.to_builtins(Description(Origin.of(host, server), disks, xml.attrib["type"], machine, cpu)))
+    disks = tuple(_list_local_disks(host.get_directory(server), xml))
+    return dict(
+        msgspec.to_builtins(Description(Origin.for_guest(host, server), disks, xml.attrib["type"], machine, cpu))
+    )
 
 
 def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: DriverData) -> DriverData:
@@ -61,7 +63,7 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
 
     The placeholder has no local disks, so that it cannot damage disks on shared storage.
     """
-    source, server, directory = msgspec.convert(description, Description), guest.uuid, host.directory(guest.uuid)
+    source, server, directory = msgspec.convert(description, Description), guest.uuid, host.get_directory(guest.uuid)
     existing = domains.find(host, server)
     if source.origin.host == host.name or (existing is not None and existing.isActive()):
         raise CannotMigrate(reason="the destination already runs a guest of this server")
@@ -70,15 +72,15 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
     shared = directory.path.exists()
     if not shared:
         directory.claim(host.name)
-    write_note(host, server, Incoming(migration))
+    write_state(host, server, IncomingState(migration))
     if not shared:
         _prepare_files(host, server, source)
-    domain = lifecycle.define_with(host, Record.of(guest), lifecycle.connect(host, guest))
+    domain = lifecycle.define_domain(host, Record.from_spec(guest), lifecycle.connect(host, guest))
     destination = Destination(
         host=host.name,
         uri=host.peer_uri,
         address=host.address,
-        kernel=kernel_id(),
+        kernel=get_kernel_id(),
         directory=str(directory.path),
         shared=shared,
         copied=() if shared else source.disks,
@@ -92,16 +94,16 @@ def check(host: Hypervisor, server: str, migration: str, offer: DriverData, bloc
 
     The hosts share storage if the source can see the destination's migration state file.
     """
-    domain, destination = _migratable(host, server), msgspec.convert(offer, Destination)
+    domain, destination = _get_migratable_domain(host, server), msgspec.convert(offer, Destination)
     if destination.shared != (
-        read_note(host.directory(server).migration_note(destination.host), migration) is not None
+        read_state(host.get_directory(server).get_migration_state_path(destination.host), migration) is not None
     ):
         raise CannotMigrate(reason="the destination has disks of this server that belong to a third host")
     if block and destination.shared:
         raise CannotMigrate(reason="block migration cannot be used with shared storage")
     if block is False and destination.copied:
         raise CannotMigrate(reason="the hosts do not share their storage, so local disks need block migration")
-    live_call.parameters(host, domain, destination)  # refuses an offer that lacks a device
+    live_call.build_parameters(host, domain, destination)  # refuses an offer that lacks a device
     return Plan(migration, domain.maxMemory() * 1024, tuple(disk.size for disk in destination.copied), offer)
 
 
@@ -110,56 +112,58 @@ def land(host: Hypervisor, server: str, migration: str, handover: DriverData) ->
 
     A guest whose post-copy can never finish is forced off.
     """
-    domain, note = domains.get(host, server), read_note(note_path(host, server), migration)
-    if not isinstance(note, Incoming):
+    domain, note = domains.get(host, server), read_state(get_state_path(host, server), migration)
+    if not isinstance(note, IncomingState):
         raise GuestNotFound(server=server)
     if not note.landed:
-        host.directory(server).claim(host.name)
-        ended = domains.wait_until(lambda: not in_post_copy(domain), _POST_COPY_SECONDS)
-        if not (ended or handover or post_copy_interrupted(domain)):  # source unreachable, but still sending
-            raise HypervisorSilent
+        host.get_directory(server).claim(host.name)
+        ended = domains.wait_until(lambda: not is_in_post_copy(domain), _POST_COPY_SECONDS)
+        if not (ended or handover or is_post_copy_interrupted(domain)):  # source unreachable, but still sending
+            raise HypervisorUnreachable
         if not ended:
             domains.stop(domain)
         elif handover.get("ran") and domain.state() == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]:
             domain.resume()
-        _log_figures(host, domain)
+        _log_downtime(host, domain)
         with suppress(OSError):  # a full disk must not fail a guest that runs
-            write_note(host, server, Incoming(migration, landed=True))
-    return domains.state(domain)
+            write_state(host, server, IncomingState(migration, landed=True))
+    return domains.get_state(domain)
 
 
 def withdraw(host: Hypervisor, server: str, migration: str, disks: Sequence[Disk]) -> bool:
     """Remove this host's side of a live migration. Return False and do nothing if the guest runs here."""
-    domain, note = domains.find(host, server), read_note(note_path(host, server), migration)
+    domain, note = domains.find(host, server), read_state(get_state_path(host, server), migration)
     if note is None:
         return True
-    if isinstance(note, Incoming):
+    if isinstance(note, IncomingState):
         if note.landed or (domain is not None and has_arrived(domain)):
             return False
     elif note.phase != "left" and domain is not None and domain.isActive():
         return False
     elif note.shared_with is not None:
-        host.directory(server).pass_on(host.name, note.shared_with)
+        host.get_directory(server).transfer_ownership(host.name, note.shared_with)
     lifecycle.remove(host, server, disks)
-    note_path(host, server).unlink(missing_ok=True)  # in a shared directory
+    get_state_path(host, server).unlink(missing_ok=True)  # in a shared directory
     return True
 
 
-def _migratable(host: Hypervisor, server: str) -> Domain:
+def _get_migratable_domain(host: Hypervisor, server: str) -> Domain:
     domain = domains.get(host, server)
     if not domain.isActive():
         raise CannotMigrate(reason="the guest is not running")
-    xml = domains.xml(domain)
+    xml = domains.read_xml(domain)
     if xml.findall("devices/hostdev") or xml.findall("devices/interface[@type='hostdev']"):
         raise CannotMigrate(reason="the guest has PCI devices of its host")
     return domain
 
 
-def _local_disks(directory: GuestDirectory, xml: ET.Element) -> Iterator[LocalDisk]:
+def _list_local_disks(directory: GuestDirectory, xml: ET.Element) -> Iterator[LocalDisk]:
     read_only = {target.get("dev") for target in xml.iterfind("devices/disk[readonly]/target")}
-    for path, target in domains.disk_files(xml).items():
+    for path, target in domains.get_disk_files(xml).items():
         if path.parent == directory.path and target not in read_only:
-            yield LocalDisk(path.name, target, qemu_img.info(path, "qcow2").virtual_size, image_cache.image_below(path))
+            yield LocalDisk(
+                path.name, target, qemu_img.info(path, "qcow2").virtual_size, image_cache.get_backing_image(path)
+            )
 
 
 def _check_hardware(host: Hypervisor, source: Description) -> None:
@@ -167,7 +171,7 @@ def _check_hardware(host: Hypervisor, source: Description) -> None:
     if source.virt_type != host.settings.virt_type:
         raise CannotMigrate(reason=f"the guest needs a host with virt_type {source.virt_type}")
     connection, hypervisor = host.connection.get(), (None, None, source.machine, source.virt_type)
-    with errors.translated(host.name, CannotMigrate):
+    with errors.translate(host.name, CannotMigrate):
         connection.getDomainCapabilities(*hypervisor)
         if source.cpu is not None:
             connection.compareHypervisorCPU(*hypervisor, source.cpu, libvirt.VIR_CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE)
@@ -175,27 +179,29 @@ def _check_hardware(host: Hypervisor, source: Description) -> None:
 
 def _prepare_files(host: Hypervisor, server: str, source: Description) -> None:
     """Create empty disks for QEMU to fill, and fetch the files that it does not send, such as the config drive."""
-    directory, origin = host.directory(server), source.origin
+    directory, origin = host.get_directory(server), source.origin
     for disk in source.disks:
         if disk.image is not None:
             transfer.fetch_image(host, origin, disk.image, directory.path)
             image_cache.create_overlay(host, disk.image, directory.path / disk.name, disk.size)
         else:
-            with files.created(directory.path / disk.name) as partial:
+            with files.create_atomically(directory.path / disk.name) as partial:
                 qemu_img.create(partial, "qcow2", disk.size)
     logs = {name for name in origin.names if name.startswith(directory.console_log.name)}
     others = set(origin.names) - logs - {disk.name for disk in source.disks}
     transfer.fetch(host, origin, sorted(others), directory.path)
-    if directory.root_disk.name in others and (image := image_cache.image_below(directory.root_disk)):  # an ISO image
+    if directory.root_disk.name in others and (
+        image := image_cache.get_backing_image(directory.root_disk)
+    ):  # an ISO image
         transfer.fetch_image(host, origin, image, directory.path)
     try:
         transfer.fetch(host, origin, sorted(logs), directory.path)
     except OSError as error:  # most guests can migrate without SSH between the hosts
         LOG.info("The console log of guest %s stays behind on %s: %s", server, origin.host, error)
-    consoles.prepare(host, server)
+    consoles.create_log(host, server)
 
 
-def _log_figures(host: Hypervisor, domain: Domain) -> None:
+def _log_downtime(host: Hypervisor, domain: Domain) -> None:
     with suppress(libvirt.libvirtError, KeyError):
         job = domain.jobStats(libvirt.VIR_DOMAIN_JOB_STATS_COMPLETED | libvirt.VIR_DOMAIN_JOB_STATS_KEEP_COMPLETED)
         LOG.info("Guest %s has arrived on %s with a downtime of %d ms", domain.UUIDString(), host.name, job["downtime"])

@@ -14,18 +14,18 @@ from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.migration import destination_xml, dirty_tracking
-from kilonova.virt.libvirt.migration.live_state import Destination, kernel_id
-from kilonova.virt.libvirt.settings import LibvirtSettings, bracketed
+from kilonova.virt.libvirt.migration.live_state import Destination, get_kernel_id
+from kilonova.virt.libvirt.settings import LibvirtSettings, format_uri_host
 
 LOG = logging.getLogger(__name__)
 
 
-def parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[str, Any]:
+def build_parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[str, Any]:
     """Build the parameters of `migrateToURI3`. Raises CannotMigrate if the destination lacks a device."""
-    running, directory = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE), host.directory(domain.UUIDString())
-    xml = destination_xml.for_destination(running, to.domain, str(directory.path), to.directory)
+    running, directory = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE), host.get_directory(domain.UUIDString())
+    xml = destination_xml.rewrite(running, to.domain, str(directory.path), to.directory)
     params = {
-        libvirt.VIR_MIGRATE_PARAM_URI: f"tcp://{bracketed(to.address)}",
+        libvirt.VIR_MIGRATE_PARAM_URI: f"tcp://{format_uri_host(to.address)}",
         libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml,
         libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: xml,
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH: host.settings.live_migration_bandwidth,
@@ -34,7 +34,7 @@ def parameters(host: Hypervisor, domain: Domain, to: Destination) -> dict[str, A
     return {name: value for name, value in params.items() if value}
 
 
-def begin(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) -> Future[None]:
+def start(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) -> Future[None]:
     """Start the live migration in a thread, and return a future that holds libvirt's error if it fails.
 
     resume: libvirt's flag to resume an interrupted post-copy, or 0.
@@ -43,9 +43,9 @@ def begin(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) ->
 
     def send() -> None:
         try:
-            if not resume and not dirty_tracking.is_reliable(host, domains.xml(domain)):
+            if not resume and not dirty_tracking.is_reliable(host, domains.read_xml(domain)):
                 domain.suspend()
-            domain.migrateToURI3(to.uri, parameters(host, domain, to), _flags(host.settings, to) | resume)
+            domain.migrateToURI3(to.uri, build_parameters(host, domain, to), _build_flags(host.settings, to) | resume)
         except Exception as error:
             LOG.warning("Sending guest %s to %s has failed: %s", domain.UUIDString(), to.host, error)
             future.set_exception(error)
@@ -56,12 +56,12 @@ def begin(host: Hypervisor, domain: Domain, to: Destination, resume: int = 0) ->
     return future
 
 
-def _flags(settings: LibvirtSettings, to: Destination) -> int:
+def _build_flags(settings: LibvirtSettings, to: Destination) -> int:
     post_copy = settings.live_migration_permit_post_copy
     flags = {
         libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER | libvirt.VIR_MIGRATE_PERSIST_DEST: True,
         libvirt.VIR_MIGRATE_NON_SHARED_INC: bool(to.copied),  # without a list, it would copy volumes onto themselves
-        libvirt.VIR_MIGRATE_UNSAFE: to.kernel == kernel_id(),  # else libvirt refuses to share a local file system
+        libvirt.VIR_MIGRATE_UNSAFE: to.kernel == get_kernel_id(),  # else libvirt refuses to share a local file system
         libvirt.VIR_MIGRATE_TLS: settings.live_migration_with_native_tls,
         libvirt.VIR_MIGRATE_POSTCOPY: post_copy,
         libvirt.VIR_MIGRATE_AUTO_CONVERGE: settings.live_migration_permit_auto_converge and not post_copy,

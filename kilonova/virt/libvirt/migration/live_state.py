@@ -13,7 +13,7 @@ import msgspec
 
 from kilonova.bus.live_migration import Phase
 from kilonova.disk_images import files
-from kilonova.virt.driver import HypervisorSilent
+from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.migration.transfer import Origin
@@ -62,14 +62,14 @@ class Destination(msgspec.Struct, frozen=True):
     domain: str
 
 
-class Incoming(msgspec.Struct, frozen=True, tag="incoming"):
+class IncomingState(msgspec.Struct, frozen=True, tag="incoming"):
     """The state of a live migration on its destination host."""
 
     migration: str
     landed: bool = False
 
 
-class Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
+class OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
     """The state of a live migration on its source host.
 
     ran: the guest was running, not paused, at the start. shared_with: the destination, if it takes over the same
@@ -85,39 +85,39 @@ class Outgoing(msgspec.Struct, frozen=True, tag="outgoing"):
     trouble_since: datetime | None = None
 
 
-Note = Incoming | Outgoing
-_decode = msgspec.json.Decoder(Note).decode
+MigrationState = IncomingState | OutgoingState
+_decode = msgspec.json.Decoder(MigrationState).decode
 
 
-def read_note(path: Path, migration: str | None = None) -> Note | None:
+def read_state(path: Path, migration: str | None = None) -> MigrationState | None:
     """Read a migration state file. Return None if it is missing or belongs to another migration."""
     try:
-        note: Note = _decode(path.read_bytes())
+        note: MigrationState = _decode(path.read_bytes())
     except FileNotFoundError:
         return None
     except OSError as error:  # other errors would be mistaken for the end of the migration
-        raise HypervisorSilent from error
+        raise HypervisorUnreachable from error
     return note if migration in (None, note.migration) else None
 
 
-def note_path(host: Hypervisor, server: str) -> Path:
+def get_state_path(host: Hypervisor, server: str) -> Path:
     """Return the path of the host's migration state file for a guest."""
-    return host.directory(server).migration_note(host.name)
+    return host.get_directory(server).get_migration_state_path(host.name)
 
 
-def write_note(host: Hypervisor, server: str, note: Note) -> None:
+def write_state(host: Hypervisor, server: str, note: MigrationState) -> None:
     """Atomically replace the host's migration state file for a guest."""
-    with files.created(note_path(host, server)) as partial:
+    with files.create_atomically(get_state_path(host, server)) as partial:
         partial.write_bytes(msgspec.json.encode(note))
 
 
-def is_under_way(host: Hypervisor, server: str) -> bool:
+def is_in_progress(host: Hypervisor, server: str) -> bool:
     """Return whether the host is the source or destination of an unfinished live migration of the guest."""
-    note = read_note(note_path(host, server))
-    return not note.landed if isinstance(note, Incoming) else note is not None
+    note = read_state(get_state_path(host, server))
+    return not note.landed if isinstance(note, IncomingState) else note is not None
 
 
-def kernel_id() -> str:
+def get_kernel_id() -> str:
     """Return the kernel's boot id, which is equal for all hosts on one machine.
 
     Such hosts share a page cache, so they can safely share any file.
@@ -133,15 +133,15 @@ def has_arrived(domain: Domain) -> bool:
     return bool(state == libvirt.VIR_DOMAIN_RUNNING)
 
 
-def in_post_copy(domain: Domain) -> bool:
+def is_in_post_copy(domain: Domain) -> bool:
     """Return whether a migration is in its post-copy phase, given the source's or destination's domain."""
-    return post_copy_interrupted(domain) or domain.state() in (
+    return is_post_copy_interrupted(domain) or domain.state() in (
         [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY],
         [libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_POSTCOPY],
     )
 
 
-def post_copy_interrupted(domain: Domain) -> bool:
+def is_post_copy_interrupted(domain: Domain) -> bool:
     """Return whether the two hosts have lost their connection during post-copy."""
     return domain.state() in (
         [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED],

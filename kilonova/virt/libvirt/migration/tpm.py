@@ -14,12 +14,12 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import guest_files
 
 
-def stow(host: Hypervisor, server: str) -> None:
+def save(host: Hypervisor, server: str) -> None:
     """Move a stopped guest's TPM state from libvirt into the guest's directory.
 
     The state is discarded if this host does not own that directory.
     """
-    live, directory = host.tpm_path / server, host.directory(server)
+    live, directory = host.tpm_path / server, host.get_directory(server)
     if live.exists() and directory.owner == host.name and not directory.tpm.exists():
         partial = directory.tpm.with_suffix(guest_files.PARTIAL)
         guest_files.delete(partial)
@@ -31,7 +31,7 @@ def stow(host: Hypervisor, server: str) -> None:
 
 def restore(host: Hypervisor, server: str) -> None:
     """Move a guest's saved TPM state back to libvirt before the guest starts."""
-    live, saved = host.tpm_path / server, host.directory(server).tpm
+    live, saved = host.tpm_path / server, host.get_directory(server).tpm
     if saved.exists():
         partial = saved.with_suffix(guest_files.PARTIAL)
         guest_files.delete(live)

@@ -13,7 +13,7 @@ import msgspec
 from kilonova.core.errors import KilonovaError
 from kilonova.disk_images import files, programs
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.settings import bracketed
+from kilonova.virt.libvirt.settings import format_uri_host
 from kilonova.virt.libvirt.storage import image_cache, image_cache_records
 from kilonova.virt.libvirt.storage.guest_files import IMAGE_CACHE, GuestDirectory
 
@@ -31,11 +31,11 @@ class Origin(msgspec.Struct, frozen=True):
     names: tuple[str, ...]
 
     @classmethod
-    def of(cls, host: Hypervisor, server: str) -> Origin:
+    def for_guest(cls, host: Hypervisor, server: str) -> Origin:
         """Describe the directory of a guest's current version on this host."""
-        directory = host.directory(server)
+        directory = host.get_directory(server)
         address = host.settings.migration_inbound_addr or host.settings.my_ip or host.address
-        return cls(host.name, address.replace("%s", host.name), str(directory.path), directory.data)
+        return cls(host.name, address.replace("%s", host.name), str(directory.path), directory.data_files)
 
 
 def fetch(host: Hypervisor, origin: Origin, names: Sequence[str], into: Path) -> None:
@@ -49,7 +49,7 @@ def fetch_image(host: Hypervisor, origin: Origin, image: str, scratch: Path) -> 
         image_cache.fetch(host, image)
     except KilonovaError as error:
         LOG.info("Image %s is copied from %s: %s", image, origin.host, error.text)
-        with files.locked(cached := image_cache.path_of(host, image)):
+        with files.locked(cached := image_cache.get_path(host, image)):
             if not cached.exists():
                 _copy(host, origin, Path(origin.path).with_name(IMAGE_CACHE), [image], scratch)
                 image_cache_records.add(host, image)
@@ -70,19 +70,19 @@ def _copy(host: Hypervisor, origin: Origin, folder: Path, names: Sequence[str], 
         files.sync(path)
 
 
-def _by_ssh(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
+def _copy_with_ssh(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
     """Copy files over SSH with tar, because scp does not preserve sparse files."""
     send = shlex.join(["tar", "--create", "--sparse", "--directory", str(folder), "--", *names])
     pipeline = f'{_SSH} -- "$0" "$1" | tar --extract --no-same-owner --directory "$2"'
     programs.run("bash", "-o", "pipefail", "-c", pipeline, address, send, into)
 
 
-def _by_rsync(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
-    sources = (f"{bracketed(address)}:{folder / name}" for name in names)
+def _copy_with_rsync(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
+    sources = (f"{format_uri_host(address)}:{folder / name}" for name in names)
     programs.run("rsync", "--recursive", "--sparse", "--protect-args", "--rsh", _SSH, "--", *sources, into)
 
 
 _TRANSPORTS: Final[Mapping[str, Callable[[str, Path, Sequence[str], Path], None]]] = {
-    "ssh": _by_ssh,
-    "rsync": _by_rsync,
+    "ssh": _copy_with_ssh,
+    "rsync": _copy_with_rsync,
 }

@@ -29,15 +29,15 @@ def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
         return
     if vif.vif_type not in _JOINS:
         raise GuestFailed(reason=f"port {vif.id} has the binding type {vif.vif_type}, which this host cannot plug")
-    tap, multi_queue = host.tap(vif.id), domain.queues(host, spec) > 1
-    link = _links(host).get(tap)
+    tap, multi_queue = host.get_tap_name(vif.id), domain.count_queues(host, spec) > 1
+    link = _list_links(host).get(tap)
     if link is None or link.get("linkinfo", {}).get("info_data", {}).get("multi_queue", False) != multi_queue:
         if link is not None:
             _delete(host, tap, vif.vif_type)
         owner = () if host.tap_owner is None else ("user", str(host.tap_owner))
         host.run(["ip", "tuntap", "add", tap, "mode", "tap", *owner, *(["multi_queue"] if multi_queue else [])])
     mtu = ("mtu", str(vif.network.mtu)) if vif.network.mtu else ()
-    host.run(["ip", "link", "set", tap, "alias", f"{_mark(host)}{spec.uuid} {vif.vif_type}", *mtu])
+    host.run(["ip", "link", "set", tap, "alias", f"{_get_alias_prefix(host)}{spec.uuid} {vif.vif_type}", *mtu])
     _JOINS[vif.vif_type](host, spec, vif)
     host.run(["ip", "link", "set", tap, "up"])
 
@@ -45,7 +45,7 @@ def plug(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
 def unplug(host: Hypervisor, vif: Vif) -> None:
     """Delete the port's tap if it exists."""
     if vif.vif_type in _JOINS:
-        _delete(host, host.tap(vif.id), vif.vif_type)
+        _delete(host, host.get_tap_name(vif.id), vif.vif_type)
 
 
 def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Collection[Vif] = ()) -> None:
@@ -53,29 +53,31 @@ def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Co
 
     known: the ports in the guest's record. A tap that now belongs to another guest is not deleted.
     """
-    taps = {host.tap(vif.id): (server, str(vif.vif_type)) for vif in known if vif.vif_type in _JOINS} | plugged(host)
-    retained = {host.tap(vif.id) for vif in keep}
+    taps = {
+        host.get_tap_name(vif.id): (server, str(vif.vif_type)) for vif in known if vif.vif_type in _JOINS
+    } | list_taps(host)
+    retained = {host.get_tap_name(vif.id) for vif in keep}
     for tap, (owner, vif_type) in taps.items():
         if owner == server and tap not in retained:
             _delete(host, tap, vif_type)
 
 
-def plugged(host: Hypervisor) -> dict[str, tuple[str, str]]:
+def list_taps(host: Hypervisor) -> dict[str, tuple[str, str]]:
     """Return (server id, VIF type) for each tap of the host, by tap name."""
     taps = {}
-    for name, link in _links(host).items():
-        if (alias := link.get("ifalias", "")).startswith(_mark(host)):
-            server, _, vif_type = alias.removeprefix(_mark(host)).partition(" ")
+    for name, link in _list_links(host).items():
+        if (alias := link.get("ifalias", "")).startswith(_get_alias_prefix(host)):
+            server, _, vif_type = alias.removeprefix(_get_alias_prefix(host)).partition(" ")
             taps[name] = server, vif_type
     return taps
 
 
-def with_carrier(host: Hypervisor) -> set[str]:
+def list_links_with_carrier(host: Hypervisor) -> set[str]:
     """Return the names of the links that have a carrier. A tap has one while a process has it open."""
-    return {name for name, link in _links(host).items() if "LOWER_UP" in link.get("flags", ())}
+    return {name for name, link in _list_links(host).items() if "LOWER_UP" in link.get("flags", ())}
 
 
-def element_of(domain: ET.Element, vif: Vif) -> ET.Element | None:
+def find_element(domain: ET.Element, vif: Vif) -> ET.Element | None:
     """Find a port's device element in a domain's XML.
 
     It is not matched by MAC address, which is unique only within a network.
@@ -88,33 +90,33 @@ def element_of(domain: ET.Element, vif: Vif) -> ET.Element | None:
     return None
 
 
-def _mark(host: Hypervisor) -> str:
+def _get_alias_prefix(host: Hypervisor) -> str:
     return f"kilonova {host.name} "
 
 
-def _links(host: Hypervisor) -> dict[str, Any]:
+def _list_links(host: Hypervisor) -> dict[str, Any]:
     return {link["ifname"]: link for link in json.loads(host.run(["ip", "-json", "-details", "link", "show"]))}
 
 
 def _delete(host: Hypervisor, tap: str, vif_type: str | None) -> None:
     if vif_type == "ovs":  # its database keeps the port also over a reboot of the host
         host.run([*_OVS, "--if-exists", "del-port", tap])
-    if tap in _links(host):
+    if tap in _list_links(host):
         host.run(["ip", "link", "delete", tap])
 
 
 def _join_linux_bridge(host: Hypervisor, _spec: GuestSpec, vif: Vif) -> None:
     bridge = vif.details.get("bridge_name") or f"brq{vif.network.id[:11]}"
-    if not domains.wait_until(lambda: bridge in _links(host), _BRIDGE_SECONDS):
+    if not domains.wait_until(lambda: bridge in _list_links(host), _BRIDGE_SECONDS):
         raise GuestFailed(reason=f"the network service has not made the bridge for port {vif.id}")
-    host.run(["ip", "link", "set", host.tap(vif.id), "master", bridge])
+    host.run(["ip", "link", "set", host.get_tap_name(vif.id), "master", bridge])
 
 
 def _join_open_vswitch(host: Hypervisor, spec: GuestSpec, vif: Vif) -> None:
     """Add the tap to an Open vSwitch bridge, with the external ids by which Neutron and OVN identify it."""
     if vif.details.get("ovs_hybrid_plug"):  # without that bridge, no security group would apply
         raise GuestFailed(reason="Neutron's iptables_hybrid firewall is not supported; use its openvswitch firewall")
-    tap, bridge = host.tap(vif.id), vif.details.get("bridge_name") or _INTEGRATION_BRIDGE
+    tap, bridge = host.get_tap_name(vif.id), vif.details.get("bridge_name") or _INTEGRATION_BRIDGE
     external_ids = {"iface-id": vif.id, "iface-status": "active", "attached-mac": vif.mac, "vm-uuid": spec.uuid}
     columns = [f"external-ids:{key}={json.dumps(value)}" for key, value in external_ids.items()]
     columns += [f"mtu_request={vif.network.mtu}"] if vif.network.mtu else []

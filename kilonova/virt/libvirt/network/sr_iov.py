@@ -15,12 +15,12 @@ VIF_TYPES: Final = ("hw_veb", "hostdev_physical")
 _ADDRESS: Final = re.compile(r"(?P<domain>[0-9a-f]{4}):(?P<bus>[0-9a-f]{2}):(?P<slot>[0-9a-f]{2})\.(?P<function>[0-7])")
 
 
-def device(vif: Vif) -> ET.Element:
+def build_device(vif: Vif) -> ET.Element:
     """Build the device element of an SR-IOV port. libvirt sets a virtual function's MAC address and VLAN.
 
     Raises GuestAborted if the port has no direct vnic_type or no pci_slot.
     """
-    address = _address(vif)
+    address = _parse_address(vif)
     if not address or vif.vnic_type not in ("direct", "direct-physical"):
         raise GuestAborted(reason=f"SR-IOV port {vif.id} needs a direct vnic_type and a pci_slot in its profile")
     if vif.vif_type == "hostdev_physical":
@@ -37,10 +37,10 @@ def device(vif: Vif) -> ET.Element:
 
 def find(domain: ET.Element, vif: Vif) -> ET.Element | None:
     """Return the device of a port in the XML of a domain."""
-    conditions = "".join(f"[@{part}='{value}']" for part, value in _address(vif).items())
+    conditions = "".join(f"[@{part}='{value}']" for part, value in _parse_address(vif).items())
     return domain.find(f"devices/*/source/address{conditions}/../..") if conditions else None
 
 
-def _address(vif: Vif) -> dict[str, str]:
+def _parse_address(vif: Vif) -> dict[str, str]:
     match = _ADDRESS.fullmatch(str(vif.profile.get("pci_slot")).lower())
     return {part: f"0x{digits}" for part, digits in match.groupdict().items()} if match else {}

@@ -30,77 +30,77 @@ class AttachedVolume:
     @property
     def target(self) -> str:
         """The disk's target name in libvirt, such as vdb."""
-        return self._attributes("target")["dev"]
+        return self._get_attributes("target")["dev"]
 
     @property
     def source(self) -> str:
         """The path of the volume's file or block device, or the name of a network disk."""
-        attributes = self._attributes("source")
+        attributes = self._get_attributes("source")
         return attributes.get("file") or attributes.get("dev") or attributes["name"]
 
     @property
     def format(self) -> str:
         """The volume's disk format, such as raw or qcow2."""
-        return self._attributes("driver")["type"]
+        return self._get_attributes("driver")["type"]
 
-    def xml_of(self, drive: Drive) -> str:
+    def build_xml(self, drive: Drive) -> str:
         """Build the <disk> XML that `drive` would have in this guest."""
-        return domain.disk_xml(self.host, domains.record_of(self.domain).spec, drive, ())
+        return domain.build_disk_xml(self.host, domains.read_record(self.domain).spec, drive, ())
 
     def redefine(self, drive: Drive) -> None:
         """Give the disk another source in the domain's definition and record. A running QEMU is not changed."""
         flags = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE
-        definition, new = ET.fromstring(self.domain.XMLDesc(flags)), ET.fromstring(self.xml_of(drive))
-        element, source_tags = self._element(definition), ("driver", "source", "auth", "backingStore")
+        definition, new = ET.fromstring(self.domain.XMLDesc(flags)), ET.fromstring(self.build_xml(drive))
+        element, source_tags = self._find_element(definition), ("driver", "source", "auth", "backingStore")
         element.set("type", drive.type)
         element[:] = [
             *(child for child in new if child.tag in source_tags),
             *(child for child in element if child.tag not in source_tags),
         ]
         self.host.connection.get().defineXML(ET.tostring(definition, encoding="unicode"))
-        self.note(drive.disk)
+        self.update_record(drive.disk)
 
-    def note(self, disk: Disk) -> None:
+    def update_record(self, disk: Disk) -> None:
         """Replace the disk in the guest's record."""
-        record = domains.record_of(self.domain)
+        record = domains.read_record(self.domain)
         disks = tuple(disk if other.volume_id == self.disk.volume_id else other for other in record.spec.disks)
-        domains.keep_record(self.domain, replace(record, spec=replace(record.spec, disks=disks)))
+        domains.write_record(self.domain, replace(record, spec=replace(record.spec, disks=disks)))
 
-    def refuse_if_suspended(self) -> None:
+    def check_not_suspended(self) -> None:
         """Raise GuestUnharmed if the guest is suspended: its saved state refers to the current source."""
         if self.domain.hasManagedSaveImage():
             raise GuestUnharmed(reason="the files of its volumes cannot change while it is suspended")
 
-    def _attributes(self, tag: str) -> dict[str, str]:
-        return next(self._element(domains.xml(self.domain)).iterfind(tag)).attrib
+    def _get_attributes(self, tag: str) -> dict[str, str]:
+        return next(self._find_element(domains.read_xml(self.domain)).iterfind(tag)).attrib
 
-    def _element(self, domain: ET.Element) -> ET.Element:
+    def _find_element(self, domain: ET.Element) -> ET.Element:
         element = domain.find(f"devices/disk[serial='{self.disk.volume_id}']")
         if element is None:
-            raise _not_attached(self.disk.volume_id)
+            raise _build_not_attached_error(self.disk.volume_id)
         return element
 
 
 @contextmanager
-def changing(host: Hypervisor, server: str, volume: str | None) -> Iterator[AttachedVolume]:
+def open_attached_volume(host: Hypervisor, server: str, volume: str | None) -> Iterator[AttachedVolume]:
     """Yield a guest's attached volume, and translate errors in the block to GuestUnharmed.
 
     Raises GuestNotFound, or GuestUnharmed if the volume is not attached.
     """
     domain = domains.get(host, server)
-    with errors.translated(server, GuestUnharmed):
+    with errors.translate(server, GuestUnharmed):
         disk = next(
             (
                 candidate
-                for candidate in domains.record_of(domain).spec.disks
+                for candidate in domains.read_record(domain).spec.disks
                 if volume and candidate.volume_id == volume
             ),
             None,
         )
         if disk is None:
-            raise _not_attached(volume)
+            raise _build_not_attached_error(volume)
         yield AttachedVolume(host, domain, disk)
 
 
-def _not_attached(volume: str | None) -> GuestUnharmed:
+def _build_not_attached_error(volume: str | None) -> GuestUnharmed:
     return GuestUnharmed(reason=f"it has no volume {volume}")

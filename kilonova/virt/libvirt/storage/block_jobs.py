@@ -5,14 +5,14 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from kilonova.virt.libvirt.errors import ignoring
+from kilonova.virt.libvirt.errors import ignore
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.binding import Domain, libvirt
 
-_SECONDS_TO_END: Final = 60
+_PIVOT_TIMEOUT: Final = 60
 
 
-def running(domain: Domain, target: str) -> bool:
+def is_running(domain: Domain, target: str) -> bool:
     """Return whether a block job is running on the disk."""
     return bool(domain.blockJobInfo(target, 0))
 
@@ -21,7 +21,7 @@ def wait_until_ready(domain: Domain, target: str) -> None:
     """Wait until a block copy has all data and mirrors the guest's writes. Raises OSError if it fails."""
 
     def ready() -> bool:
-        mirror = domains.xml(domain).find(f"devices/disk/target[@dev='{target}']/../mirror")
+        mirror = domains.read_xml(domain).find(f"devices/disk/target[@dev='{target}']/../mirror")
         if mirror is None:
             raise OSError("the copy of the disk failed; its destination may be full")
         return mirror.get("ready") == "yes"
@@ -31,17 +31,17 @@ def wait_until_ready(domain: Domain, target: str) -> None:
 
 def wait_until_ended(domain: Domain, target: str, seconds: float = math.inf) -> None:
     """Wait until the disk's block job has ended. Only the domain's XML shows whether it succeeded."""
-    domains.wait_until(lambda: not running(domain, target), seconds)
+    domains.wait_until(lambda: not is_running(domain, target), seconds)
 
 
 def pivot(domain: Domain, target: str) -> None:
     """Complete a ready block job, switching the guest to the copy."""
     domain.blockJobAbort(target, libvirt.VIR_DOMAIN_BLOCK_JOB_ABORT_PIVOT)
-    wait_until_ended(domain, target, _SECONDS_TO_END)
+    wait_until_ended(domain, target, _PIVOT_TIMEOUT)
 
 
 def cancel(domain: Domain, target: str) -> None:
     """Cancel the disk's block job, if any. The guest keeps its disk; a ready copy remains as a snapshot."""
-    with ignoring(libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_INVALID_ARG):  # the guest or the job has ended
-        if running(domain, target):
+    with ignore(libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_INVALID_ARG):  # the guest or the job has ended
+        if is_running(domain, target):
             domain.blockJobAbort(target, 0)

@@ -18,7 +18,7 @@ from typing import Any, Final
 from kilonova.bus.guest import Disk
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage.drives import Drive
-from kilonova.virt.libvirt.storage.shared_connections import Use
+from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 
 LOG = logging.getLogger(__name__)
 
@@ -27,64 +27,64 @@ _ADDRESS: Final = ("target_iqn", "target_wwn", "target_lun", "target_nqn", "nqn"
 """The connection fields that distinguish a migrated volume's old location from its new one."""
 
 
-def initiators(host: Hypervisor) -> dict[str, Any]:
+def get_connector_properties(host: Hypervisor) -> dict[str, Any]:
     """Return os-brick's connector properties, such as the host's iSCSI, Fibre Channel and NVMe names.
 
     Empty if os-brick is not installed or libvirt runs without root.
     """
     if host.tap_owner is not None or importlib.util.find_spec("os_brick") is None:
         return {}
-    with _library(host) as library:
+    with _use_os_brick(host) as library:
         multipath = host.settings.volume_use_multipath
         return dict(library.get_connector_properties(_ROOT_HELPER, host.settings.my_ip, multipath, True, host.name))
 
 
 def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
     """Log in to the volume's target and find its device. Raises OSError."""
-    use = _use(host, server, disk)
-    with _connector(host, disk) as connector, use.opening():
+    use = _get_reference(host, server, disk)
+    with _open_connector(host, disk) as connector, use.acquire():
         device = connector.connect_volume(dict(disk.connection_data))
-        use.notes.write_text(json.dumps(device, default=str))
+        use.details_file.write_text(json.dumps(device, default=str))
     return Drive("volume", device["path"], type="block")
 
 
 def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
     """Flush and remove the device, unless another guest uses it. Raises OSError."""
-    use = _use(host, server, disk)
-    with use.closing() as last:
+    use = _get_reference(host, server, disk)
+    with use.release() as last:
         if last:
-            with _connector(host, disk) as connector:
+            with _open_connector(host, disk) as connector:
                 # Without force a device may stay, and later show the volume of another project (CVE-2023-2088).
-                connector.disconnect_volume(_data(disk, use), _device(use), force=True)
+                connector.disconnect_volume(_get_connection_data(disk, use), _read_device_info(use), force=True)
 
 
 def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
     """Make the kernel reread the size of the volume's device. Raises OSError."""
-    with _connector(host, disk) as connector:
-        connector.extend_volume(_data(disk, _use(host, server, disk)))
+    with _open_connector(host, disk) as connector:
+        connector.extend_volume(_get_connection_data(disk, _get_reference(host, server, disk)))
 
 
-def _use(host: Hypervisor, server: str, disk: Disk) -> Use:
+def _get_reference(host: Hypervisor, server: str, disk: Disk) -> ConnectionReference:
     address = [disk.connection_type, disk.volume_id, *map(disk.connection_data.get, _ADDRESS)]
-    return Use.of(host, json.dumps(address), server, str(disk.volume_id))
+    return ConnectionReference.for_device(host, json.dumps(address), server, str(disk.volume_id))
 
 
-def _device(use: Use) -> dict[str, Any] | None:
+def _read_device_info(use: ConnectionReference) -> dict[str, Any] | None:
     """Return the stored result of os-brick's `connect_volume`, or None if that call did not finish."""
     try:
-        return dict(json.loads(use.notes.read_text()))
+        return dict(json.loads(use.details_file.read_text()))
     except (FileNotFoundError, ValueError):
         return None
 
 
-def _data(disk: Disk, use: Use) -> dict[str, Any]:
-    device = _device(use)
+def _get_connection_data(disk: Disk, use: ConnectionReference) -> dict[str, Any]:
+    device = _read_device_info(use)
     return disk.connection_data | ({"device_path": device["path"]} if device else {})
 
 
 @contextmanager
-def _connector(host: Hypervisor, disk: Disk) -> Iterator[Any]:
-    with _library(host) as library:
+def _open_connector(host: Hypervisor, disk: Disk) -> Iterator[Any]:
+    with _use_os_brick(host) as library:
         yield library.InitiatorConnector.factory(
             disk.connection_type,
             _ROOT_HELPER,
@@ -94,7 +94,7 @@ def _connector(host: Hypervisor, disk: Disk) -> Iterator[Any]:
 
 
 @contextmanager
-def _library(host: Hypervisor) -> Iterator[Any]:
+def _use_os_brick(host: Hypervisor) -> Iterator[Any]:
     """Yield os-brick's `connector` module, and convert its errors to OSError.
 
     Its error messages may contain target passwords, so users see only the error's class.

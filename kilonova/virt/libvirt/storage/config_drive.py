@@ -29,6 +29,6 @@ def write(path: Path, contents: Mapping[str, bytes]) -> None:
         else:
             content = by_name[name]
             iso.add_fp(io.BytesIO(content), len(content), f"{short[name]}.;1", rr_name=name.name, joliet_path=str(name))
-    with files.created(path) as partial:
+    with files.create_atomically(path) as partial:
         iso.write(str(partial))
     iso.close()

@@ -44,14 +44,14 @@ def prepare(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> lis
     ImageRefused, GuestAborted, OSError, and the errors of `Sources`.
     """
     drives = []
-    if root := _local_root(spec):
-        drives.append(_from_image(host, spec.image, root, directory.root_disk, spec.root_gb * GIB or None))
-        drives += _direct_boot(host, spec, spec.image, directory)
+    if root := _find_local_root(spec):
+        drives.append(_prepare_from_image(host, spec.image, root, directory.root_disk, spec.root_gb * GIB or None))
+        drives += _prepare_direct_boot(host, spec, spec.image, directory)
     return [
         *drives,
-        *_ephemeral(host, spec, directory),
-        *_swap(spec, directory),
-        *_config_drive(spec, directory),
+        *_prepare_ephemeral(host, spec, directory),
+        *_prepare_swap(spec, directory),
+        *_list_config_drive(spec, directory),
     ]
 
 
@@ -62,9 +62,9 @@ def write_config_drive(host: Hypervisor, spec: GuestSpec, drives: Sequence[Drive
             config_drive.write(Path(drive.source), host.sources.config_drive(spec))
 
 
-def file_name(spec: GuestSpec, disk: Disk) -> str:
+def get_file_name(spec: GuestSpec, disk: Disk) -> str:
     """Return the name of a local disk's file in the guest's directory."""
-    ephemeral = _ephemeral_disks(spec)
+    ephemeral = _list_ephemeral_disks(spec)
     if disk in ephemeral:
         return f"disk.eph{ephemeral.index(disk)}"
     return "disk.swap" if disk.source == "blank" else "disk"
@@ -72,36 +72,36 @@ def file_name(spec: GuestSpec, disk: Disk) -> str:
 
 def require_root(spec: GuestSpec, directory: GuestDirectory) -> None:
     """Raise GuestAborted if an existing guest's local root disk is missing. Recreating it would hide the loss."""
-    if _local_root(spec) and not directory.root_disk.exists():
+    if _find_local_root(spec) and not directory.root_disk.exists():
         raise GuestAborted(reason="the server's root disk is missing on its host; restore it, or rebuild the server")
 
 
 def prepare_rescue(host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory) -> list[Drive]:
     """Create the rescue disk and its boot files, and a config drive with the rescue password."""
     image_cache.fetch(host, image.id, limit=max(spec.root_gb, _RESCUE_GB) * GIB)
-    root = _from_image(host, image, Disk("image", image_id=image.id), directory.path / f"disk{_RESCUE}", None)
+    root = _prepare_from_image(host, image, Disk("image", image_id=image.id), directory.path / f"disk{_RESCUE}", None)
     drives = [
         replace(root, role="rescue"),
-        *_direct_boot(host, spec, image, directory, _RESCUE),
-        *_config_drive(spec, directory, _RESCUE),
+        *_prepare_direct_boot(host, spec, image, directory, _RESCUE),
+        *_list_config_drive(spec, directory, _RESCUE),
     ]
     write_config_drive(host, spec, drives)
     return drives
 
 
-def _local_root(spec: GuestSpec) -> Disk | None:
+def _find_local_root(spec: GuestSpec) -> Disk | None:
     root = next((disk for disk in spec.disks if disk.boot_index == 0), Disk("image", boot_index=0))
     return root if root.source == "image" and (root.image_id or spec.image.id) else None
 
 
-def _from_image(host: Hypervisor, image: Image, disk: Disk, path: Path, size: int | None) -> Drive:
+def _prepare_from_image(host: Hypervisor, image: Image, disk: Disk, path: Path, size: int | None) -> Drive:
     is_iso = image.properties.get("disk_format") == "iso"
     if not path.exists():
         image_cache.create_overlay(host, image.id or str(disk.image_id), path, None if is_iso else size)
     else:
-        backing_image = image_cache.image_below(path)
+        backing_image = image_cache.get_backing_image(path)
         if (
-            backing_image and not image_cache.path_of(host, backing_image).exists()
+            backing_image and not image_cache.get_path(host, backing_image).exists()
         ):  # the disk has come from another host
             image_cache.fetch(host, backing_image)
         if size and not is_iso:
@@ -109,7 +109,7 @@ def _from_image(host: Hypervisor, image: Image, disk: Disk, path: Path, size: in
     return Drive("root", str(path), _FORMAT, disk, device="cdrom" if is_iso else "disk", read_only=is_iso)
 
 
-def _direct_boot(
+def _prepare_direct_boot(
     host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory, suffix: str = ""
 ) -> Iterator[Drive]:
     for role, source in boot_images(image.properties).items():
@@ -118,19 +118,19 @@ def _direct_boot(
             cached = image_cache.fetch(host, source, limit=2 * GIB)
             if cached.stat().st_size > spec.memory_mb * MIB:  # QEMU would hold all of it in the host's memory
                 raise ImageRefused(why=f"its {role} is larger than the server's memory")
-            with files.created(path) as partial:
+            with files.create_atomically(path) as partial:
                 files.copy(cached, partial)
         yield Drive(role, str(path))
 
 
-def _ephemeral_disks(spec: GuestSpec) -> list[Disk]:
+def _list_ephemeral_disks(spec: GuestSpec) -> list[Disk]:
     blank = [disk for disk in spec.disks if disk.source == "blank" and disk.format != _SWAP and disk.size]
     return sorted(blank, key=lambda disk: disk.device or "")
 
 
-def _ephemeral(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
+def _prepare_ephemeral(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
     default_format = "ntfs" if spec.image.properties.get("os_type") == "windows" else "ext4"
-    for number, disk in enumerate(_ephemeral_disks(spec)):
+    for number, disk in enumerate(_list_ephemeral_disks(spec)):
         path, size = directory.path / f"disk.eph{number}", (disk.size or 0) * GIB
         if path.exists():
             _grow(path, size)
@@ -144,7 +144,7 @@ def _ephemeral(host: Hypervisor, spec: GuestSpec, directory: GuestDirectory) -> 
         yield Drive("ephemeral", str(path), _FORMAT, disk)
 
 
-def _swap(spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
+def _prepare_swap(spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
     path = directory.path / "disk.swap"
     disk = next((disk for disk in spec.disks if disk.source == "blank" and disk.format == _SWAP), None)
     if disk is None or not disk.size:
@@ -155,7 +155,7 @@ def _swap(spec: GuestSpec, directory: GuestDirectory) -> Iterator[Drive]:
     yield Drive("swap", str(path), _FORMAT, disk)
 
 
-def _config_drive(spec: GuestSpec, directory: GuestDirectory, suffix: str = "") -> Iterator[Drive]:
+def _list_config_drive(spec: GuestSpec, directory: GuestDirectory, suffix: str = "") -> Iterator[Drive]:
     if spec.config_drive:
         yield Drive("config", str(directory.path / f"disk.config{suffix}"), device="cdrom", read_only=True)
 
@@ -163,7 +163,7 @@ def _config_drive(spec: GuestSpec, directory: GuestDirectory, suffix: str = "") 
 def _format(path: Path, size: int, file_system: str, label: str) -> None:
     if file_system not in _FORMATTERS:
         raise GuestAborted(reason=f"the format of a blank disk is one of {', '.join(_FORMATTERS)}, not {file_system!r}")
-    with files.temporary(path, ".raw") as raw, files.created(path) as partial:
+    with files.temporary_path(path, ".raw") as raw, files.create_atomically(path) as partial:
         files.grow(raw, size)
         programs.run(*_FORMATTERS[file_system], label, raw)
         qemu_img.convert(raw, "raw", partial, _FORMAT)

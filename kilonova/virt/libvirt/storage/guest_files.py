@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from kilonova.disk_images.files import created
+from kilonova.disk_images.files import create_atomically
 from kilonova.virt.driver import Keep
 
 IMAGE_CACHE: Final = "_base"
@@ -70,7 +70,7 @@ class GuestDirectory:
         return self.path / "domain.xml"
 
     @property
-    def packed(self) -> Path:
+    def packed_marker(self) -> Path:
         """The path of a marker file that allows the destination of a resize to rename this directory."""
         return self.path / "packed"
 
@@ -85,15 +85,15 @@ class GuestDirectory:
         return self._read(_VERSION)
 
     @property
-    def data(self) -> tuple[str, ...]:
+    def data_files(self) -> tuple[str, ...]:
         """The names of the files to transfer when the guest migrates."""
         return tuple(sorted(path.name for name in _DATA for path in self.path.glob(name) if path.suffix != PARTIAL))
 
-    def migration_note(self, host: str) -> Path:
+    def get_migration_state_path(self, host: str) -> Path:
         """Return the path of a host's state file for the guest's latest live migration."""
         return self.path / f"migration.{host}.json"
 
-    def mark(self, version: str) -> None:
+    def set_version(self, version: str) -> None:
         """Write the label that says whether this directory is the original or the copy of a resize."""
         self._write(_VERSION, version)
 
@@ -103,7 +103,7 @@ class GuestDirectory:
         A directory with guest files but no owner was created by other software.
         """
         owner = self.owner
-        return owner == host or (owner is None and set(self.data) <= {self.tpm.name})
+        return owner == host or (owner is None and set(self.data_files) <= {self.tpm.name})
 
     def claim(self, host: str) -> None:
         """Create the directory if it is missing, and make the host its owner."""
@@ -111,12 +111,12 @@ class GuestDirectory:
         if self.owner != host:
             self._write(_OWNER, host)
 
-    def pass_on(self, host: str, to: str) -> None:
+    def transfer_ownership(self, host: str, to: str) -> None:
         """Transfer ownership of the directory to host `to`, if `host` owns it."""
         if self.owner == host:
             self._write(_OWNER, to)
 
-    def borrow(self, host: str) -> None:
+    def claim_tentatively(self, host: str) -> None:
         """Claim the directory, recording its previous owner if that is another host, as in an evacuation.
 
         `restore_owner` reverts the claim until `confirm_claim` is called.
@@ -125,18 +125,18 @@ class GuestDirectory:
             self._write(_LENDER, owner)
         self.claim(host)
 
-    def keep(self, host: str) -> None:
+    def confirm_claim(self, host: str) -> None:
         """Make the host's tentative claim of the directory permanent."""
         if self.owner == host:
             delete(self.path / _LENDER)
 
-    def give_back(self, host: str) -> None:
+    def restore_owner(self, host: str) -> None:
         """Give the directory back to its previous owner, if the host's claim is still tentative."""
         if self.owner == host and (lender := self._read(_LENDER)):
             self._write(_OWNER, lender)
             delete(self.path / _LENDER)
 
-    def files(self) -> set[Path]:
+    def list_files(self) -> set[Path]:
         """Return the paths in the directory, except the owner file."""
         return set(self.path.glob("*")) - {self.path / _OWNER}
 
@@ -145,7 +145,10 @@ class GuestDirectory:
         if keep != "nothing":
             self.delete_files(RESCUE_FILES, *_DELETED_TO_KEEP[keep])
             return
-        for path in (*self.files(), self.path):  # the owner goes last, so that an interrupted deletion is found again
+        for path in (
+            *self.list_files(),
+            self.path,
+        ):  # the owner goes last, so that an interrupted deletion is found again
             delete(path)
 
     def delete_files(self, *patterns: str) -> None:
@@ -161,7 +164,7 @@ class GuestDirectory:
             return None
 
     def _write(self, name: str, text: str) -> None:
-        with created(self.path / name) as partial:
+        with create_atomically(self.path / name) as partial:
             partial.write_text(text + "\n")
 
 

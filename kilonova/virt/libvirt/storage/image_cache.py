@@ -24,11 +24,11 @@ LOG = logging.getLogger(__name__)
 
 _ID: Final = re.compile(r"[\w-]{1,64}", re.ASCII)
 _QCOW2_MAGIC: Final = b"QFI\xfb"
-_SCARCE: Final = 0.05  # with a smaller part of the disk free, unused images are not kept
-_LEAST_AGE: Final = 600  # seconds; an image that was just fetched has no overlay yet
+_LOW_SPACE_RATIO: Final = 0.05  # with a smaller part of the disk free, unused images are not kept
+_MIN_AGE: Final = 600  # seconds; an image that was just fetched has no overlay yet
 
 
-def path_of(host: Hypervisor, image: str) -> Path:
+def get_path(host: Hypervisor, image: str) -> Path:
     """Return the path of an image in the cache.
 
     Raises ImageRefused if `image` is not a plain id, for example a path that a user has put in `kernel_id`.
@@ -43,14 +43,14 @@ def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
 
     Raises ImageRefused, OSError, and the errors of `Sources.image`.
     """
-    path = path_of(host, image)
+    path = get_path(host, image)
     with suppress(OSError):
-        if not path.exists() and _space_is_scarce(host):
+        if not path.exists() and _is_space_low(host):
             remove_unused(host)
     with files.locked(path):
         if not path.exists():
             image_cache_records.add(host, image)
-            with files.created(path) as partial:
+            with files.create_atomically(path) as partial:
                 download.to_raw(host.sources.image(image), partial, limit=limit)
         checks.check_fits(path.stat().st_size, limit)
         _mark_used(path)
@@ -60,11 +60,11 @@ def fetch(host: Hypervisor, image: str, limit: int | None = None) -> Path:
 def create_overlay(host: Hypervisor, image: str, path: Path, size: int | None) -> None:
     """Create a qcow2 disk backed by a cached image. size: in bytes; None for the image's size."""
     fetch(host, image, size)
-    with files.created(path) as partial:  # the relative name stays right when the disk moves to another host
+    with files.create_atomically(path) as partial:  # the relative name stays right when the disk moves to another host
         qemu_img.create(partial, "qcow2", size, backing=f"../{IMAGE_CACHE}/{image}")
 
 
-def image_below(disk: Path) -> str | None:
+def get_backing_image(disk: Path) -> str | None:
     """Return the id of a local disk's backing image, or None if it has none."""
     backing = qemu_img.info(disk, "qcow2").backing_file
     return Path(backing).name if backing else None
@@ -75,17 +75,19 @@ def cache_image(host: Hypervisor, image: str) -> None:
     fetch(host, image)
 
 
-def cached_images(host: Hypervisor) -> list[str]:
+def list_cached_images(host: Hypervisor) -> list[str]:
     """List the ids of the images in the host's cache."""
-    return [name for name in image_cache_records.names(host) if _ID.fullmatch(name) and path_of(host, name).exists()]
+    return [
+        name for name in image_cache_records.list_names(host) if _ID.fullmatch(name) and get_path(host, name).exists()
+    ]
 
 
-def keep_clean(host: Hypervisor, closed: threading.Event) -> None:
+def run_cleanup_loop(host: Hypervisor, closed: threading.Event) -> None:
     """Delete interrupted downloads, then periodically delete unused images until `closed` is set."""
-    for image in filter(_ID.fullmatch, image_cache_records.names(host)):
+    for image in filter(_ID.fullmatch, image_cache_records.list_names(host)):
         _delete_partial_files(host, image)
     interval = host.settings.image_cache_interval
-    while interval >= 0 and not closed.wait(interval or _LEAST_AGE):
+    while interval >= 0 and not closed.wait(interval or _MIN_AGE):
         try:
             remove_unused(host)
         except OSError as error:
@@ -93,7 +95,7 @@ def keep_clean(host: Hypervisor, closed: threading.Event) -> None:
 
 
 def _delete_partial_files(host: Hypervisor, image: str) -> None:
-    path = path_of(host, image)
+    path = get_path(host, image)
     if path.exists() and not any(path.parent.glob(f"{image}.*")):
         return
     with files.locked(path):  # waits for a download under way
@@ -106,12 +108,12 @@ def _delete_partial_files(host: Hypervisor, image: str) -> None:
 
 def remove_unused(host: Hypervisor) -> None:
     """Delete the images that no disk has used for the configured time. Deletes none if a disk cannot be read."""
-    if not (host.settings.remove_unused_base_images and (cached := cached_images(host))):
+    if not (host.settings.remove_unused_base_images and (cached := list_cached_images(host))):
         return
-    used = {image_below(disk) for disk in host.instances_path.glob("*/disk*") if _is_qcow2_disk(disk)}
-    age = max(0 if _space_is_scarce(host) else host.settings.remove_unused_original_minimum_age_seconds, _LEAST_AGE)
+    used = {get_backing_image(disk) for disk in host.instances_path.glob("*/disk*") if _is_qcow2_disk(disk)}
+    age = max(0 if _is_space_low(host) else host.settings.remove_unused_original_minimum_age_seconds, _MIN_AGE)
     for image in cached:
-        path = path_of(host, image)
+        path = get_path(host, image)
         with files.locked(path), suppress(FileNotFoundError):
             now = path.parent.stat().st_mtime  # the lock has just set it, by the clock of a shared file system
             if image in used:
@@ -130,10 +132,10 @@ def _is_qcow2_disk(path: Path) -> bool:
         return file.read(len(_QCOW2_MAGIC)) == _QCOW2_MAGIC
 
 
-def _space_is_scarce(host: Hypervisor) -> bool:
+def _is_space_low(host: Hypervisor) -> bool:
     """Return whether the disk is nearly full. No quota limits the cache, so it must then yield space to guests."""
     disk = shutil.disk_usage(host.instances_path)
-    return disk.free < _SCARCE * disk.total
+    return disk.free < _LOW_SPACE_RATIO * disk.total
 
 
 def _mark_used(path: Path) -> None:

@@ -18,20 +18,20 @@ _IMAGE_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.I
 
 def add(host: Hypervisor, name: str) -> None:
     """Record that Kilonova owns a cache file. Call this before creating the file."""
-    _touch(_files(host) / name)
+    _touch(_get_records_dir(host) / name)
 
 
 def remove(host: Hypervisor, name: str) -> None:
     """Delete the record of a cache file. Call this after deleting the file."""
-    (_files(host) / name).unlink(missing_ok=True)
+    (_get_records_dir(host) / name).unlink(missing_ok=True)
 
 
-def names(host: Hypervisor) -> list[str]:
+def list_names(host: Hypervisor) -> list[str]:
     """Return the names of the recorded files. Some may not exist."""
-    return sorted(path.name for path in _files(host).glob("*"))
+    return sorted(path.name for path in _get_records_dir(host).glob("*"))
 
 
-def add_earlier_files(host: Hypervisor) -> None:
+def add_legacy_files(host: Hypervisor) -> None:
     """Record the cache files of earlier releases, which wrote no records. Runs once per host.
 
     Those releases named each file by its image id. Nova never does: it uses a hash, `ephemeral_…` and `swap_…`.
@@ -44,7 +44,7 @@ def add_earlier_files(host: Hypervisor) -> None:
         _touch(done)
 
 
-def _files(host: Hypervisor) -> Path:
+def _get_records_dir(host: Hypervisor) -> Path:
     return host.instances_path / CACHE_RECORDS / "files"
 
 

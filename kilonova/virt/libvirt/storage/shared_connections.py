@@ -15,31 +15,31 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kilonova.disk_images import files
-from kilonova.virt.libvirt.host.hypervisor import Hypervisor, run_here
+from kilonova.virt.libvirt.host.hypervisor import Hypervisor, run_locally
 from kilonova.virt.libvirt.storage import guest_files
 
 
 @dataclass(frozen=True, slots=True)
-class Use:
+class ConnectionReference:
     """A reference to a shared host connection, held for one volume or share of one guest."""
 
     marker: Path
 
     @classmethod
-    def of(cls, host: Hypervisor, address: str, server: str, device: str) -> Use:
+    def for_device(cls, host: Hypervisor, address: str, server: str, device: str) -> ConnectionReference:
         """Return the reference for a guest's volume or share, without recording it.
 
         address: any text that is equal for all users of the connection. device: the id of the volume or share.
         """
-        return cls(_directory(host) / _name(address) / f"{server}.{device}")
+        return cls(_get_directory(host) / _hash_address(address) / f"{server}.{device}")
 
     @property
-    def notes(self) -> Path:
+    def details_file(self) -> Path:
         """The path of a file with the data needed to close the connection. It is deleted with the last reference."""
         return self.marker.with_name("notes")
 
     @contextmanager
-    def opening(self) -> Iterator[None]:
+    def acquire(self) -> Iterator[None]:
         """Record the reference, and lock the connection while the block opens it."""
         with files.locked(self.marker.parent):
             self.marker.parent.mkdir(mode=0o700, exist_ok=True)
@@ -47,7 +47,7 @@ class Use:
             yield
 
     @contextmanager
-    def closing(self) -> Iterator[bool]:
+    def release(self) -> Iterator[bool]:
         """Lock the connection and yield whether this is its last reference. Drop the reference on success."""
         with files.locked(self.marker.parent):
             last = list(self.marker.parent.glob("*.*")) == [self.marker]
@@ -55,44 +55,44 @@ class Use:
             guest_files.delete(self.marker.parent if last else self.marker)
 
 
-def uses(host: Hypervisor, server: str, device: str) -> list[Use]:
+def list_references(host: Hypervisor, server: str, device: str) -> list[ConnectionReference]:
     """List a guest's recorded references. device: a glob pattern for volume or share ids."""
-    return [Use(marker) for marker in _directory(host).glob(f"*/{server}.{device}")]
+    return [ConnectionReference(marker) for marker in _get_directory(host).glob(f"*/{server}.{device}")]
 
 
-def mount_point(host: Hypervisor, export: str) -> Path:
+def get_mount_point(host: Hypervisor, export: str) -> Path:
     """Return an export's mount point. It is equal on hosts with equal settings, as live migration requires."""
-    return Path(host.settings.nfs_mount_point_base or host.instances_path.parent / "mnt") / _name(export)
+    return Path(host.settings.nfs_mount_point_base or host.instances_path.parent / "mnt") / _hash_address(export)
 
 
-def mount(host: Hypervisor, reference: Use, export: str, *options: str) -> Path:
+def mount(host: Hypervisor, reference: ConnectionReference, export: str, *options: str) -> Path:
     """Mount an export unless it is mounted. options: arguments of `mount`. Raises OSError and SubprocessError."""
-    point = mount_point(host, export)
+    point = get_mount_point(host, export)
     try:
-        with reference.opening():
-            reference.notes.write_text(str(point))
+        with reference.acquire():
+            reference.details_file.write_text(str(point))
             if not os.path.ismount(point):
                 point.mkdir(parents=True, exist_ok=True)
-                run_here(["mount", *options, "--source", export, "--target", str(point)])
+                run_locally(["mount", *options, "--source", export, "--target", str(point)])
     except Exception:
         unmount(reference)
         raise
     return point
 
 
-def unmount(reference: Use) -> None:
+def unmount(reference: ConnectionReference) -> None:
     """Drop a reference to an export, and unmount it if that was the last. Raises OSError or SubprocessError."""
-    with reference.closing() as last:
-        if last and reference.notes.exists() and (point := reference.notes.read_text()):
+    with reference.release() as last:
+        if last and reference.details_file.exists() and (point := reference.details_file.read_text()):
             if os.path.ismount(point):
-                run_here(["umount", point])
+                run_locally(["umount", point])
             if os.path.isdir(point):
                 os.rmdir(point)
 
 
-def _directory(host: Hypervisor) -> Path:
+def _get_directory(host: Hypervisor) -> Path:
     return host.instances_path / "_connections" / host.name
 
 
-def _name(address: str) -> str:
+def _hash_address(address: str) -> str:
     return hashlib.sha256(address.encode()).hexdigest()

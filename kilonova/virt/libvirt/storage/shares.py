@@ -14,17 +14,17 @@ from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import shared_connections
-from kilonova.virt.libvirt.storage.shared_connections import Use
+from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 
 
-def mount_point(host: Hypervisor, share: Share) -> Path:
+def get_mount_point(host: Hypervisor, share: Share) -> Path:
     """Return the directory that virtiofsd serves to the guest."""
-    return shared_connections.mount_point(host, share.export)
+    return shared_connections.get_mount_point(host, share.export)
 
 
 def mount(host: Hypervisor, server: str, share: Share) -> None:
     """Mount an NFS or CephFS share on the host for a guest. Raises ShareFailed."""
-    with _reported(host, share, "mounted"), tempfile.NamedTemporaryFile(buffering=0) as secret:
+    with _translate_errors(host, share, "mounted"), tempfile.NamedTemporaryFile(buffering=0) as secret:
         if share.protocol == "CEPHFS":
             secret.write((share.key or "").encode())  # every user of the host can read a command line
             kind, type_options = (
@@ -34,7 +34,7 @@ def mount(host: Hypervisor, server: str, share: Share) -> None:
         else:
             kind, type_options = "nfs", [host.settings.nfs_mount_options or ""]
         options = ",".join(filter(None, [*type_options, "nosuid", "nodev"]))  # guests write these files
-        shared_connections.mount(host, _use(host, server, share), share.export, "-t", kind, "-o", options)
+        shared_connections.mount(host, _get_reference(host, server, share), share.export, "-t", kind, "-o", options)
 
 
 def unmount(host: Hypervisor, server: str, share: Share) -> None:
@@ -45,23 +45,23 @@ def unmount(host: Hypervisor, server: str, share: Share) -> None:
     domain = domains.find(host, server)
     if domain is not None and domain.isActive():
         raise GuestUnharmed(reason="a share can only be taken from a guest that is off")
-    with _reported(host, share, "unmounted"):
-        shared_connections.unmount(_use(host, server, share))
+    with _translate_errors(host, share, "unmounted"):
+        shared_connections.unmount(_get_reference(host, server, share))
 
 
 def unmount_all(host: Hypervisor, server: str) -> None:
     """Unmount the shares of a guest that is being removed."""
-    for reference in shared_connections.uses(host, server, "share-*"):
+    for reference in shared_connections.list_references(host, server, "share-*"):
         shared_connections.unmount(reference)
 
 
-def _use(host: Hypervisor, server: str, share: Share) -> Use:
-    return Use.of(host, share.export, server, f"share-{share.id}")
+def _get_reference(host: Hypervisor, server: str, share: Share) -> ConnectionReference:
+    return ConnectionReference.for_device(host, share.export, server, f"share-{share.id}")
 
 
 @contextmanager
-def _reported(host: Hypervisor, share: Share, done: str) -> Iterator[None]:
+def _translate_errors(host: Hypervisor, share: Share, done: str) -> Iterator[None]:
     try:
         yield
     except (OSError, subprocess.SubprocessError) as error:
-        raise ShareFailed(share=share.id, done=done, host=host.name, reason=errors.reason(error)) from error
+        raise ShareFailed(share=share.id, done=done, host=host.name, reason=errors.format_reason(error)) from error

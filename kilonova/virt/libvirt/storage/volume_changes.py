@@ -15,7 +15,7 @@ from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import block_jobs, volumes
-from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, changing
+from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, open_attached_volume
 from kilonova.virt.libvirt.storage.drives import Drive
 
 LOG = logging.getLogger(__name__)
@@ -23,30 +23,30 @@ LOG = logging.getLogger(__name__)
 
 def grow(host: Hypervisor, server: str, disk: Disk) -> None:
     """Rescan an extended volume on the host, and notify the guest of its new size."""
-    with changing(host, server, disk.volume_id) as volume:
+    with open_attached_volume(host, server, disk.volume_id) as volume:
         volumes.rescan(host, server, disk if disk.connection else volume.disk)
         if volume.domain.isActive():
             _resize(volume, disk)
-        volume.note(replace(volume.disk, size=disk.size))
+        volume.update_record(replace(volume.disk, size=disk.size))
 
 
 def swap(host: Hypervisor, server: str, old: Disk, new: Disk) -> None:
     """Copy an attached volume to a new volume, switch the guest over, and disconnect the old volume."""
-    with changing(host, server, old.volume_id) as volume:
-        volume.refuse_if_suspended()
+    with open_attached_volume(host, server, old.volume_id) as volume:
+        volume.check_not_suspended()
         drive = volumes.connect(host, server, new)
         try:
             if volume.source != drive.source:
                 (_mirror if volume.domain.isActive() else _copy)(volume, drive)
         except (libvirt.libvirtError, OSError, GuestUnharmed) as error:
-            if errors.connection_lost(error):
+            if errors.is_connection_lost(error):
                 raise
             block_jobs.cancel(volume.domain, volume.target)
             if volume.source != drive.source:
                 volumes.disconnect(host, server, new)
                 raise
     try:
-        with errors.translated(server):
+        with errors.translate(server):
             volume.redefine(drive)
             volumes.disconnect(host, server, old)
     except GuestFailed as error:  # a reported failure would have the volume service delete the data in use
@@ -65,7 +65,7 @@ def _mirror(volume: AttachedVolume, drive: Drive) -> None:
     domain, target = volume.domain, volume.target
     block_jobs.cancel(domain, target)  # started by an agent that was killed
     flags = libvirt.VIR_DOMAIN_BLOCK_COPY_REUSE_EXT | libvirt.VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
-    domain.blockCopy(target, volume.xml_of(drive), flags=flags)
+    domain.blockCopy(target, volume.build_xml(drive), flags=flags)
     block_jobs.wait_until_ready(domain, target)
     block_jobs.pivot(domain, target)
     if volume.source != drive.source:

@@ -13,7 +13,7 @@ from kilonova.virt.libvirt.guest import domains, guest_agent
 from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import block_jobs
-from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, changing
+from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, open_attached_volume
 from kilonova.virt.libvirt.storage.drives import Drive
 
 _Chain = dict[Path, str]
@@ -22,20 +22,20 @@ _Chain = dict[Path, str]
 
 def take_snapshot(host: Hypervisor, server: str, volume: str, file: str) -> None:
     """Make `file` the volume's active qcow2 overlay, creating it if necessary. Idempotent."""
-    with changing(host, server, volume) as attached:
-        top, new = _top(attached), _beside(attached, file)
+    with open_attached_volume(host, server, volume) as attached:
+        top, new = _get_active_file(attached), _get_sibling_path(attached, file)
         if new != top:
             if not new.exists():
-                with files.created(new) as partial:
+                with files.create_atomically(new) as partial:
                     size = qemu_img.info(top, attached.format).virtual_size
                     qemu_img.run(
                         "create", "-qu", "-f", "qcow2", "-b", top.name, "-F", attached.format, partial, str(size)
                     )
-            if list(_chain(new, "qcow2"))[1:2] != [top]:
+            if list(_read_chain(new, "qcow2"))[1:2] != [top]:
                 raise GuestUnharmed(reason=f"{file} is no overlay on the file that the guest writes to")
             if attached.domain.isActive():
-                _switch(attached, new)
-        _writes_to(attached, new, "qcow2")
+                _switch_to_overlay(attached, new)
+        _set_active_file(attached, new, "qcow2")
 
 
 def merge_snapshot(host: Hypervisor, server: str, volume: str, file: str | None, into: str | None) -> None:
@@ -43,23 +43,23 @@ def merge_snapshot(host: Hypervisor, server: str, volume: str, file: str | None,
 
     If only one of `file` and `into` is given, it names the file that remains as the active file's backing file.
     """
-    with changing(host, server, volume) as attached:
+    with open_attached_volume(host, server, volume) as attached:
         block_jobs.cancel(attached.domain, attached.target)  # started by an agent that was killed
-        chain, name = _chain(_top(attached), attached.format), into or file
-        base = _beside(attached, name) if name else None
+        chain, name = _read_chain(_get_active_file(attached), attached.format), into or file
+        base = _get_sibling_path(attached, name) if name else None
         if base is not None and base not in chain:
             raise GuestUnharmed(reason=f"{name} is no file of volume {volume}")
         if base is not None and file and into:
-            _commit(attached, chain, _beside(attached, file), base)
+            _commit(attached, chain, _get_sibling_path(attached, file), base)
         else:
             _pull(attached, chain, base)
-        _writes_to(attached, _top(attached), attached.format)
+        _set_active_file(attached, _get_active_file(attached), attached.format)
 
 
-def _switch(volume: AttachedVolume, new: Path) -> None:
+def _switch_to_overlay(volume: AttachedVolume, new: Path) -> None:
     snapshot = ET.Element("domainsnapshot")
     disks, own_target = ET.SubElement(snapshot, "disks"), volume.target
-    for target in domains.xml(volume.domain).iterfind("devices/disk/target"):
+    for target in domains.read_xml(volume.domain).iterfind("devices/disk/target"):
         name = target.attrib["dev"]
         disk = ET.SubElement(disks, "disk", name=name, snapshot="external" if name == own_target else "no")
         if name == own_target:
@@ -67,7 +67,7 @@ def _switch(volume: AttachedVolume, new: Path) -> None:
             ET.SubElement(disk, "source", file=str(new))
     flags = libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_DISK_ONLY | libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_NO_METADATA
     flags |= libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_REUSE_EXT
-    with guest_agent.frozen(volume.domain):
+    with guest_agent.freeze_file_systems(volume.domain):
         volume.domain.snapshotCreateXML(ET.tostring(snapshot, encoding="unicode"), flags)
 
 
@@ -84,7 +84,7 @@ def _commit(volume: AttachedVolume, chain: _Chain, file: Path, base: Path) -> No
         if position:
             qemu_img.run("rebase", "-u", "-f", "qcow2", "-b", base.name, "-F", chain[base], order[position - 1])
         else:
-            _writes_to(volume, base, chain[base])
+            _set_active_file(volume, base, chain[base])
     elif position:
         domain.blockCommit(target, str(base), str(file), 0, libvirt.VIR_DOMAIN_BLOCK_COMMIT_RELATIVE)
         block_jobs.wait_until_ended(domain, target)
@@ -113,11 +113,11 @@ def _pull(volume: AttachedVolume, chain: _Chain, base: Path | None) -> None:
 
 def _check_gone(volume: AttachedVolume, file: Path) -> None:
     """Raise GuestUnharmed if the file is still in the chain: Cinder deletes it after a successful merge."""
-    if file in _chain(_top(volume), volume.format):
+    if file in _read_chain(_get_active_file(volume), volume.format):
         raise GuestUnharmed(reason=f"QEMU could not merge {file.name}")
 
 
-def _chain(path: Path, format: str) -> _Chain:
+def _read_chain(path: Path, format: str) -> _Chain:
     chain = {path: format}
     while (info := qemu_img.info(path, format)).backing_file:
         below, format = path.parent / info.backing_file, info.backing_format or "raw"
@@ -127,21 +127,21 @@ def _chain(path: Path, format: str) -> _Chain:
     return chain
 
 
-def _top(volume: AttachedVolume) -> Path:
-    volume.refuse_if_suspended()
+def _get_active_file(volume: AttachedVolume) -> Path:
+    volume.check_not_suspended()
     path = Path(volume.source)
     if not (path.is_absolute() and path.is_file()):
         raise GuestUnharmed(reason=f"volume {volume.disk.volume_id} is not a file")
     return path
 
 
-def _beside(volume: AttachedVolume, name: str) -> Path:
+def _get_sibling_path(volume: AttachedVolume, name: str) -> Path:
     if "/" in name or name.startswith("."):
         raise GuestUnharmed(reason=f"{name!r} is not the name of a file beside the volume")
-    return _top(volume).with_name(name)
+    return _get_active_file(volume).with_name(name)
 
 
-def _writes_to(volume: AttachedVolume, path: Path, format: str) -> None:
+def _set_active_file(volume: AttachedVolume, path: Path, format: str) -> None:
     data = volume.disk.connection_data | {"name": path.name, "device_path": str(path), "format": format}
     disk = replace(volume.disk, connection=(volume.disk.connection or {}) | {"data": data})
     volume.redefine(Drive("volume", str(path), format, disk))

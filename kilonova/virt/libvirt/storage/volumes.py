@@ -14,10 +14,10 @@ from kilonova.bus.guest import Disk
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import brick, shared_connections
 from kilonova.virt.libvirt.storage.drives import Drive
-from kilonova.virt.libvirt.storage.shared_connections import Use
+from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 
 
-def _nothing(host: Hypervisor, server: str, disk: Disk) -> None:
+def _noop(host: Hypervisor, server: str, disk: Disk) -> None:
     """Do nothing, for volume types that need no state on the host."""
 
 
@@ -26,14 +26,14 @@ class _Transport:
     """The idempotent connect, disconnect and rescan functions of one volume type."""
 
     connect: Callable[[Hypervisor, str, Disk], Drive]
-    disconnect: Callable[[Hypervisor, str, Disk], None] = _nothing
-    rescan: Callable[[Hypervisor, str, Disk], None] = _nothing
+    disconnect: Callable[[Hypervisor, str, Disk], None] = _noop
+    rescan: Callable[[Hypervisor, str, Disk], None] = _noop
 
 
-def connector(host: Hypervisor) -> dict[str, Any]:
+def get_connector(host: Hypervisor) -> dict[str, Any]:
     """Return the host's volume connector properties for Cinder."""
     base = {"host": host.name, "ip": host.settings.my_ip, "platform": platform.machine(), "os_type": sys.platform}
-    return base | {"multipath": False} | brick.initiators(host)
+    return base | {"multipath": False} | brick.get_connector_properties(host)
 
 
 def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
@@ -43,7 +43,7 @@ def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
     if disk.connection_data.get("encrypted"):
         raise OSError(f"volume {disk.volume_id} is encrypted, which this driver does not support")
     return replace(
-        _transport(disk).connect(host, server, disk),
+        _get_transport(disk).connect(host, server, disk),
         disk=disk,
         read_only=disk.connection_data.get("access_mode") == "ro",
         shareable=bool(disk.connection.get("multiattach")),
@@ -53,20 +53,20 @@ def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
 def disconnect(host: Hypervisor, server: str, disk: Disk) -> None:
     """End a guest's use of a volume. The host stays connected while other guests need it."""
     if disk.connection:
-        _transport(disk).disconnect(host, server, disk)
+        _get_transport(disk).disconnect(host, server, disk)
 
 
 def rescan(host: Hypervisor, server: str, disk: Disk) -> None:
     """Make the host detect the new size of an extended volume."""
-    _transport(disk).rescan(host, server, disk)
+    _get_transport(disk).rescan(host, server, disk)
 
 
-def _local(host: Hypervisor, server: str, disk: Disk) -> Drive:
+def _connect_local(host: Hypervisor, server: str, disk: Disk) -> Drive:
     path = Path(disk.connection_data["device_path"])
-    return Drive("volume", str(path), _format(disk), type="block" if path.is_block_device() else "file")
+    return Drive("volume", str(path), _get_format(disk), type="block" if path.is_block_device() else "file")
 
 
-def _rbd(host: Hypervisor, server: str, disk: Disk) -> Drive:
+def _connect_rbd(host: Hypervisor, server: str, disk: Disk) -> Drive:
     """Describe an RBD volume, to which QEMU connects directly. The operator stores its key as a libvirt secret."""
     data, auth = disk.connection_data, None
     secret = data.get("secret_uuid") or host.settings.rbd_secret_uuid
@@ -82,30 +82,34 @@ def _rbd(host: Hypervisor, server: str, disk: Disk) -> Drive:
 def _mount_nfs(host: Hypervisor, server: str, disk: Disk) -> Drive:
     data, configured = disk.connection_data, host.settings.nfs_mount_options
     options = [*(("-o", configured) if configured else ()), *shlex.split(data.get("options") or "")]
-    point = shared_connections.mount(host, _nfs_use(host, server, disk), data["export"], "-t", "nfs", *options)
-    return Drive("volume", str(point / data["name"]), _format(disk))
+    point = shared_connections.mount(
+        host, _get_nfs_reference(host, server, disk), data["export"], "-t", "nfs", *options
+    )
+    return Drive("volume", str(point / data["name"]), _get_format(disk))
 
 
 def _unmount_nfs(host: Hypervisor, server: str, disk: Disk) -> None:
-    shared_connections.unmount(_nfs_use(host, server, disk))
+    shared_connections.unmount(_get_nfs_reference(host, server, disk))
 
 
-def _nfs_use(host: Hypervisor, server: str, disk: Disk) -> Use:
+def _get_nfs_reference(host: Hypervisor, server: str, disk: Disk) -> ConnectionReference:
     data = disk.connection_data
-    return Use.of(host, data["export"], server, data["name"].partition(".")[0])  # a snapshot adds a suffix to the name
+    return ConnectionReference.for_device(
+        host, data["export"], server, data["name"].partition(".")[0]
+    )  # a snapshot adds a suffix to the name
 
 
-def _format(disk: Disk) -> str:
+def _get_format(disk: Disk) -> str:
     return "qcow2" if disk.connection_data.get("format") == "qcow2" else "raw"
 
 
 _TRANSPORTS: Final = {
-    "local": _Transport(_local),
-    "rbd": _Transport(_rbd),
+    "local": _Transport(_connect_local),
+    "rbd": _Transport(_connect_rbd),
     "nfs": _Transport(_mount_nfs, _unmount_nfs),
 }
 _OS_BRICK: Final = _Transport(brick.connect, brick.disconnect, brick.rescan)
 
 
-def _transport(disk: Disk) -> _Transport:
+def _get_transport(disk: Disk) -> _Transport:
     return _TRANSPORTS.get(disk.connection_type, _OS_BRICK)

@@ -81,7 +81,7 @@ def test_everything_is_there_afterwards_with_generations_types_owners_and_times(
     assert store.used(here["numa"].uuid) == {"CUSTOM_SLOT": 1}
     with store.database.read() as connection:
         stock = {row.class_id: row for row in connection.execute(sa.select(schema.inventories))}
-        capacity = stock[store.snapshots.current().names.class_ids["VCPU"]].capacity
+        capacity = stock[store.snapshots.get_current().names.class_ids["VCPU"]].capacity
         (owner,) = connection.execute(sa.select(schema.consumers).where(schema.consumers.c.uuid == consumer)).all()
         kind = connection.execute(sa.select(schema.consumer_types.c.name)).scalar_one()
     assert capacity == 12  # (9 - 1) * 1.5
@@ -115,7 +115,7 @@ def test_a_second_import_brings_what_changed_and_removes_what_has_gone(store: St
     assert store.used(here["new"].uuid) == {"VCPU": 1}
     assert rows(store, schema.consumers, "uuid") == [(stays,)]
     assert rows(store, schema.provider_aggregates, "aggregate") == []
-    assert "CUSTOM_RED" not in store.snapshots.current().names.trait_ids
+    assert "CUSTOM_RED" not in store.snapshots.get_current().names.trait_ids
     store.assert_consistent()
 
 

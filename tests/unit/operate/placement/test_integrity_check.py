@@ -42,7 +42,7 @@ def host(store: Store) -> str:
     """A provider of whose 8 VCPU 3 are held."""
     made = store.provider("host", VCPU=8, MEMORY_MB=64)
     store.claim(ids.new_uuid(), {made: {"VCPU": 3}})
-    store.snapshots.current()
+    store.snapshots.get_current()
     return made
 
 
@@ -87,7 +87,7 @@ def test_allocations_without_an_inventory_get_one_without_room_so_that_they_can_
 ) -> None:
     consumer = ids.new_uuid()
     store.claim(consumer, {host: {"MEMORY_MB": 16}})
-    names = store.snapshots.current().names
+    names = store.snapshots.get_current().names
     where = sa.and_(
         of_provider(store, schema.inventories, host), schema.inventories.c.class_id == names.class_ids["MEMORY_MB"]
     )
@@ -137,7 +137,7 @@ def test_a_wrong_root_becomes_the_topmost_ancestor(store: Store, host: str, root
     assert mend(store) == [True]
     assert found(store) == []
     with store.database.read() as connection:
-        assert {row.root_uuid for row in providers.tree_of(connection, host)} == {host}
+        assert {row.root_uuid for row in providers.list_tree(connection, host)} == {host}
 
 
 def test_a_loop_is_said_and_left(store: Store) -> None:

@@ -13,8 +13,8 @@ import pytest
 from kilonova.placement.api import candidate_view
 from kilonova.placement.candidates import packing, search, snapshot_update
 from kilonova.placement.candidates.request import Candidates, Query, RequestGroup
-from kilonova.placement.candidates.snapshot import ProviderRecord, Snapshot
-from kilonova.placement.store.names import Names
+from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot
+from kilonova.placement.store.names import NameTables
 from tests.unit.placement.candidates import reference
 from tests.unit.placement.candidates.worlds import NOW, SHARES
 
@@ -121,12 +121,12 @@ ENDLESS = {
 }
 
 
-def _names() -> Names:
+def _names() -> NameTables:
     classes = {n: f"CUSTOM_{n}" for n in range(1, 20)}
-    return Names({}, classes, {}, {}, {5: "CUSTOM_T", SHARES: "CUSTOM_SHARES"}, {}, {})
+    return NameTables({}, classes, {}, {}, {5: "CUSTOM_T", SHARES: "CUSTOM_SHARES"}, {}, {})
 
 
-def _checked(snapshot: Snapshot, api: list[ProviderRecord], query: Query, answers: Candidates) -> int:
+def _checked(snapshot: ProviderSnapshot, api: list[ProviderRecord], query: Query, answers: Candidates) -> int:
     """How many answers there are, after some of them were checked by the rules."""
     every = [tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows]  # type: ignore[union-attr]
     assert len(set(every)) == len(every)
@@ -184,7 +184,7 @@ def test_the_longest_answers_are_written_in_bounded_memory(name: str, write: str
         (candidate_view.encode if write == "encoded" else _as_before)(answers, snapshot, _names())
 
 
-def _as_before(answers: Candidates, snapshot: Snapshot, names: Names) -> bytes:
+def _as_before(answers: Candidates, snapshot: ProviderSnapshot, names: NameTables) -> bytes:
     return candidate_view.encode_before_1_34(
         answers, snapshot, names, nested=True, by_provider=True, traits=True, all_classes=True
     )

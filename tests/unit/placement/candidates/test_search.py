@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kilonova.placement.candidates import join, problem, search, snapshot_update
 from kilonova.placement.candidates.request import Candidates, Query, RequestGroup
-from kilonova.placement.candidates.snapshot import ProviderRecord, Snapshot
+from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot
 from tests.unit.placement.candidates import reference
 from tests.unit.placement.candidates.worlds import NOW, SHARES, queries, worlds
 
@@ -21,7 +21,7 @@ both_ways = pytest.mark.parametrize("small", [0, join.MAX_COMBINATIONS], ids=["s
 fuzz = settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 
 
-def _uuids(snapshot: Snapshot, answers: Candidates) -> list[tuple[str, ...]]:
+def _uuids(snapshot: ProviderSnapshot, answers: Candidates) -> list[tuple[str, ...]]:
     return [tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows]  # type: ignore[union-attr]
 
 

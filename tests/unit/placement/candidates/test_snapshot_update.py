@@ -11,13 +11,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from kilonova.placement.candidates import search, snapshot_update
-from kilonova.placement.candidates.snapshot import ProviderRecord, Rows, Snapshot, checksum
+from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot, Rows, compute_checksum
 from tests.unit.placement.candidates.worlds import SHARES, queries, worlds
 
 fuzz = settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 
 
-def _seen(snapshot: Snapshot, query: object) -> set[tuple[str, ...]]:
+def _seen(snapshot: ProviderSnapshot, query: object) -> set[tuple[str, ...]]:
     answers = search.find(snapshot, query, sharing=SHARES)  # type: ignore[arg-type]
     return {tuple(snapshot.info[row].uuid for row in rows) for rows in answers.rows}  # type: ignore[union-attr]
 
@@ -42,7 +42,7 @@ def test_changes_give_the_same_answers_as_building_anew(history: list[list[Provi
     for before, after in pairwise(history):
         snapshot = snapshot_update.replace_trees(snapshot, *_tree_change(before, after))
     fresh = snapshot_update.build(history[-1])
-    assert checksum(snapshot) == checksum(fresh)
+    assert compute_checksum(snapshot) == compute_checksum(fresh)
     assert snapshot.flat == fresh.flat
     assert snapshot.row_of_uuid.keys() == fresh.row_of_uuid.keys()
     assert _seen(snapshot, query) == _seen(fresh, query)
@@ -55,7 +55,7 @@ def test_an_edit_in_place_equals_building_anew_and_never_changes_the_old_snapsho
     api: list[ProviderRecord], other: list[ProviderRecord], query: object, data: st.DataObject
 ) -> None:
     snapshot = snapshot_update.build(api)
-    before, seen = checksum(snapshot), _seen(snapshot, query)
+    before, seen = compute_checksum(snapshot), _seen(snapshot, query)
     root = data.draw(st.sampled_from(api)).root_id
     looks = {one.id: data.draw(st.sampled_from(other)) for one in api if one.root_id == root}
     after = [
@@ -67,8 +67,8 @@ def test_an_edit_in_place_equals_building_anew_and_never_changes_the_old_snapsho
     edited = snapshot_update.replace_trees(snapshot, [one for one in after if one.root_id == root], ())
     fresh = snapshot_update.build(after)
     assert len(edited) == len(snapshot)
-    assert (checksum(snapshot), _seen(snapshot, query)) == (before, seen)
-    assert (checksum(edited), _seen(edited, query)) == (checksum(fresh), _seen(fresh, query))
+    assert (compute_checksum(snapshot), _seen(snapshot, query)) == (before, seen)
+    assert (compute_checksum(edited), _seen(edited, query)) == (compute_checksum(fresh), _seen(fresh, query))
     assert {name: _ids(edited, rows) for name, rows in edited.aggregates.items()} == {
         name: _ids(fresh, rows) for name, rows in fresh.aggregates.items()
     }
@@ -85,7 +85,7 @@ def test_an_edit_in_place_equals_building_anew_and_never_changes_the_old_snapsho
         )
 
 
-def _ids(snapshot: Snapshot, rows: Rows) -> list[int]:
+def _ids(snapshot: ProviderSnapshot, rows: Rows) -> list[int]:
     return [snapshot.info[row].id for row in rows.tolist()]
 
 
@@ -95,11 +95,11 @@ def test_use_changes_the_new_snapshot_and_never_the_old_one(
     api: list[ProviderRecord], use: int, data: st.DataObject
 ) -> None:
     snapshot = snapshot_update.build(api)
-    before = checksum(snapshot)
+    before = compute_checksum(snapshot)
     one = data.draw(st.sampled_from(api))
     usages = {one.id: (one.generation + 1, dict.fromkeys(one.inventories, use)), 999: (1, dict[int, int]())}
-    after = snapshot_update.with_usage(snapshot, usages)
-    assert checksum(snapshot) == before
+    after = snapshot_update.update_usage(snapshot, usages)
+    assert compute_checksum(snapshot) == before
     used = {id_: (n[0], use, *n[2:]) for id_, n in one.inventories.items()}
     fresh = snapshot_update.build(
         [
@@ -107,6 +107,6 @@ def test_use_changes_the_new_snapshot_and_never_the_old_one(
             for facts in api
         ]
     )
-    assert checksum(after) == checksum(fresh)
+    assert compute_checksum(after) == compute_checksum(fresh)
     for class_id, column in fresh.columns.items():
         assert np.array_equal(column.free, after.columns[class_id].free)

@@ -57,12 +57,13 @@ class Store:
         claims.write(self.writer, names, wanted, known={}, incomplete=INCOMPLETE)
 
     def used(self, uuid: str) -> dict[str, int]:
-        view = self.snapshots.current()
+        view = self.snapshots.get_current()
         row = view.snapshot.row_of_uuid[uuid]
         shown = view.snapshot.info[row]
         assert shown is not None
         return {
-            view.names.class_names[id_]: columns.capacity_and_used(view.snapshot, row, id_)[1] for id_ in shown.classes
+            view.names.class_names[id_]: columns.get_capacity_and_used(view.snapshot, row, id_)[1]
+            for id_ in shown.classes
         }
 
     def assert_consistent(self) -> None:
@@ -80,9 +81,9 @@ class Store:
                 assert row.used == sums.pop((row.provider_id, row.class_id), 0)
                 assert row.used <= row.capacity
             assert not sums
-            fresh = snapshot_update.build(loading.all_providers(connection))
-        held = self.snapshots.current().snapshot
-        assert columns.checksum(held) == columns.checksum(fresh)
+            fresh = snapshot_update.build(loading.read_all_providers(connection))
+        held = self.snapshots.get_current().snapshot
+        assert columns.compute_checksum(held) == columns.compute_checksum(fresh)
         for class_id, column in fresh.columns.items():
             mine = held.columns[class_id]
             left = {held.info[row].id: n for row, n in zip(mine.rows.tolist(), mine.free.tolist(), strict=True)}

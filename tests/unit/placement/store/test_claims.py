@@ -15,8 +15,8 @@ from kilonova.placement.errors import (
     BadRequest,
     ConcurrentUpdate,
     ConsumerGenerationConflict,
-    NoSuch,
-    Refused,
+    ObjectNotFound,
+    StateConflict,
 )
 from kilonova.placement.store import allocation_queries, claims
 from kilonova.placement.store.claims import Claim
@@ -54,7 +54,7 @@ def test_eight_writers_fill_hot_providers_to_the_last_unit_and_never_above(store
             try:
                 store.claim(ids.new_uuid(), {host: {"VCPU": 1, "MEMORY_MB": 10}})
                 done[n] += 1
-            except Refused:
+            except StateConflict:
                 refused[n] += 1
 
     assert _in_threads(work) == []
@@ -79,7 +79,7 @@ def test_eight_writers_moving_claims_between_small_providers_stay_exact(store: S
                 wanted.append(Claim(consumer, amounts, "p", "u", None, True, generations.get(consumer)))
             try:
                 store.write(*wanted)
-            except Refused:
+            except StateConflict:
                 continue
             for claim in wanted:
                 before = generations.get(claim.consumer)
@@ -121,11 +121,11 @@ def test_one_consumer_written_by_many_is_won_once_per_generation(store: Store) -
 def test_each_refusal_has_its_reason(store: Store) -> None:
     host = store.provider("host", VCPU=Inventory(10, min_unit=2, max_unit=8, step_size=2), MEMORY_MB=100)
     refusals: list[tuple[dict[str, dict[str, int]], type[Exception], str]] = [
-        ({host: {"VCPU": 1}}, Refused, "violate inventory constraints"),
-        ({host: {"VCPU": 3}}, Refused, "violate inventory constraints"),
-        ({host: {"VCPU": 10}}, Refused, "violate inventory constraints"),
-        ({host: {"MEMORY_MB": 101}}, Refused, "exceed the capacity"),
-        ({host: {"DISK_GB": 1}}, Refused, "Inventory for 'DISK_GB'"),
+        ({host: {"VCPU": 1}}, StateConflict, "violate inventory constraints"),
+        ({host: {"VCPU": 3}}, StateConflict, "violate inventory constraints"),
+        ({host: {"VCPU": 10}}, StateConflict, "violate inventory constraints"),
+        ({host: {"MEMORY_MB": 101}}, StateConflict, "exceed the capacity"),
+        ({host: {"DISK_GB": 1}}, StateConflict, "Inventory for 'DISK_GB'"),
         ({host: {"NO_SUCH": 1}}, BadRequest, "NO_SUCH"),
         ({ids.new_uuid(): {"VCPU": 2}}, BadRequest, "does not exist"),
     ]
@@ -139,7 +139,7 @@ def test_each_refusal_has_its_reason(store: Store) -> None:
 
 def test_a_request_is_all_or_nothing(store: Store) -> None:
     first, second = store.provider("one", VCPU=10), store.provider("two", VCPU=1)
-    with pytest.raises(Refused):
+    with pytest.raises(StateConflict):
         store.claim(ids.new_uuid(), {first: {"VCPU": 5}, second: {"VCPU": 2}})
     assert store.used(first) == {"VCPU": 0}
 
@@ -155,7 +155,7 @@ def test_everything_moves_between_full_providers_in_one_write(store: Store) -> N
     )
     store.assert_consistent()
     with store.database.read() as connection:
-        found = allocation_queries.of_consumer(connection, a)
+        found = allocation_queries.get_consumer(connection, a)
     assert found is not None
     assert [(held.uuid, held.resources) for held in found.allocations] == [(second, {"VCPU": 4})]
     assert found.generation == 2
@@ -167,9 +167,9 @@ def test_an_overcommitted_provider_can_be_relieved_but_not_loaded(store: Store) 
     store.stock(host, VCPU=4)
     store.claim(consumer, {host: {"VCPU": 9}}, 1)
     store.claim(consumer, {host: {"VCPU": 9}}, 2)
-    with pytest.raises(Refused, match="exceed the capacity"):
+    with pytest.raises(StateConflict, match="exceed the capacity"):
         store.claim(consumer, {host: {"VCPU": 10}}, 3)
-    with pytest.raises(Refused, match="exceed the capacity"):
+    with pytest.raises(StateConflict, match="exceed the capacity"):
         store.claim(ids.new_uuid(), {host: {"VCPU": 1}})
 
 
@@ -203,7 +203,7 @@ def test_a_consumer_ends_with_its_last_allocation(store: Store) -> None:
     store.claim(consumer, {host: {"VCPU": 1}})
     claims.release(store.writer, consumer)
     assert store.used(host) == {"VCPU": 0}
-    with pytest.raises(NoSuch):
+    with pytest.raises(ObjectNotFound):
         claims.release(store.writer, consumer)
 
 
@@ -240,11 +240,11 @@ def test_an_owner_that_is_not_named_is_the_placeholder_and_later_kept(store: Sto
     host, consumer = store.provider("host", VCPU=10), ids.new_uuid()
     store.write(Claim(consumer, {host: {"VCPU": 1}}))
     with store.database.read() as connection:
-        first = allocation_queries.of_consumer(connection, consumer)
+        first = allocation_queries.get_consumer(connection, consumer)
     store.write(Claim(consumer, {host: {"VCPU": 1}}, "p", "u", "INSTANCE"))
     store.write(Claim(consumer, {host: {"VCPU": 2}}))
     with store.database.read() as connection:
-        last = allocation_queries.of_consumer(connection, consumer)
+        last = allocation_queries.get_consumer(connection, consumer)
     assert first is not None
     assert last is not None
     assert (first.project_id, first.user_id, first.consumer_type) == (
@@ -263,6 +263,6 @@ def test_a_race_without_end_is_told_as_a_concurrent_update(store: Store) -> None
 
 
 def _lose() -> None:
-    from kilonova.placement.store.transactions import Race
+    from kilonova.placement.store.transactions import TransactionRace
 
-    raise Race
+    raise TransactionRace

@@ -231,7 +231,7 @@ def _trees_are_whole(store: Store) -> None:
 def test_a_write_that_dies_at_a_statement_leaves_nothing_and_at_the_end_all(store: Store, name: str) -> None:
     _world(store)
     work = WRITES[name]
-    store.snapshots.current()
+    store.snapshots.get_current()
     before, will_be = _seen(store), _will_be(store, work)
     assert before != will_be
     count = 0
@@ -243,7 +243,7 @@ def test_a_write_that_dies_at_a_statement_leaves_nothing_and_at_the_end_all(stor
                 break
             count = max(count, len(run))
             assert _seen(store) == before, (run[-1], after)
-            store.snapshots.current()
+            store.snapshots.get_current()
         if not died:
             break
     else:
@@ -267,7 +267,7 @@ def test_a_write_that_dies_at_its_commit_leaves_nothing_or_all_and_every_snapsho
 ) -> None:
     _world(store)
     work = WRITES[name]
-    store.snapshots.current()
+    store.snapshots.get_current()
     before = _seen(store)
     with dying_at_commit(store, after=False):
         assert _dies(store, work)

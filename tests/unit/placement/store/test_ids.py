@@ -87,7 +87,7 @@ def test_an_old_database_keeps_its_rows_and_gives_no_id_again_that_it_knows(tmp_
 def test_a_claim_never_falls_on_another_provider_that_has_the_remembered_id(store: Store) -> None:
     wanted, other = store.provider("wanted", VCPU=4), store.provider("other", VCPU=4)
     with store.database.read() as connection:
-        wrong = {wanted: providers.show(connection, other).id}
+        wrong = {wanted: providers.get_by_uuid(connection, other).id}
     claim = Claim(CONSUMER, {wanted: {"VCPU": 1}}, "p", "u", "INSTANCE", True, None)
     claims.write(store.writer, store.snapshots.latest.names, [claim], known=wrong, incomplete=INCOMPLETE)
     assert (store.used(wanted), store.used(other)) == ({"VCPU": 1}, {"VCPU": 0})
@@ -99,9 +99,9 @@ def test_a_trait_that_is_deleted_while_a_provider_gets_it_is_refused(
     host = store.provider("host")
     store.writer.run(lambda tx: traits.create(tx, "CUSTOM_X"))
     with store.database.read() as connection:
-        found = [names.trait_ids(connection, ["CUSTOM_X"]), {}]
+        found = [names.read_trait_ids(connection, ["CUSTOM_X"]), {}]
     store.writer.run(lambda tx: traits.delete(tx, "CUSTOM_X"))
-    monkeypatch.setattr(traits, "trait_ids", lambda *_: found.pop(0))
+    monkeypatch.setattr(traits, "read_trait_ids", lambda *_: found.pop(0))
     with pytest.raises(BadRequest, match="No such trait CUSTOM_X"):
         store.writer.run(lambda tx: traits.replace(tx, host, None, ["CUSTOM_X"]))
     assert found == []
@@ -111,10 +111,10 @@ def test_a_snapshot_knows_the_names_of_what_was_made_while_it_was_read(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = store.provider("host")
-    store.snapshots.current()
+    store.snapshots.get_current()
     other = Store.of(store.database)
     other.stock(host, VCPU=1)
-    read = loading.trees
+    read = loading.read_trees
 
     def late(*arguments: object) -> object:
         monkeypatch.undo()
@@ -124,8 +124,8 @@ def test_a_snapshot_knows_the_names_of_what_was_made_while_it_was_read(
         other.stock(host, CUSTOM_Y=1)
         return read(*arguments)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(loading, "trees", late)
-    view = store.snapshots.current()
+    monkeypatch.setattr(loading, "read_trees", late)
+    view = store.snapshots.get_current()
     shown = view.snapshot.info[view.snapshot.row_of_uuid[host]]
     assert shown is not None
     assert [view.names.trait_names[id_] for id_ in shown.traits] == ["CUSTOM_X"]

@@ -24,7 +24,7 @@ def test_an_inventory_comes_back_as_it_was_given(store: Store) -> None:
     given = Inventory(100, 7, 2, 50, 2, 1.15)
     host = store.provider("host", VCPU=given)
     with store.database.read() as connection:
-        found = inventories.of(connection, providers.show(connection, host).id)
+        found = inventories.list_for_provider(connection, providers.get_by_uuid(connection, host).id)
     assert [asdict(one.inventory) for one in found] == [asdict(given)]
     assert isinstance(found[0].inventory.allocation_ratio, float)
 
@@ -45,7 +45,7 @@ def test_capacities_beyond_32_bits_are_kept(store: Store) -> None:
     store.claim(ids.new_uuid(), {host: {"VCPU": 2147483647}})
     assert store.used(host) == {"VCPU": 4294967294}
     with store.database.read() as connection:
-        usage = allocation_queries.project_usages(connection, "p", None)
+        usage = allocation_queries.get_project_usages(connection, "p", None)
     assert usage["INSTANCE"].resources == {"VCPU": 4294967294}
 
 
@@ -102,7 +102,7 @@ def test_two_moves_that_would_close_a_loop_never_both_happen(store: Store) -> No
         for thread in threads:
             thread.join()
         with store.database.read() as connection:
-            found = [providers.show(connection, uuid) for uuid in (a, b)]
+            found = [providers.get_by_uuid(connection, uuid) for uuid in (a, b)]
         roots = {one.root_uuid for one in found}
         assert len(roots) == 1
         assert sum(one.parent_uuid is None for one in found) == 1
@@ -114,23 +114,23 @@ def test_a_reshape_moves_everything_at_once(store: Store) -> None:
     store.claim(consumer, {root: {"VCPU": 4, "DISK_GB": 5}})
     stocks = {root: NewInventories(2, {"DISK_GB": Inventory(10)}), child: NewInventories(0, {"VCPU": Inventory(4)})}
     wanted = [Claim(consumer, {root: {"DISK_GB": 5}, child: {"VCPU": 4}}, "p", "u", "INSTANCE", True, 1)]
-    reshape.reshape(store.writer, store.snapshots.current().names, stocks, wanted, IncompleteConsumer())
+    reshape.reshape(store.writer, store.snapshots.get_current().names, stocks, wanted, IncompleteConsumer())
     assert store.used(root) == {"DISK_GB": 5}
     assert store.used(child) == {"VCPU": 4}
     store.assert_consistent()
 
 
 def test_preparing_again_adds_nothing(store: Store) -> None:
-    before = store.snapshots.current().names
+    before = store.snapshots.get_current().names
     prepare(store.database)
-    assert store.snapshots.current().names == before
+    assert store.snapshots.get_current().names == before
 
 
 def test_a_standard_name_that_is_new_to_the_database_is_added(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    usual = names.standard_traits()
-    monkeypatch.setattr(names, "standard_traits", lambda: [*usual, "HW_SOMETHING_NEW"])
+    usual = names.list_standard_traits()
+    monkeypatch.setattr(names, "list_standard_traits", lambda: [*usual, "HW_SOMETHING_NEW"])
     prepare(store.database)
-    assert "HW_SOMETHING_NEW" in store.snapshots.current().names.trait_ids
+    assert "HW_SOMETHING_NEW" in store.snapshots.get_current().names.trait_ids
 
 
 def test_an_unknown_trait_changes_nothing(store: Store) -> None:
@@ -138,14 +138,14 @@ def test_an_unknown_trait_changes_nothing(store: Store) -> None:
     with pytest.raises(BadRequest, match="NO_SUCH"):
         store.writer.run(lambda tx: traits.replace(tx, host, 0, ["HW_CPU_X86_AVX2", "NO_SUCH"]))
     with store.database.read() as connection:
-        provider = providers.show(connection, host)
-        assert traits.of(connection, provider.id) == []
+        provider = providers.get_by_uuid(connection, host)
+        assert traits.list_for_provider(connection, provider.id) == []
     assert provider.generation == 0
 
 
 def test_reads_of_an_empty_store_are_empty(store: Store) -> None:
     with store.database.read() as connection:
-        assert allocation_queries.of_consumer(connection, ids.new_uuid()) is None
-        assert allocation_queries.project_usages(connection, "p", "u") == {}
-        assert providers.tree_of(connection, ids.new_uuid()) == []
+        assert allocation_queries.get_consumer(connection, ids.new_uuid()) is None
+        assert allocation_queries.get_project_usages(connection, "p", "u") == {}
+        assert providers.list_tree(connection, ids.new_uuid()) == []
         assert connection.execute(sa.select(sa.func.count()).select_from(sa.text("consumers"))).scalar() == 0

@@ -11,7 +11,7 @@ from kilonova.placement.metrics import METRICS
 from kilonova.placement.store import snapshot_cache
 from kilonova.placement.store.schema import inventories
 from kilonova.placement.store.snapshot_cache import SnapshotCache
-from kilonova.placement.store.transactions import Race, Transaction, Writer
+from kilonova.placement.store.transactions import Transaction, TransactionRace, Writer
 from kilonova.sql.engine import Database
 from tests.unit.core.test_metrics import look
 from tests.unit.placement.store.conftest import Store
@@ -29,7 +29,7 @@ class Races:
     def __call__(self, transaction: Transaction) -> None:
         if self.left:
             self.left -= 1
-            raise Race
+            raise TransactionRace
 
 
 @pytest.fixture
@@ -54,10 +54,10 @@ def test_a_refresh_says_whether_changes_were_applied_or_all_was_read(
     metered: tuple[Store, Meters], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store, meters = metered
-    store.snapshots.current()
+    store.snapshots.get_current()
     host = store.provider("host", VCPU=10)
-    store.snapshots.current()
-    store.snapshots.current()
+    store.snapshots.get_current()
+    store.snapshots.get_current()
     before = look(meters)
     assert (before[REFRESHES, "rebuilt"], before[REFRESHES, "applied"]) == (1, 1)  # nothing new is no refresh
     monkeypatch.setattr(snapshot_cache, "CHECK_INTERVAL", -1.0)

@@ -46,7 +46,7 @@ def appended(side: Store, slot: int) -> Iterator[str]:
 
 
 def _seen(side: Store) -> set[str]:
-    return {shown.uuid for shown in side.snapshots.current().snapshot.info if shown is not None}
+    return {shown.uuid for shown in side.snapshots.get_current().snapshot.info if shown is not None}
 
 
 @pytest.mark.parametrize("slots", [(5, 6), (6, 5)])
@@ -55,7 +55,7 @@ def test_who_commits_first_is_seen_first_whatever_the_ids_say(
 ) -> None:
     one, two = writers
     for side in writers:
-        side.snapshots.current()
+        side.snapshots.get_current()
     with appended(one, slots[0]) as early:
         with appended(two, slots[1]) as late:
             assert _seen(one) == _seen(two) == set()
@@ -105,7 +105,7 @@ def test_a_claim_on_a_provider_that_another_open_transaction_changed_waits_and_b
 ) -> None:
     one, two = writers
     host = one.provider("host", VCPU=8)
-    two.snapshots.current()
+    two.snapshots.get_current()
     held = threading.Event()
     go_on = threading.Event()
 
@@ -128,4 +128,4 @@ def test_a_claim_on_a_provider_that_another_open_transaction_changed_waits_and_b
     claiming.join()
     assert one.used(host) == two.used(host) == {"VCPU": 3}
     with one.database.read() as connection:
-        assert providers.show(connection, host).generation == 3
+        assert providers.get_by_uuid(connection, host).generation == 3

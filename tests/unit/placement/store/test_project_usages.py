@@ -9,7 +9,7 @@ from kilonova.core import ids
 from kilonova.operate.placement import integrity_check
 from kilonova.placement.store import claims, project_usages
 from kilonova.placement.store.allocation_queries import Usage
-from kilonova.placement.store.allocation_queries import project_usages as usages_of
+from kilonova.placement.store.allocation_queries import get_project_usages as usages_of
 from kilonova.placement.store.claims import Claim
 from kilonova.placement.store.schema import project_usages as sums
 from tests.unit.placement.store.conftest import Store
@@ -17,7 +17,7 @@ from tests.unit.placement.store.conftest import Store
 
 def usages(store: Store, project: str, user: str | None = None) -> dict[str, Usage]:
     with store.database.read() as c:
-        assert project_usages.differences(c) == []
+        assert project_usages.find_differences(c) == []
         return usages_of(c, project, user)
 
 

@@ -38,14 +38,14 @@ def test_what_one_process_writes_the_other_sees_at_its_next_read(store: Store, o
 
 def test_an_unchanged_store_gives_the_same_snapshot(store: Store) -> None:
     store.provider("host", VCPU=10)
-    assert store.snapshots.current().snapshot is store.snapshots.current().snapshot
+    assert store.snapshots.get_current().snapshot is store.snapshots.get_current().snapshot
 
 
 def test_a_reader_keeps_the_snapshot_it_has(store: Store) -> None:
     host = store.provider("host", VCPU=10)
-    before = store.snapshots.current().snapshot
+    before = store.snapshots.get_current().snapshot
     store.claim(ids.new_uuid(), {host: {"VCPU": 3}})
-    after = store.snapshots.current().snapshot
+    after = store.snapshots.get_current().snapshot
     column = next(iter(before.columns.values()))
     assert column.used.tolist() == [0]
     assert next(iter(after.columns.values())).used.tolist() == [3]
@@ -111,7 +111,7 @@ def test_random_changes_of_every_kind_leave_both_snapshots_equal_to_the_store(st
         elif kind == "claim":
             store.claim(ids.new_uuid(), {host: {"VCPU": 1}})
         elif kind == "traits":
-            names = store.snapshots.current().names
+            names = store.snapshots.get_current().names
             wanted = chance.sample(sorted(names.trait_ids)[:5], 2)
             store.writer.run(lambda tx: traits.replace(tx, host, None, wanted))
         elif kind == "aggregates":
@@ -123,16 +123,16 @@ def test_random_changes_of_every_kind_leave_both_snapshots_equal_to_the_store(st
     for n in range(120):
         with suppress(KilonovaError):  # loops, parents, use: refusals are part of the game
             trial(n)
-        store.snapshots.current()
+        store.snapshots.get_current()
         if n % 10 == 0:
-            other.snapshots.current()
+            other.snapshots.get_current()
     store.assert_consistent()
     other.assert_consistent()
 
 
 def test_a_reader_behind_the_pruned_log_starts_anew(store: Store, other: Store) -> None:
     host = store.provider("host", VCPU=100)
-    other.snapshots.current()
+    other.snapshots.get_current()
     for _ in range(3):
         store.claim(ids.new_uuid(), {host: {"VCPU": 1}})
     with store.database.write() as connection:
@@ -152,7 +152,7 @@ def test_the_log_keeps_only_so_many_revisions_per_slot(store: Store) -> None:
         kept = connection.execute(
             sa.select(change_log.c.revision).where(change_log.c.slot == 5).order_by("revision")
         ).scalars()
-        head = changes.revisions(connection)[5]
+        head = changes.read_revisions(connection)[5]
     assert kept == [head - 1, head]
 
 

@@ -19,7 +19,7 @@ from kilonova.core.numa.wire import guest_text
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import properties
-from kilonova.virt.libvirt.domain_xml.domain import domain_xml
+from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
 from kilonova.virt.libvirt.guest.record import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
@@ -30,13 +30,18 @@ HOST = Hypervisor(name="one", connection=Mock(), settings=SETTINGS, sources=Mock
 CELLS = (CellFacts(0, 0x0F, (), 1024), CellFacts(1, 0xF0, (), 1024))
 ROOT = Drive("root", "/disk", disk=Disk(device="/dev/vda"))
 CONFIG = Drive("config", "/config", device="cdrom")
-ROWS = (*properties.COMBINED, *properties.OF_DOMAIN, *properties.OF_DISK, *properties.OF_INTERFACE)
+ROWS = (
+    *properties.COMBINED,
+    *properties.DOMAIN_PROPERTIES,
+    *properties.DISK_PROPERTIES,
+    *properties.INTERFACE_PROPERTIES,
+)
 
 
 def domain(wishes: dict[str, str], drives: Sequence[Drive] = (ROOT, CONFIG), **changes: Any) -> ET.Element:
     changes = {"image": Image("image", wishes), "flavor": {"extra_specs": wishes}, "vifs": (Vif("port"),), **changes}
     spec = GuestSpec("uuid", "name", "hostname", "project", "user", 4, 512, 1, **changes)
-    return ET.fromstring(domain_xml(HOST, Record.of(spec), drives, cells=CELLS))
+    return ET.fromstring(build_domain_xml(HOST, Record.from_spec(spec), drives, cells=CELLS))
 
 
 def values(element: ET.Element, path: str) -> list[str | None]:
@@ -120,7 +125,7 @@ def test_a_multiattach_volume_has_no_cache_whatever_the_option_says() -> None:
     host = replace(HOST, settings=replace(SETTINGS, disk_cachemodes=("network=writeback",)))
     volume = Drive("volume", "pool/volume", type="network", protocol="rbd")
     spec = GuestSpec("uuid", "name", "hostname", "project", "user", 1, 512, 1)
-    made = ET.fromstring(domain_xml(host, Record.of(spec), (volume, replace(volume, shareable=True))))
+    made = ET.fromstring(build_domain_xml(host, Record.from_spec(spec), (volume, replace(volume, shareable=True))))
     assert values(made, "devices/disk/driver/@cache") == ["writeback", "none"]
 
 

@@ -18,7 +18,7 @@ CAPABILITIES = """
 
 
 def test_a_node_has_its_pages_and_the_cpus_that_are_online() -> None:
-    [cell] = hardware.cells(ET.fromstring(CAPABILITIES))
+    [cell] = hardware.parse_cells(ET.fromstring(CAPABILITIES))
     assert cell == CellFacts(1, 0b1010, (0b1010,), 8, ((4, 1024), (2048, 2)), socket=1)
 
 
@@ -31,7 +31,7 @@ def test_a_virtual_function_names_its_card(tmp_path: Path) -> None:
     (card / "sriov_totalvfs").touch()
     (card / "net/eno1").mkdir(parents=True)
     (function / "physfn").symlink_to(card)
-    assert hardware.pci_devices(tmp_path) == (
+    assert hardware.list_pci_devices(tmp_path) == (
         PciDevice(card.name, "8086", "1572", "type-PF", 1, devname="eno1"),
         PciDevice(function.name, "8086", "1572", "type-VF", parent=card.name),
     )

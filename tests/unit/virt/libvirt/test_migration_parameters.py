@@ -7,8 +7,8 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from kilonova.bus.live_migration import Plan
-from kilonova.virt.libvirt.migration.destination_xml import for_destination
-from kilonova.virt.libvirt.migration.live_job import allowed_downtime
+from kilonova.virt.libvirt.migration.destination_xml import rewrite
+from kilonova.virt.libvirt.migration.live_job import compute_max_downtime
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.live_migration import CannotMigrate
 
@@ -18,7 +18,7 @@ def domain(devices: str = "", more: str = "") -> str:
 
 
 def rewritten(running: str, offered: str) -> str:
-    return ET.canonicalize(for_destination(running, offered, "/here/guest", "/there/guest"))
+    return ET.canonicalize(rewrite(running, offered, "/here/guest", "/there/guest"))
 
 
 def test_a_volume_keeps_its_place_in_the_guest_and_gets_the_connection_of_the_destination() -> None:
@@ -49,9 +49,11 @@ def test_an_offer_that_lacks_something_is_refused(running: str, reason: str) -> 
 
 @pytest.mark.parametrize(("seconds", "milliseconds"), [(0, 50), (224, 50), (225, 95), (2250, 500), (9999, 500)])
 def test_the_downtime_grows_in_steps_that_depend_on_the_size(seconds: int, milliseconds: int) -> None:
-    assert allowed_downtime(LibvirtSettings(), Plan("m", 2 << 30, (1 << 30,)), seconds) == milliseconds
+    assert compute_max_downtime(LibvirtSettings(), Plan("m", 2 << 30, (1 << 30,)), seconds) == milliseconds
 
 
 def test_the_uri_for_peers_follows_the_options() -> None:
-    assert LibvirtSettings(live_migration_scheme="tls").peer_uri("fd00::1") == "qemu+tls://[fd00::1]/system"
-    assert LibvirtSettings(live_migration_uri="qemu+ssh://me@%s/system").peer_uri("one") == "qemu+ssh://me@one/system"
+    assert LibvirtSettings(live_migration_scheme="tls").get_peer_uri("fd00::1") == "qemu+tls://[fd00::1]/system"
+    assert (
+        LibvirtSettings(live_migration_uri="qemu+ssh://me@%s/system").get_peer_uri("one") == "qemu+ssh://me@one/system"
+    )
