@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from benchmarks.placement.worlds import CUSTOM_TRAITS, NETS, WIDE_CLASS, Provider, World
 from kilonova.core import clock
 from kilonova.placement.store import schema
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 
 _TREES = 500  # whose rows are written at once

@@ -23,7 +23,7 @@ from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.candidates import search, snapshot_update
 from kilonova.placement.candidates.request import Query
 from kilonova.placement.candidates.snapshot import ProviderSnapshot, compute_memory_size
-from kilonova.placement.store import claims, loading
+from kilonova.placement.store import claims, snapshot_queries
 from kilonova.placement.store.claims import Claim, IncompleteConsumer
 from kilonova.placement.store.snapshot_cache import PlacementView, SnapshotCache
 from kilonova.placement.store.transactions import Writer
@@ -50,7 +50,7 @@ def _start(database: Database) -> Figures:
     """Reading everything and arranging it; what it takes of memory."""
     before = _resident()
     with database.read() as connection:
-        read, facts = _timed(lambda: loading.read_all_providers(connection))
+        read, facts = _timed(lambda: snapshot_queries.read_all_providers(connection))
     built, snapshot = _timed(partial(snapshot_update.build, facts))
     del facts
     count = max(1, snapshot.live)

@@ -19,7 +19,7 @@ from kilonova.db import api_schema
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
 from kilonova.placement.store import schema
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.scheduler.settings import DEFAULT_FILTERS
 from kilonova.sql.engine import Database
 from tests.scheduler.world import Cloud, Provider, spec_of

@@ -27,14 +27,14 @@ from kilonova.agent.commands import (
 )
 from kilonova.agent.consoles import open_console
 from kilonova.agent.dispatch import Dispatcher
-from kilonova.agent.guest_changes import PowerStateReporter
 from kilonova.agent.image_caching import ImagePrecacher
 from kilonova.agent.live_migration import LiveMigrations
 from kilonova.agent.periodic import PeriodicTasks, Task
+from kilonova.agent.power_state_sync import PowerStateReporter
 from kilonova.agent.reports import Reporter, ReportResult
+from kilonova.agent.resource_tracker import FIRST_BATCH_SIZE, Providers, ResourceTracker
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
-from kilonova.agent.tracker import FIRST_BATCH_SIZE, Providers, ResourceTracker
 from kilonova.bus import calls
 from kilonova.bus.bus import Bus, Handler
 from kilonova.bus.calls import (

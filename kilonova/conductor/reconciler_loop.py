@@ -27,7 +27,6 @@ from kilonova.conductor.reconcilers import (
     allocations,
     archive,
     console_tokens,
-    deleted_servers,
     group_hosts,
     guests,
     mappings,
@@ -36,13 +35,14 @@ from kilonova.conductor.reconcilers import (
     quota_usage,
     shares,
     shelved_servers,
+    soft_deleted_servers,
     stuck_boots,
     stuck_servers,
     timeouts,
     volumes,
 )
 from kilonova.conductor.reconcilers.findings import Finding, exceeds_limit, get_hold_reasons
-from kilonova.conductor.reconcilers.memory import MAX_DELAY_S, ReconcilerState, get_remaining_grace, select_due
+from kilonova.conductor.reconcilers.state import MAX_DELAY_S, ReconcilerState, get_remaining_grace, select_due
 from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import threads
 from kilonova.core.context import Context
@@ -114,7 +114,7 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     Reconciler("stuck_boots", 60.0, stuck_boots.find, "servers whose creation stopped before a cell had them"),
     Reconciler("stuck_servers", 60.0, stuck_servers.find, "servers with a task that nobody does"),
     Reconciler("timeouts", 60.0, timeouts.find, "builds, reboots and rescues that take too long"),
-    Reconciler("deleted_servers", 60.0, deleted_servers.find, "soft-deleted servers whose time is up"),
+    Reconciler("deleted_servers", 60.0, soft_deleted_servers.find, "soft-deleted servers whose time is up"),
     Reconciler("shelved_servers", 60.0, shelved_servers.find, "shelved servers that are to leave their host"),
     Reconciler("migrations", 60.0, migrations.find, "unconfirmed resizes, evacuated guests, and stale migrations"),
     Reconciler("mappings", 60.0, mappings.find, "servers that the API database does not know as they are"),

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from kilonova.disk_images import programs
+from kilonova.disk_images import subprocesses
 
 PARTIAL: Final = ".part"
 """The ending of files that are being written. After a crash they may be deleted."""
@@ -102,7 +102,7 @@ def append(file: BinaryIO, piece: bytes) -> None:
 def copy(source: Path, target: Path) -> None:
     """Copy a file, preserving its sparseness."""
     require_space(target, source.stat().st_blocks * 512)
-    programs.run("cp", "--reflink=auto", "--", source, target)
+    subprocesses.run("cp", "--reflink=auto", "--", source, target)
 
 
 def reflink(source: Path, target: Path) -> bool:
@@ -110,8 +110,8 @@ def reflink(source: Path, target: Path) -> bool:
 
     Returns False if the file system does not support reflinks; Btrfs and XFS do.
     """
-    with suppress(programs.ProgramFailed):
-        programs.run("cp", "--reflink=always", "--", source, target)
+    with suppress(subprocesses.ProgramFailed):
+        subprocesses.run("cp", "--reflink=always", "--", source, target)
         return True
     return False
 

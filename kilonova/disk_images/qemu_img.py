@@ -10,8 +10,8 @@ from typing import Final
 
 import msgspec
 
-from kilonova.disk_images import programs
-from kilonova.disk_images.programs import ProgramFailed as ProgramFailed
+from kilonova.disk_images import subprocesses
+from kilonova.disk_images.subprocesses import ProgramFailed as ProgramFailed
 
 _MEMORY_LIMIT: Final = f"--data={2 << 30}"
 _INSPECTION_LIMITS: Final = (_MEMORY_LIMIT, "--cpu=30", f"--fsize={64 << 20}")
@@ -36,7 +36,7 @@ class Extent(msgspec.Struct, frozen=True, gc=False):
 
 def run(*arguments: str | Path) -> None:
     """Run a qemu-img command that writes images. There is no timeout, since the duration depends on their size."""
-    programs.run("qemu-img", *map(_format_argument, arguments), limits=(_MEMORY_LIMIT,))
+    subprocesses.run("qemu-img", *map(_format_argument, arguments), limits=(_MEMORY_LIMIT,))
 
 
 def info(path: Path, format: str) -> Info:
@@ -74,7 +74,7 @@ def resize(path: Path, format: str, size: int) -> None:
 
 def _inspect(command: str, path: Path, format: str, *accepted: int) -> bytes:
     arguments = (command, "--force-share", "--output=json", "-f", format, _format_argument(path))
-    return programs.run("qemu-img", *arguments, limits=_INSPECTION_LIMITS, accepted=(0, *accepted))
+    return subprocesses.run("qemu-img", *arguments, limits=_INSPECTION_LIMITS, accepted=(0, *accepted))
 
 
 def _format_argument(value: str | Path) -> str:

@@ -20,9 +20,9 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries.host_states import HostRow
 from kilonova.operate.replay_placement import ReplayPlacement
-from kilonova.scheduler import parts, pipeline
+from kilonova.scheduler import pipeline, pipeline_components
+from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import Aggregates, HostActivity, HostSnapshot, UnreportedClaims
-from kilonova.scheduler.placing import Selections
 from kilonova.scheduler.request import Request, group_of
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.topology import requested_hardware
@@ -86,7 +86,7 @@ class _Replay:
         self._placement = ReplayPlacement(rows, recording.aggregates, recording.traits)
         self._guests: dict[str, UnreportedClaims] = {}
         self._groups: dict[str, set[tuple[str, str]]] = {}
-        self._pipeline = parts.build(terms.settings, self._placement, lambda snapshot, _: snapshot)
+        self._pipeline = pipeline_components.build(terms.settings, self._placement, lambda snapshot, _: snapshot)
         self._down_time = liveness.down_after(terms.settings.report_interval, terms.settings.service_down_time)
 
     def run(self) -> Result:

@@ -9,10 +9,10 @@ from kilonova.http.checks import BODY_LAST
 from kilonova.http.policy import Policy
 from kilonova.http.registration import operations_in
 from kilonova.placement import api
+from kilonova.placement.api.common import add_standard_headers
 from kilonova.placement.api.requests import PlacementOp
-from kilonova.placement.api.responses import add_standard_headers
-from kilonova.placement.description import build_openapi_op
 from kilonova.placement.error_format import PlacementErrorFormat
+from kilonova.placement.openapi_document import build_openapi_op
 from kilonova.placement.placement_context import PlacementSettings, make_context
 from kilonova.placement.policy import make_policy
 from kilonova.placement.versions import VERSIONS

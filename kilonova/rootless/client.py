@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova.rootless import processes, uplink
-from kilonova.rootless.layout import MOUNTS, OUTER_NETWORK, READY, Layout, get_path_in_process, get_search_path
+from kilonova.rootless.paths import MOUNTS, OUTER_NETWORK, READY, Layout, get_path_in_process, get_search_path
 
 NEW_NAMESPACES: Final = ("unshare", "--user", "--map-root-user", "--net", "--mount", "--propagation=slave")
 _NS_GET_USERNS: Final = 0xB701  # ioctl_ns(2): the user namespace that owns a namespace

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from kilonova.rootless import processes
-from kilonova.rootless.layout import OUTER_NETWORK, PRIVATE, Layout
+from kilonova.rootless.paths import OUTER_NETWORK, PRIVATE, Layout
 
 _RECORDS = PRIVATE / "daemons"
 _RESTART_INTERVAL = 1.0  # seconds from one start of a daemon to the next, at least

@@ -15,7 +15,7 @@ from typing import Final
 
 from kilonova.rootless import processes, uplink
 from kilonova.rootless.client import RootlessNamespace
-from kilonova.rootless.layout import PRIVATE, get_search_path
+from kilonova.rootless.paths import PRIVATE, get_search_path
 
 EMULATOR: Final = "qemu-system-x86_64"
 MIGRATION_ADDRESS: Final = "127.0.0.1"

@@ -25,7 +25,7 @@ from pathlib import Path
 from kilonova.core import stack_dump
 from kilonova.rootless import processes, uplink
 from kilonova.rootless.daemons import Daemons, get_namespace_file
-from kilonova.rootless.layout import MOUNTS, OUTER_NETWORK, PRIVATE, READY, Layout
+from kilonova.rootless.paths import MOUNTS, OUTER_NETWORK, PRIVATE, READY, Layout
 
 _CLONE_NEWNET = 0x40000000
 _RTMGRP_LINK = 1

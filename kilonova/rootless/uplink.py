@@ -10,7 +10,7 @@ import os
 import select
 
 from kilonova.rootless import processes
-from kilonova.rootless.layout import Layout, get_search_path
+from kilonova.rootless.paths import Layout, get_search_path
 
 DEVICE = "uplink0"
 NETWORK = "198.19.255.0/24"

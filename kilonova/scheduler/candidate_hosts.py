@@ -15,9 +15,9 @@ from kilonova.scheduler.candidate_query import query_candidates
 from kilonova.scheduler.candidates import VERSION, Candidates
 from kilonova.scheduler.explain.no_candidates import explain_shortage
 from kilonova.scheduler.host_list import HostList
-from kilonova.scheduler.host_lists import HostListCache
+from kilonova.scheduler.host_list_cache import HostListCache
 from kilonova.scheduler.host_state import HostActivity, HostState, build_states
-from kilonova.scheduler.parts import Pipeline, get_plugin_names
+from kilonova.scheduler.pipeline_components import Pipeline, get_plugin_names
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.request import Request

@@ -32,18 +32,18 @@ from kilonova.core.scheduling.eligibility import Board, Omitted
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.scheduler import parts, pipeline
+from kilonova.scheduler import pipeline, pipeline_components
 from kilonova.scheduler.claim import release
 from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, move_plan, simulation
 from kilonova.scheduler.explain.decision_report import build_decision
 from kilonova.scheduler.filters.other_servers_filter import DIFFERENT_HOST_HINT, SAME_HOST_HINT
 from kilonova.scheduler.group_locks import GroupLocks
 from kilonova.scheduler.host_cache import HostCache
-from kilonova.scheduler.host_lists import HostListCache, IncrementalPlacementClient
+from kilonova.scheduler.host_list_cache import HostListCache, IncrementalPlacementClient
+from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.notifications import DecisionNotifications
-from kilonova.scheduler.placing import Selections
 from kilonova.scheduler.request import GroupState, Request, group_of
 from kilonova.scheduler.request_context import ContextLoader, ExternalServices
 from kilonova.scheduler.settings import SchedulerSettings
@@ -78,8 +78,10 @@ class Scheduler:
         self._databases, self._hosts = databases, HostCache(databases)
         self._group_locks = GroupLocks()
         self._in_flight = InFlightClaims()
-        built = parts.build(settings, placement_client, self._hosts.find_hosts, partial(group_hosts.reserve, databases))
-        plugins = parts.get_plugin_names(built)
+        built = pipeline_components.build(
+            settings, placement_client, self._hosts.find_hosts, partial(group_hosts.reserve, databases)
+        )
+        plugins = pipeline_components.get_plugin_names(built)
         self._pipeline = replace(built, lists=HostListCache(placement_client, (*built.filters, *built.weighers)))
         self._context = ContextLoader(databases, services, settings, plugins)
         self._services, self._eligibility_rows = services, eligibility.RowCalculator()
@@ -187,12 +189,14 @@ class Scheduler:
             self._hosts.get_unreported_claims(), partial(liveness.is_up, now=clock.utcnow(), down_time=self._down_time)
         )
 
-    def _override_filters(self, filters: Mapping[str, bool]) -> tuple[parts.Pipeline, ContextLoader]:
+    def _override_filters(self, filters: Mapping[str, bool]) -> tuple[pipeline_components.Pipeline, ContextLoader]:
         """Return a dry-run pipeline with the given filters enabled or disabled, and a matching context loader."""
         if not filters:
             return self._pipeline, self._context
         changed, settings = filter_overrides.apply_switches(self._pipeline, self._settings, filters)
-        return changed, ContextLoader(self._databases, self._services, settings, parts.get_plugin_names(changed))
+        return changed, ContextLoader(
+            self._databases, self._services, settings, pipeline_components.get_plugin_names(changed)
+        )
 
     def simulate(self, ctx: Context, message: Simulate) -> Simulated:
         """Return the decision that the scheduler would make for these servers now. Nothing is claimed or stored."""

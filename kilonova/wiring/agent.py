@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from kilonova.agent.image_sources import AgentSources
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.sources import AgentSources
 from kilonova.agent.state import load_agent_id
 from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement

@@ -6,10 +6,10 @@ from typing import Any
 
 from kilonova.cells import derived_tables
 from kilonova.cells.cell_databases import API, CELL0
+from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsagePoller

@@ -35,12 +35,12 @@ def _simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
 def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
     """Return the driver for the system's libvirt on this host."""
     from kilonova.virt.libvirt.driver import LibvirtDriver
-    from kilonova.virt.libvirt.host import binding
+    from kilonova.virt.libvirt.host import python_binding
     from kilonova.virt.libvirt.host.connection import Connection
     from kilonova.virt.libvirt.host.hypervisor import Hypervisor
     from kilonova.virt.libvirt.settings import LibvirtSettings
 
-    if (reason := binding.get_import_error()) is not None:
+    if (reason := python_binding.get_import_error()) is not None:
         raise ConfigError(reason)
     settings = LibvirtSettings.from_conf(conf)
     uri = settings.connection_uri or "qemu:///system"

@@ -15,7 +15,7 @@ from kilonova.placement import app as placement
 from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.policy import make_policy
 from kilonova.placement.store import project_usages
-from kilonova.placement.store.prepare import prepare as prepare_placement
+from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.sql import derived_tables
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock

@@ -27,7 +27,7 @@ from kilonova.workflows.engine.step import (
     Workflow,
     declare,
 )
-from kilonova.workflows.steps import guests
+from kilonova.workflows.steps import agent_commands
 
 LOG = logging.getLogger(__name__)
 
@@ -72,7 +72,7 @@ def _raise_agent_down(_run: AnyRun, _host: str) -> Outcome[SnapshotState]:
     raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
 
 
-_COMMAND = guests.while_agent_up(
+_COMMAND = agent_commands.while_agent_up(
     command(guest_volume_snapshot, build=_build_request, host=_get_host, seconds=3600), _get_host, _raise_agent_down
 )
 

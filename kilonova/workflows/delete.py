@@ -34,8 +34,8 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.moves import unshelve
-from kilonova.workflows.moves.confirm import DROP_ORIGINAL
-from kilonova.workflows.steps import accelerators, disks, guest_spec, guests, ports, share_access
+from kilonova.workflows.moves.confirm_resize import DROP_ORIGINAL
+from kilonova.workflows.steps import accelerators, agent_commands, disks, guest_spec, ports, share_access
 from kilonova.workflows.steps.preempt import wait_for_cancelled
 
 
@@ -97,8 +97,8 @@ def _build_destroy_request(api: ApiContext, run: DeleteRun, ticket: Ticket) -> D
     return Destroy(ticket, guest_spec.get_stored_disks(api, run))
 
 
-_destroy_guest = guests.while_agent_up(
-    command(guest_destroy, build=_build_destroy_request, host=_get_host), _get_host, guests.leave_guest
+_destroy_guest = agent_commands.while_agent_up(
+    command(guest_destroy, build=_build_destroy_request, host=_get_host), _get_host, agent_commands.leave_guest
 )
 
 
@@ -115,8 +115,10 @@ def destroy(api: ApiContext, run: DeleteRun) -> Outcome[DeleteState]:
             return Done()
         agent = api.agent_of(host)
         if agent is None or not (agent.up or run.epoch > 1):  # after a restart the first heartbeat may be late
-            guests.send_once(api, run, guest_destroy, _build_destroy_request, host)  # it may only be forced down
-            return guests.leave_guest(run, host)
+            agent_commands.send_once(
+                api, run, guest_destroy, _build_destroy_request, host
+            )  # it may only be forced down
+            return agent_commands.leave_guest(run, host)
         run.note("host", host)
     return _destroy_guest(api, run)
 

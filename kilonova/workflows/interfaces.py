@@ -35,7 +35,7 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.steps import guests, ports, unreleased
+from kilonova.workflows.steps import agent_commands, ports, unreleased_resources
 from kilonova.workflows.steps.preempt import wait_for_workflows
 from kilonova.workflows.steps.request_guard import require_response
 
@@ -114,7 +114,7 @@ def _build_request(run: InterfaceRun, ticket: Ticket, *, attach: bool) -> Device
     return DeviceChange(ticket, vif=msgspec.convert(run.params.vif, Vif), attach=attach)
 
 
-_PLUG = guests.while_agent_up(
+_PLUG = agent_commands.while_agent_up(
     command(
         guest_device,
         build=lambda _api, run, ticket: _build_request(run, ticket, attach=True),
@@ -124,7 +124,7 @@ _PLUG = guests.while_agent_up(
     _get_host,
     _raise_agent_down,
 )
-_UNPLUG = guests.while_agent_up(
+_UNPLUG = agent_commands.while_agent_up(
     command(
         guest_device,
         build=lambda _api, run, ticket: _build_request(run, ticket, attach=False),
@@ -230,7 +230,7 @@ def on_detach_error(api: ApiContext, run: DetachRun, _failure: Failure) -> Write
 
     def write(connection: Connection) -> None:
         on_detach_done(api, run)(connection)
-        unreleased.record(connection, run.subject, run.params.vif["id"])
+        unreleased_resources.record(connection, run.subject, run.params.vif["id"])
 
     return write
 

@@ -48,7 +48,7 @@ from kilonova.workflows.rebuild import (
     set_state,
     store_image,
 )
-from kilonova.workflows.steps import disks, guests, user_token
+from kilonova.workflows.steps import agent_commands, disks, user_token
 from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.image_check import ImageRefused, check_host
 
@@ -99,7 +99,7 @@ def rebuild_volume() -> Workflow[RebuildParams, NoState]:
             ),
             Step(
                 "connect",
-                guests.retry_while_unreachable(connect, get_host),
+                agent_commands.retry_while_unreachable(connect, get_host),
                 NOTHING,
                 why="The guest starts with the volume's new connection.",
                 tries=TRIES,

@@ -26,7 +26,7 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.steps import guest_shares, guests, share_access
+from kilonova.workflows.steps import agent_commands, guest_shares, share_access
 from kilonova.workflows.steps.preempt import wait_for_workflows
 
 ShareRun = Run[ShareParams, NoState]
@@ -42,7 +42,7 @@ def attach_share() -> Workflow[ShareParams, NoState]:
         (
             Step(
                 "grant",
-                guests.retry_while_unreachable(grant, lambda run: run.order.host),
+                agent_commands.retry_while_unreachable(grant, lambda run: run.order.host),
                 revoke,
                 why="The host can mount the share at the next start of the server.",
                 tries=TRIES,
@@ -90,8 +90,8 @@ def _build_unmount_request(_api: ApiContext, run: ShareRun, ticket: Ticket) -> U
     return Unmount(ticket, (guest_shares.describe(run.params.share),))
 
 
-unmount = guests.build_command_step(
-    guest_unmount, _build_unmount_request, lambda run: run.order.host, guests.fail, seconds=600
+unmount = agent_commands.build_command_step(
+    guest_unmount, _build_unmount_request, lambda run: run.order.host, agent_commands.fail, seconds=600
 )
 
 

@@ -11,6 +11,7 @@ from kilonova.compute.servers.snapshot import SnapshotParams
 from kilonova.compute.servers.volume_backed_snapshot import VolumeImageParams, discard, thaw
 from kilonova.core.errors import Conflict, Forbidden
 from kilonova.db.queries import servers
+from kilonova.workflows.crash_dump_and_password import on_done, on_failed
 from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,
@@ -24,7 +25,6 @@ from kilonova.workflows.engine.step import (
     Workflow,
     declare,
 )
-from kilonova.workflows.guest_orders import on_done, on_failed
 from kilonova.workflows.steps import root_image
 from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
 from kilonova.workflows.steps.request_guard import require_response

@@ -26,8 +26,8 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.moves.confirm import DROP_ORIGINAL
-from kilonova.workflows.steps import guest_shares, guest_spec, guests
+from kilonova.workflows.moves.confirm_resize import DROP_ORIGINAL
+from kilonova.workflows.steps import agent_commands, guest_shares, guest_spec
 from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
 from kilonova.workflows.steps.request_guard import require_response
 
@@ -100,8 +100,10 @@ def _build_power_on_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Pow
     return Power(ticket, "running", guest=guest_spec.build_current_guest(api, run))
 
 
-_SWITCH_OFF = guests.while_agent_up(
-    command(guest_power, build=_build_power_off_request, host=_get_host, seconds=600), _get_host, guests.leave_guest
+_SWITCH_OFF = agent_commands.while_agent_up(
+    command(guest_power, build=_build_power_off_request, host=_get_host, seconds=600),
+    _get_host,
+    agent_commands.leave_guest,
 )
 _SWITCH_ON = command(guest_power, build=_build_power_on_request, host=_get_host, seconds=600)
 

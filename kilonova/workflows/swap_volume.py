@@ -22,7 +22,7 @@ from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Run, Step, Workflow, Write, declare
-from kilonova.workflows.steps import disks, guests
+from kilonova.workflows.steps import agent_commands, disks
 from kilonova.workflows.steps.request_guard import require_response
 
 
@@ -51,7 +51,7 @@ def swap_volume() -> Workflow[SwapVolume, SwapState]:
         (
             Step(
                 "connect",
-                require_response(guests.retry_while_unreachable(connect, _get_host)),
+                require_response(agent_commands.retry_while_unreachable(connect, _get_host)),
                 disconnect_new,
                 why="The undo removes the attachment, also one that the request made and could not report.",
                 tries=TRIES,

@@ -21,7 +21,7 @@ from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Run, Step, Workflow, Write, declare
-from kilonova.workflows.steps import disks, guests, unreleased
+from kilonova.workflows.steps import agent_commands, disks, unreleased_resources
 from kilonova.workflows.steps.request_guard import require_response
 
 
@@ -48,7 +48,7 @@ def attach_volume() -> Workflow[VolumeParams, VolumeState]:
         (
             Step(
                 "connect",
-                require_response(guests.retry_while_unreachable(connect, _get_host)),
+                require_response(agent_commands.retry_while_unreachable(connect, _get_host)),
                 disconnect,
                 why="The undo removes the attachment, also one that the request made and could not report.",
                 tries=TRIES,
@@ -202,7 +202,7 @@ def on_detach_error(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write
     def write(connection: Connection) -> None:
         _delete_device(connection, run)
         if run.params.device.attachment_id:
-            unreleased.record(connection, run.subject, run.params.device.attachment_id)
+            unreleased_resources.record(connection, run.subject, run.params.device.attachment_id)
 
     return write
 

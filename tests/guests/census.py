@@ -11,8 +11,8 @@ from typing import Any
 
 from kilonova.embedded.network.dataplane import names
 from kilonova.rootless import libvirtd
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.connection import Connection
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests.cloud import GuestCloud
 from tests.scenario.stage import NETWORK
 

@@ -19,7 +19,7 @@ from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.migration import live_job
+from kilonova.virt.libvirt.migration import live_monitor
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.live_migration import Intervention
 from tests.guests import boot_sector
@@ -60,7 +60,7 @@ class Pair:
     def restart_agent(self) -> None:
         """Forget all that was in memory."""
         self.driver.close()
-        live_job._calls.clear()
+        live_monitor._calls.clear()
         self.driver = LibvirtDriver(map(replace, self._hosts))
 
     def boot(self, spec: GuestSpec) -> GuestSpec:

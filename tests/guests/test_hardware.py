@@ -22,7 +22,7 @@ from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import domains, lifecycle
 from kilonova.virt.libvirt.guest.record import Record
-from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.libvirt.storage.drives import Drive
 from tests.guests import boot_sector

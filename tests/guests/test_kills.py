@@ -17,7 +17,7 @@ from contextlib import suppress
 import pytest
 
 from kilonova.virt.driver import HypervisorUnreachable
-from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector, census
 from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually
 from tests.scenario import stage

@@ -17,7 +17,7 @@ from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.guest import domains
-from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts

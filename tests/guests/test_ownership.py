@@ -21,8 +21,8 @@ from kilonova.disk_images.files import MIB
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestNotFound
 from kilonova.virt.libvirt.guest import domains, lifecycle
 from kilonova.virt.libvirt.host import orphans
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.nova_domains import NovaDomainsFound
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import guest_files, image_cache, image_cache_records
 from tests.guests.benches import Hosts

@@ -16,7 +16,7 @@ import pytest
 from msgspec import structs
 
 from kilonova.bus.guest import Disk, Image
-from kilonova.disk_images import files, programs, qemu_img
+from kilonova.disk_images import files, qemu_img, subprocesses
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
 from kilonova.rootless.client import RootlessNamespace
@@ -88,7 +88,9 @@ def test_local_disks_are_formatted_and_follow_the_flavor(hosts: Hosts, driver: L
         assert sizes == [size * GIB, size * GIB, size * MIB]
     for drive, words in zip(drives[1:], (b"ephemeral0 ext4", b"swap swap", b"config-2 iso9660"), strict=True):
         qemu_img.convert(Path(drive.source), drive.format, tmp_path / "raw", "raw")
-        assert programs.run("blkid", "-p", "-ovalue", "-sLABEL", "-sTYPE", tmp_path / "raw").split() == words.split()
+        assert (
+            subprocesses.run("blkid", "-p", "-ovalue", "-sLABEL", "-sTYPE", tmp_path / "raw").split() == words.split()
+        )
     driver.start(HOST, spec, paused=True)
 
 
@@ -99,7 +101,7 @@ def test_the_addresses_of_tagged_devices_are_those_that_qemu_gives_them(hosts: H
     driver.start(HOST, spec, paused=True)
     found = {one.device: one for one in driver.diagnostics(HOST, spec.uuid).addresses}
     uri = domains.get(driver.hypervisor(HOST), spec.uuid).connect().getURI()
-    answer = programs.run("virsh", "-c", uri, "qemu-monitor-command", spec.uuid, '{"execute": "query-pci"}')
+    answer = subprocesses.run("virsh", "-c", uri, "qemu-monitor-command", spec.uuid, '{"execute": "query-pci"}')
     (bus,) = json.loads(answer)["return"]
     in_qemu = {one["qdev_id"]: f"0000:00:{one['slot']:02x}.{one['function']}" for one in bus["devices"]}
     assert {name: (one.bus, one.address) for name, one in found.items()} == {
@@ -195,7 +197,7 @@ def test_merged_snapshots_lose_no_data(hosts: Hosts, driver: LibvirtDriver, tmp_
     driver.power(HOST, server, "running" if running else "shutdown", 0)
     for number, (below, name) in enumerate(zip(["volume", *"abcd"], "abcde", strict=True)):
         qemu_img.create(folder / name, "qcow2", MIB)
-        programs.run("qemu-io", "-c", f"write -P {ord(name)} {number * 64}k 64k", folder / name)
+        subprocesses.run("qemu-io", "-c", f"write -P {ord(name)} {number * 64}k 64k", folder / name)
         qemu_img.run("rebase", "-u", "-b", below, "-F", "qcow2" if number else "raw", folder / name)
         driver.take_snapshot(HOST, server, volume, name)
     with pytest.raises(GuestUnharmed, match="beside the volume"):

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.rootless import machine, processes, uplink
+from kilonova.rootless import machine_probe, processes, uplink
 from kilonova.rootless.client import NEW_NAMESPACES, NamespaceError, RootlessNamespace
-from kilonova.rootless.layout import get_search_path
+from kilonova.rootless.paths import get_search_path
 from tests.guests.cloud import eventually, output
 
 
@@ -77,5 +77,5 @@ def test_the_uplink_starts_off_line_and_follows_the_machine_to_other_networks(tm
 
 @pytest.mark.usefixtures("yard")
 def test_the_probe_tells_an_accelerator_that_boots_from_one_that_does_not() -> None:
-    assert machine.can_boot("tcg")
-    assert not machine.can_boot("hvf")
+    assert machine_probe.can_boot("tcg")
+    assert not machine_probe.can_boot("hvf")

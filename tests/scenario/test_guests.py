@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.agent.sources import AgentSources
+from kilonova.agent.image_sources import AgentSources
 from kilonova.bus.guest import GuestSpec
 from kilonova.cmd.main import main
 from kilonova.core import json

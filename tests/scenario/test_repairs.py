@@ -11,7 +11,7 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import scheduler_api
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
-from kilonova.conductor.reconcilers import memory
+from kilonova.conductor.reconcilers import state
 from kilonova.core import clock
 from tests.http.compute.cloud import BASE
 from tests.scenario.stage import VOLUME, becomes, boot, image, stage, volume, volume_becomes
@@ -38,7 +38,7 @@ def run_twice(loops, monkeypatch, name):
     """Run a reconciler now, and again after the time of grace."""
     (loop,) = loops
     loop.run(name)
-    monkeypatch.setattr(memory, "clock", SimpleNamespace(monotonic=lambda: clock.monotonic() + 61))
+    monkeypatch.setattr(state, "clock", SimpleNamespace(monotonic=lambda: clock.monotonic() + 61))
     loop.run(name)
 
 

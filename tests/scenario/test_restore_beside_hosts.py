@@ -7,7 +7,7 @@ import pytest
 
 from kilonova.sql.sqlite_backup import copy_together
 from kilonova.virt.simulated.driver import SimulatedDriver
-from kilonova.workflows.engine import advance
+from kilonova.workflows.engine import step_runner
 from tests.scenario.stage import NOTHING, act, becomes, boot, create, delete, server_gone, stage
 from tests.support.waiting import TIMEOUT, until
 
@@ -46,7 +46,7 @@ def restore(state):
 def test_a_build_ends_whose_server_was_deleted_after_the_backup(tmp_path, hold):
     state = tmp_path / "state"
     spawning, spawn = hold(SimulatedDriver, "start")
-    ending, end = hold(advance, "_commit_done", lambda _services, run, *_: run.name == "build")
+    ending, end = hold(step_runner, "_commit_done", lambda _services, run, *_: run.name == "build")
     with stage(state, config=SLOW) as before:
         server = create(before.demo)
         assert spawning.wait(TIMEOUT)

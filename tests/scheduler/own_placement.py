@@ -12,7 +12,7 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from tests.scheduler.world import Cloud
 

@@ -18,8 +18,8 @@ from kilonova.core.context import Context
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.scheduler import pipeline, registry
+from kilonova.scheduler.host_selector import HostSelector
 from kilonova.scheduler.in_flight_claims import InFlightClaims
-from kilonova.scheduler.placing import HostSelector
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings

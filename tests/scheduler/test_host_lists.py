@@ -22,7 +22,7 @@ from kilonova.core.scheduling.decision import Decision
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.db import api_schema, cell_schema
-from kilonova.scheduler import host_cache, host_list, host_lists, registry
+from kilonova.scheduler import host_cache, host_list, host_list_cache, registry
 from kilonova.scheduler.host_list import HostRechecker
 from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.service import Scheduler
@@ -315,8 +315,8 @@ def test_a_cut_answer_of_placement_is_asked_for_again_when_its_hosts_fill_up(tmp
 
 
 def test_lists_are_few_and_have_a_limited_number_of_hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host_lists, "MAX_LISTS", 3)
-    monkeypatch.setattr(host_lists, "MAX_HOSTS", 8)
+    monkeypatch.setattr(host_list_cache, "MAX_LISTS", 3)
+    monkeypatch.setattr(host_list_cache, "MAX_HOSTS", 8)
     with region(tmp_path, 4) as made:
         for size in range(1, 5):
             made.place(spec_of(FlavorSpec(size, str(size), str(size), 64 * size, 1, 1)))

@@ -17,7 +17,7 @@ from kilonova.core.context import Context
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.db.queries import host_states
-from kilonova.scheduler import host_cache, placing
+from kilonova.scheduler import host_cache, host_selector
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.refusals import no_valid_host
@@ -422,7 +422,7 @@ def test_a_failure_after_the_claims_gives_them_back(cloud: Cloud, monkeypatch: p
     def broken(*_: object, **__: object) -> None:
         raise RuntimeError("broken")
 
-    monkeypatch.setattr(placing.HostSelector, "build_selections", broken)
+    monkeypatch.setattr(host_selector.HostSelector, "build_selections", broken)
     with pytest.raises(RuntimeError, match="broken"):
         ask(made, spec_of(num_instances=2), ids.new_uuid(), ids.new_uuid())
     assert cloud.placement.consumers == {}

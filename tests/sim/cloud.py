@@ -33,9 +33,9 @@ from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import external_events
+from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.core.context import Context

@@ -15,7 +15,7 @@ from kilonova.compute.servers.lookup import find
 from kilonova.core import ids
 from kilonova.core.context import Context, from_message, preserved, service_context
 from kilonova.core.errors import KilonovaError, Unavailable
-from kilonova.workflows.moves.live_guest import CONTROL_EVENTS
+from kilonova.workflows.moves.live_migration_steps import CONTROL_EVENTS
 from tests.sim.cloud import COMMIT, CONDUCTORS, SimulatedCloud, Troubles
 from tests.sim.hypervisors import EFFECT
 from tests.sim.turns import Process, Worker

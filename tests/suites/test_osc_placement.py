@@ -13,7 +13,7 @@ import pytest
 from kilonova.conf.load import load
 from kilonova.core import json
 from kilonova.http.server.server import HttpServer
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.schema import metadata
 from kilonova.wiring.parts import WsgiApp
 from kilonova.wiring.placement import placement_app

@@ -13,7 +13,7 @@ import pytest
 from gabbi import handlers, suitemaker, utils
 
 from kilonova.http.server.server import HttpServer
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.schema import metadata
 from tests.databases import KINDS, Shared
 from tests.deploy.peers import ENVIRONMENT

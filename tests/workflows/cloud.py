@@ -35,9 +35,9 @@ from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
 from kilonova.compute.servers import external_events
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
+from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock, ids
 from kilonova.core.context import Context, preserved, service_context
@@ -52,7 +52,7 @@ from kilonova.embedded.volumes import app as volumes
 from kilonova.embedded.volumes import server_events
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement import app as placement
-from kilonova.placement.store.prepare import prepare as prepare_placement
+from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.scheduler.resource_request import sum_resources
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
-from kilonova.agent.sources import AgentSources
+from kilonova.agent.image_sources import AgentSources
 from kilonova.bus.call import Call
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest import Disk, GuestSpec, Version

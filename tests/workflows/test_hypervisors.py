@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
-from kilonova.agent.guest_changes import PowerStateReporter
+from kilonova.agent.power_state_sync import PowerStateReporter
 from kilonova.bus.calls import CHANGED_UNSEEN, GuestChanged
 from kilonova.bus.guest import GuestSpec
 from kilonova.conductor.guest_states import sync_power_state

@@ -119,7 +119,7 @@ def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     """Yield the chosen databases. The API database comes first, because it contains the registry of cells."""
     from kilonova.conf import databases
     from kilonova.db import schema_sync
-    from kilonova.placement.store import prepare as placement
+    from kilonova.placement.store import db_sync
 
     conf = configuration.load(arguments)
     place = configuration.load(arguments, "placement")
@@ -134,7 +134,7 @@ def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
         )
     if "placement" in chosen:
         database = databases.open_database(place, "placement_database")
-        yield DatabaseTarget("placement", database, placement.prepare, placement.REVISIONS, _check_placement)
+        yield DatabaseTarget("placement", database, db_sync.prepare, db_sync.REVISIONS, _check_placement)
     if LOCAL in chosen:
         yield DatabaseTarget("cell", databases.open_database(conf, "database"), *cell)
     elif "cell" in chosen:

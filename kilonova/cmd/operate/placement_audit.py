@@ -60,7 +60,7 @@ def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
 def run(arguments: argparse.Namespace, conf: Any) -> int:
     """Run the checks, repair errors if requested, and print the findings."""
     from kilonova.conf import databases
-    from kilonova.placement.store.prepare import REVISIONS
+    from kilonova.placement.store.db_sync import REVISIONS
     from kilonova.sql import connectivity, migrate
 
     database = databases.open_database(conf, "placement_database")

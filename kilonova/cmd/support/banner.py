@@ -51,12 +51,15 @@ def _guests(settings: AllInOne) -> list[str]:
     """What runs in a server."""
     if not settings.real_guests:
         return ["Its servers have states, addresses and consoles, but run no operating system."]
-    from kilonova.rootless import machine
+    from kilonova.rootless import machine_probe
 
     with qemu_guests.yard_of(settings.state_dir) as yard:
-        kvm = machine.has_kvm(yard)
-    why = machine.get_kvm_unavailable_reason() or "it has not booted a test guest, or [libvirt] virt_type turns it off"
-    memory = machine.get_guest_memory_mb() / 1024
+        kvm = machine_probe.has_kvm(yard)
+    why = (
+        machine_probe.get_kvm_unavailable_reason()
+        or "it has not booted a test guest, or [libvirt] virt_type turns it off"
+    )
+    memory = machine_probe.get_guest_memory_mb() / 1024
     each = f", {memory / settings.hosts:.1f} GiB on each host" if settings.hosts > 1 else ""
     return [
         "Guests run with KVM." if kvm else f"Guests are emulated, which is slower. KVM is not used: {why}.",

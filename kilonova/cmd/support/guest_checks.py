@@ -16,9 +16,9 @@ from typing import Final
 
 from kilonova.core.errors import Unavailable
 from kilonova.rootless.client import NEW_NAMESPACES
-from kilonova.rootless.layout import get_search_path
 from kilonova.rootless.libvirtd import AS_USER, EMULATOR
-from kilonova.virt.libvirt.host import binding
+from kilonova.rootless.paths import get_search_path
+from kilonova.virt.libvirt.host import python_binding
 
 _INSTALLERS: Final = {
     "apt-get": "apt-get install --no-install-recommends",
@@ -85,7 +85,9 @@ def _install(rows: list[tuple[str, ...]]) -> str:
 
 
 def _packages() -> Iterator[str]:
-    missing = [name for name in _PACKAGES if (binding.get_import_error() if name == _BINDING else not _has(name))]
+    missing = [
+        name for name in _PACKAGES if (python_binding.get_import_error() if name == _BINDING else not _has(name))
+    ]
     ours = f"python{sys.version_info.major}.{sys.version_info.minor}"
     if _BINDING in missing and _SYSTEM_PYTHON.resolve().name != ours:
         missing.remove(_BINDING)

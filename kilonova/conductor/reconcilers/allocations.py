@@ -25,7 +25,7 @@ from kilonova.compute.servers import lookup
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
-from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.state import ReconcilerState
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import reconciliation, repair_evidence, requests
 

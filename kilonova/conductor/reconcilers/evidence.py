@@ -12,7 +12,7 @@ from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
 from kilonova.db.queries import journal_history, repair_evidence, requests, servers
 from kilonova.db.queries.repair_evidence import JournalEntry
-from kilonova.workflows.steps import unreleased
+from kilonova.workflows.steps import unreleased_resources
 
 
 def list_workflows(api: ApiContext, server: str) -> list[JournalEntry]:
@@ -39,14 +39,14 @@ def was_never_built(api: ApiContext, server: str) -> bool:
 def is_unreleased(api: ApiContext, server: str, resource: str) -> bool:
     """Return whether this port or attachment was detached from the server but could not be released."""
     rows = (servers.get(cell.database, server) for cell in api.cells)
-    return any(row is not None and unreleased.is_recorded(row, resource) for row in rows)
+    return any(row is not None and unreleased_resources.is_recorded(row, resource) for row in rows)
 
 
 def forget_unreleased(api: ApiContext, server: str, resource: str) -> None:
     """Delete the record that `is_unreleased` finds."""
     for cell in api.cells:
         with cell.database.write() as connection:
-            unreleased.forget(connection, server, resource)
+            unreleased_resources.forget(connection, server, resource)
 
 
 def was_in_last_migration(api: ApiContext, server: str, host: str) -> bool:

@@ -37,7 +37,7 @@ from kilonova.compute.servers.moves import ChangeCell
 from kilonova.conductor.reconcilers import guest_power, stray_guests
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S, find_idle_servers
-from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.state import ReconcilerState
 from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound

@@ -19,7 +19,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
-from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.state import ReconcilerState
 from kilonova.core import states
 from kilonova.db.queries import actions, block_devices, reconciliation, requests, servers
 from kilonova.workflows.moves.change_cell import delete_unmapped

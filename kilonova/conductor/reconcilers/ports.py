@@ -24,7 +24,7 @@ from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY, Port
 from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed
-from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.state import ReconcilerState
 from kilonova.core import ids
 from kilonova.db.queries import reconciliation, servers
 from kilonova.db.queries.reconciliation import IdleServerRow, ServerStateRow

@@ -10,7 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shelve
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.state import ReconcilerState
 from kilonova.conductor.reconcilers.timeouts import get_owner_context
 from kilonova.core import clock
 from kilonova.core.errors import Conflict

@@ -22,7 +22,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.create import BootParams
 from kilonova.compute.workflow_wakeup import wake
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.state import ReconcilerState
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.db.queries import block_devices, journal, reconciliation, requests, servers

@@ -14,7 +14,7 @@ from kilonova.compute.servers.action_start import cancel_workflows, start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.workflow_wakeup import wake
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.state import ReconcilerState
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict

@@ -22,7 +22,7 @@ from kilonova.conductor.reconcilers import evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed, is_gone
-from kilonova.conductor.reconcilers.memory import ReconcilerState
+from kilonova.conductor.reconcilers.state import ReconcilerState
 from kilonova.core import states
 from kilonova.db.queries import block_devices, hosts, reconciliation, repair_evidence
 from kilonova.db.queries.reconciliation import ServerStateRow, VolumeAttachmentRow

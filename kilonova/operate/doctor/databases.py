@@ -11,7 +11,7 @@ from kilonova.conf import databases
 from kilonova.core import clock, clock_skew
 from kilonova.operate.doctor.report import Caution, Finding, Problem, Report
 from kilonova.operate.placement import status
-from kilonova.placement.store.prepare import REVISIONS
+from kilonova.placement.store.db_sync import REVISIONS
 from kilonova.sql import connectivity, migrate, proxy_checks
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import read_database_time

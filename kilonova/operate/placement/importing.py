@@ -27,9 +27,9 @@ from kilonova.operate.placement.comparison import Comparison
 from kilonova.operate.placement.import_record import ImportRecord
 from kilonova.operate.placement.source import Provider, Source
 from kilonova.operate.placement.target import ImportTarget, mirror_names, remove_names
-from kilonova.placement.store import changes
+from kilonova.placement.store import change_log
 from kilonova.placement.store.claims import IncompleteConsumer
-from kilonova.placement.store.prepare import REVISIONS
+from kilonova.placement.store.db_sync import REVISIONS
 from kilonova.placement.store.transactions import Transaction, Writer
 from kilonova.sql import connectivity, external_database, migrate
 from kilonova.sql.engine import Database
@@ -122,7 +122,7 @@ def _import(
     transaction: Transaction, origin: Source, record: ImportRecord, options: ImportOptions, progress: Progress
 ) -> Outcome:
     target = ImportTarget(transaction)
-    total = changes.read_total(transaction.connection)
+    total = change_log.read_total(transaction.connection)
     source_providers = source.read_providers(origin)
     kept = _providers_to_keep(target, source_providers, record, total, options)
     mirror_names(target, origin)

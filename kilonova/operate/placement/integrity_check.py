@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from kilonova.core import clock
 from kilonova.operate.placement.trees import roots
 from kilonova.placement.store import project_usages
-from kilonova.placement.store.changes import ChangeKind
+from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.inventories import MAX_INT, Inventory
 from kilonova.placement.store.schema import allocations, consumers, inventories, resource_classes, resource_providers
 from kilonova.placement.store.transactions import Transaction, Writer, execute_and_count

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from kilonova.operate.placement import source as foreign
 from kilonova.operate.placement.source import PAGE, Consumer, Source
 from kilonova.operate.placement.target import ImportTarget
-from kilonova.placement.store.changes import ChangeKind
+from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.schema import allocations, consumers
 
 _IDS: Final[sa.BindParameter[Any]] = sa.bindparam("ids", expanding=True)

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 import sqlalchemy as sa
 
 from kilonova.core.errors import KilonovaError
-from kilonova.placement.store import changes, names
-from kilonova.placement.store.prepare import REVISIONS
+from kilonova.placement.store import change_log, name_tables
+from kilonova.placement.store.db_sync import REVISIONS
 from kilonova.placement.store.schema import (
     allocations,
     change_heads,
@@ -88,7 +88,10 @@ def _revision(database: Database) -> str:
 
 def _names(connection: Connection, _nobody: str) -> list[Check]:
     missing = []
-    for table, wanted in ((resource_classes, names.list_standard_classes()), (traits, names.list_standard_traits())):
+    for table, wanted in (
+        (resource_classes, name_tables.list_standard_classes()),
+        (traits, name_tables.list_standard_traits()),
+    ):
         present = set(connection.execute(sa.select(table.c.name)).scalars())
         missing += [name for name in wanted if name not in present]
     if not missing:
@@ -121,6 +124,8 @@ def _log(connection: Connection, _nobody: str) -> list[Check]:
     rows = connection.execute(_LOG).scalar_one()
     slots, transactions = connection.execute(_SLOTS).one()
     text = f"{int(transactions or 0)} transactions so far, {rows} changes kept, {slots} heads"
-    if slots == changes.SLOTS:
+    if slots == change_log.SLOTS:
         return [Check("Change log", Result.SUCCESS, text)]
-    return [Check("Change log", Result.FAILURE, f"{text} of {changes.SLOTS}: writes fail until the others are there")]
+    return [
+        Check("Change log", Result.FAILURE, f"{text} of {change_log.SLOTS}: writes fail until the others are there")
+    ]

@@ -11,8 +11,8 @@ import sqlalchemy as sa
 
 from kilonova.operate.placement import source as foreign
 from kilonova.operate.placement.source import Source
-from kilonova.placement.store.changes import ChangeKind
-from kilonova.placement.store.names import is_custom
+from kilonova.placement.store.change_log import ChangeKind
+from kilonova.placement.store.name_tables import is_custom
 from kilonova.placement.store.schema import allocations as allocation_rows
 from kilonova.placement.store.schema import consumer_types, inventories, provider_traits, resource_classes, traits
 from kilonova.placement.store.transactions import Transaction

@@ -16,10 +16,10 @@ from kilonova.core import clock, ids
 from kilonova.http.fields import Enum, Param, Query, Str
 from kilonova.http.op import Op
 from kilonova.http.versions import Since
-from kilonova.placement.api import candidate_query, candidate_view, filters
+from kilonova.placement.api import candidate_query, candidate_view, provider_filters
+from kilonova.placement.api.common import DatedResponse
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import DatedResponse
-from kilonova.placement.candidates import excerpt, search
+from kilonova.placement.candidates import partial_snapshot, search
 from kilonova.placement.candidates.request import Candidates
 from kilonova.placement.candidates.request import Query as CandidatesQuery
 from kilonova.placement.metrics import CANDIDATES_FOUND, SEARCH, TRUNCATED
@@ -52,8 +52,8 @@ QUERY = Query(
               "provider."),
         Param("limit", Str(pattern="^[1-9][0-9]{0,17}$"), many=True, since="1.16",
               words="Maximum number of candidates to return. If repeated, the first value is used."),
-        Param("required", many=True, since="1.17", words=filters.REQUIRED),
-        Param("member_of", many=True, since="1.21", words=filters.MEMBER_OF),
+        Param("required", many=True, since="1.17", words=provider_filters.REQUIRED),
+        Param("member_of", many=True, since="1.21", words=provider_filters.MEMBER_OF),
         Param("group_policy", Enum("none", "isolate"), many=True, since="1.25",
               words="Whether groups with a suffix may share a provider (none) or not (isolate)."),
         Param("in_tree", many=True, since="1.31", words="A provider UUID; only its tree is searched."),
@@ -115,7 +115,7 @@ def _find_changes(
     position = {"position": view.total}
     changed = view.recent.find_changed_after(int(since)) if _POSITION.match(since) else None
     if changed is not None:
-        part = replace(view, snapshot=excerpt.extract_trees(view.snapshot, changed))
+        part = replace(view, snapshot=partial_snapshot.extract_trees(view.snapshot, changed))
         candidates = _find(req, part, query)
         if not candidates.truncated and len(candidates.rows) != _get_limit(req.api.settings, query.limit):
             return candidates, part, position | {"changed": sorted(changed)}

@@ -9,8 +9,7 @@ from kilonova.core import ids
 from kilonova.http.fields import Arr, Field, Int, Map, Obj, Raw, Type
 from kilonova.http.op import Op
 from kilonova.http.versions import Since
-from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import (
+from kilonova.placement.api.common import (
     CLASS_NAME_PATTERN,
     END,
     GENERATION,
@@ -22,12 +21,13 @@ from kilonova.placement.api.responses import (
     lower_uuid_keys,
     text,
 )
+from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.errors import BadRequest
 from kilonova.placement.store import allocation_queries, claims, providers
 from kilonova.placement.store.allocation_queries import Consumer
 from kilonova.placement.store.claims import Claim
 from kilonova.placement.store.inventories import MAX_INT
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store.name_tables import NameTables
 from kilonova.placement.store.snapshot_cache import PlacementView, SnapshotCache
 
 _RESOURCES = Map(CLASS_NAME_PATTERN, Int(1, MAX_INT, strict=True), min=1)

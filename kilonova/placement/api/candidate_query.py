@@ -16,7 +16,7 @@ from kilonova.placement.errors import (
     DuplicateQueryKey,
     MissingQueryValue,
 )
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store.name_tables import NameTables
 
 FLAGS = {
     "traits": "1.17",

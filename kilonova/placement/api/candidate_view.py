@@ -17,7 +17,7 @@ import numpy as np
 from kilonova.core import json
 from kilonova.placement.candidates.request import Candidates, Slot
 from kilonova.placement.candidates.snapshot import Ints, ProviderInfo, ProviderSnapshot, Rows, get_capacity_and_used
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store.name_tables import NameTables
 
 Pattern = tuple[int, ...]
 """The number of each slot's provider, with a candidate's distinct providers numbered in order of first occurrence."""

@@ -6,8 +6,7 @@ from typing import Any
 
 from kilonova.http.fields import Field, Int, Map, Obj, Raw
 from kilonova.http.op import Op
-from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import (
+from kilonova.placement.api.common import (
     CLASS_NAME_PATTERN,
     GENERATION,
     DatedResponse,
@@ -15,6 +14,7 @@ from kilonova.placement.api.responses import (
     find_provider,
     get_provider_uuid,
 )
+from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.errors import BadRequest, MethodNotAllowed, ObjectNotFound
 from kilonova.placement.store import inventories, providers
 from kilonova.placement.store.inventories import MAX_INT, Inventory, InventoryRecord

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from kilonova.core import ids
 from kilonova.placement.errors import BadRequest, ContradictingTraits
 from kilonova.placement.store import aggregates
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store.name_tables import NameTables
 
 _INTEGER = re.compile(r"\A-?[0-9]{1,18}\Z")
 

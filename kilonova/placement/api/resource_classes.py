@@ -6,12 +6,12 @@ from typing import Any
 
 from kilonova.http.fields import Field, Obj
 from kilonova.http.op import Op
-from kilonova.placement.api.custom import parse_custom_class
+from kilonova.placement.api.common import CUSTOM_NAME, DatedResponse, find_latest
+from kilonova.placement.api.custom_names import parse_custom_class
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import CUSTOM_NAME, DatedResponse, find_latest
 from kilonova.placement.errors import ObjectNotFound
 from kilonova.placement.store import classes
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store.name_tables import NameTables
 
 BODY = Obj(Field("name", CUSTOM_NAME, required=True))
 

@@ -9,9 +9,9 @@ from kilonova.http.fields import UUID, Field, Obj, Param, Query, nullable
 from kilonova.http.op import Op
 from kilonova.http.versions import NamesSince, Since
 from kilonova.http.views import Out, View
-from kilonova.placement.api import filters
+from kilonova.placement.api import provider_filters
+from kilonova.placement.api.common import DatedResponse, find_latest, find_provider, get_provider_uuid, text
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import DatedResponse, find_latest, find_provider, get_provider_uuid, text
 from kilonova.placement.store import providers
 from kilonova.placement.store.providers import Provider
 
@@ -26,14 +26,14 @@ LIST = Query(
     (
         Param("name", words="Only the provider with this name."),
         Param("uuid", UUID, words="Only the provider with this UUID."),
-        Param("member_of", many=True, since="1.3", words=filters.MEMBER_OF),
+        Param("member_of", many=True, since="1.3", words=provider_filters.MEMBER_OF),
         Param("resources", since="1.4", words="Amounts that must be available: VCPU:2,MEMORY_MB:512."),
         Param("in_tree", UUID, since="1.14", words="A provider UUID; only its tree is listed."),
-        Param("required", many=True, since="1.18", words=filters.REQUIRED),
+        Param("required", many=True, since="1.18", words=provider_filters.REQUIRED),
     ),
     strict=True,
 )
-FLAGS = filters.FLAGS
+FLAGS = provider_filters.FLAGS
 
 _LINK_RELS = NamesSince({
     "inventories": "1.0", "usages": "1.0", "aggregates": "1.1", "traits": "1.6", "allocations": "1.11",
@@ -60,7 +60,7 @@ VIEW = View(
 
 def list_providers(req: PlacementRequest) -> DatedResponse:
     """List the resource providers that match all filters."""
-    matches = filters.find_providers(req)
+    matches = provider_filters.find_providers(req)
     return DatedResponse(
         {"resource_providers": VIEW.many(matches, req)}, find_latest(provider.updated_at for provider in matches)
     )

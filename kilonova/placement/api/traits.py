@@ -5,12 +5,12 @@ from __future__ import annotations
 from kilonova.core import clock
 from kilonova.http.fields import Arr, Field, Obj, Param, Query
 from kilonova.http.op import Op
-from kilonova.placement.api.custom import parse_custom_trait
+from kilonova.placement.api.common import GENERATION, NAME, DatedResponse, find_latest, get_provider_uuid
+from kilonova.placement.api.custom_names import parse_custom_trait
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import GENERATION, NAME, DatedResponse, find_latest, get_provider_uuid
 from kilonova.placement.errors import BadRequest
 from kilonova.placement.store import providers, traits
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store.name_tables import NameTables
 
 LIST = Query(
     (

@@ -6,8 +6,8 @@ from typing import Any
 
 from kilonova.http.fields import Param, Query, Str
 from kilonova.http.op import Op
+from kilonova.placement.api.common import DatedResponse, get_provider_uuid
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import DatedResponse, get_provider_uuid
 from kilonova.placement.errors import BadRequest
 from kilonova.placement.policy import USAGES
 from kilonova.placement.store import allocation_queries, providers

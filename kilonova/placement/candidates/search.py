@@ -13,16 +13,16 @@ from itertools import chain
 
 import numpy as np
 
-from kilonova.placement.candidates import join, select
-from kilonova.placement.candidates.packing import Assignment, Budget, search_scope
-from kilonova.placement.candidates.problem import (
+from kilonova.placement.candidates import row_filters, vectorised_join
+from kilonova.placement.candidates.backtracking import Assignment, Budget, search_scope
+from kilonova.placement.candidates.request import Candidates, Query, Slot, make_slots
+from kilonova.placement.candidates.search_space import (
     SearchSpace,
     SharingLinks,
     build_search_space,
     find_sharing_links,
     sum_contended_classes,
 )
-from kilonova.placement.candidates.request import Candidates, Query, Slot, make_slots
 from kilonova.placement.candidates.snapshot import Ints, Mask, ProviderSnapshot, Rows
 
 CandidateStream = Iterator[Assignment | None]
@@ -65,7 +65,7 @@ def find_sharing_rows(snapshot: ProviderSnapshot, sharing: int | None) -> Rows:
     """
     if sharing is None or sharing not in snapshot.trait_bits:
         return np.zeros(0, np.int32)
-    return np.nonzero(select.mask_any_trait(snapshot, (sharing,)))[0].astype(np.int32)
+    return np.nonzero(row_filters.mask_any_trait(snapshot, (sharing,)))[0].astype(np.int32)
 
 
 # -- everything on one provider -----------------------------------------------------------------------------------
@@ -78,13 +78,13 @@ def _find_single_providers(
     if query.isolate and sum(1 for slot in slots if slot.suffix) > 1:
         return np.zeros(0, np.int32)
     allowed = only
-    masks = (select.mask_allowed_rows(snapshot, group, skip_required=False) for group in query.groups)
-    for mask in chain((select.mask_allowed_roots(snapshot, query),), masks):
+    masks = (row_filters.mask_allowed_rows(snapshot, group, skip_required=False) for group in query.groups)
+    for mask in chain((row_filters.mask_allowed_roots(snapshot, query),), masks):
         if mask is not None:
             allowed = mask if allowed is None else allowed & mask
     rows: Rows | None = None
     for slot in slots:
-        fits = select.find_eligible(snapshot, slot, allowed)
+        fits = row_filters.find_eligible(snapshot, slot, allowed)
         rows = fits if rows is None else rows[np.isin(rows, fits, assume_unique=True)]
     assert rows is not None
     for class_id, total in sum_contended_classes(slots).items():
@@ -136,7 +136,7 @@ def _mask_isolated_roots(snapshot: ProviderSnapshot, shared: Rows, links: Sharin
 
 def _iter_candidates(problem: SearchSpace, budget: Budget, limit: int) -> Iterator[Assignment]:
     """Yield the candidates of all scopes; with a limit and `breadth`, one of each scope in turn."""
-    is_small = join.is_small(problem)
+    is_small = vectorised_join.is_small(problem)
     small = np.nonzero(is_small)[0]
     searches = _start_searches(problem, np.nonzero(~is_small)[0], budget)
     if problem.query.limit is not None and problem.query.breadth:
@@ -157,7 +157,7 @@ def _start_searches(problem: SearchSpace, trees: Ints, budget: Budget) -> Iterat
 
 def _iter_joined(problem: SearchSpace, small: Ints, budget: Budget) -> Iterator[tuple[Ints, Rows]]:
     """Yield the joined batches of the small scopes, until the budget is spent."""
-    for scope, table in join.iter_chunks(problem, small):
+    for scope, table in vectorised_join.iter_chunks(problem, small):
         budget.left -= table.size // _CELLS_PER_STEP
         yield scope, table
         if budget.left < 0:

@@ -28,8 +28,8 @@ from kilonova.placement.errors import (
     StateConflict,
 )
 from kilonova.placement.metrics import CLAIMS
-from kilonova.placement.store.changes import ChangeKind
-from kilonova.placement.store.names import NameTables, ensure_consumer_type, is_custom, read_class_ids
+from kilonova.placement.store.change_log import ChangeKind
+from kilonova.placement.store.name_tables import NameTables, ensure_consumer_type, is_custom, read_class_ids
 from kilonova.placement.store.project_usages import CONSUMERS, Owner
 from kilonova.placement.store.schema import allocations, consumers, inventories, resource_classes, resource_providers
 from kilonova.placement.store.transactions import Transaction, TransactionRace, Writer, execute_and_count, insert_row

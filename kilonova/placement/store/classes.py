@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlalchemy as sa
 
 from kilonova.placement.errors import BadRequest, ObjectNotFound, StateConflict
-from kilonova.placement.store.names import is_custom
+from kilonova.placement.store.name_tables import is_custom
 from kilonova.placement.store.schema import inventories, resource_classes
 from kilonova.placement.store.transactions import Transaction
 

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from kilonova.core import clock
 from kilonova.placement.errors import BadRequest, ConcurrentUpdate, InventoryInUse, ObjectNotFound
 from kilonova.placement.store import providers
-from kilonova.placement.store.names import read_class_ids
+from kilonova.placement.store.name_tables import read_class_ids
 from kilonova.placement.store.schema import inventories, resource_classes
 from kilonova.placement.store.transactions import Transaction, execute_and_count
 from kilonova.sql.connection import Connection

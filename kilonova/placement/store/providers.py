@@ -22,7 +22,7 @@ from kilonova.placement.errors import (
     ProviderInUse,
     ProviderNotFound,
 )
-from kilonova.placement.store.changes import ChangeKind
+from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.schema import (
     allocations,
     inventories,

@@ -15,7 +15,7 @@ from kilonova.placement.errors import ReshapeProviderNotFound
 from kilonova.placement.store import claims, inventories, providers
 from kilonova.placement.store.claims import Claim, IncompleteConsumer
 from kilonova.placement.store.inventories import Inventory
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store.name_tables import NameTables
 from kilonova.placement.store.schema import allocations, resource_providers
 from kilonova.placement.store.transactions import Transaction, Writer
 

@@ -23,13 +23,13 @@ from sqlalchemy.exc import SQLAlchemyError
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 from kilonova.core.metrics import Metric
-from kilonova.placement.candidates import excerpt, snapshot_update
+from kilonova.placement.candidates import partial_snapshot, snapshot_update
 from kilonova.placement.candidates import snapshot as snapshots
 from kilonova.placement.candidates.snapshot import ProviderSnapshot
 from kilonova.placement.metrics import BEHIND, BYTES, DRIFTS, FAILURES, PROVIDERS, REFRESH, ROWS, SYNCED
-from kilonova.placement.store import changes, loading, names
-from kilonova.placement.store.changes import ChangeKind
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store import change_log, name_tables, snapshot_queries
+from kilonova.placement.store.change_log import ChangeKind
+from kilonova.placement.store.name_tables import NameTables
 from kilonova.placement.store.recent_changes import RecentChanges
 from kilonova.placement.store.transactions import LocalCommit, Writer
 from kilonova.sql.connection import Connection
@@ -156,7 +156,7 @@ class SnapshotCache:
         commits = (
             self._writer.local_commits.take()
         )  # before the counters are read, so that their sum includes these commits
-        total = changes.read_total(connection)
+        total = change_log.read_total(connection)
         if total == view.total:
             return view
         if total - view.total == len(commits):
@@ -164,9 +164,9 @@ class SnapshotCache:
                 connection,
                 view,
                 _advance_position(view, commits, total),
-                changes.merge_changes(commit.touched for commit in commits),
+                change_log.merge_changes(commit.touched for commit in commits),
             )
-        delta = changes.read_since(connection, view.revisions)
+        delta = change_log.read_since(connection, view.revisions)
         self._writer.local_commits.clear()
         if not delta.complete:
             return self._rebuild(connection)
@@ -175,16 +175,18 @@ class SnapshotCache:
 
     def _rebuild(self, connection: Connection) -> PlacementView:
         """Read all providers. Changes committed meanwhile are in the log after `revisions`, for the next read."""
-        revisions = changes.read_revisions(connection)
+        revisions = change_log.read_revisions(connection)
         self._writer.local_commits.clear()
         self.rebuilds += 1
         self._verified_at = clock.monotonic()
         with _disable_gc():
-            snapshot = snapshot_update.build(loading.read_all_providers(connection))
+            snapshot = snapshot_update.build(snapshot_queries.read_all_providers(connection))
             if snapshot.provider_count > _FREEZE_FROM:
                 gc.freeze()  # the snapshot has no reference cycles, and each full collection would traverse it
         total = sum(revisions.values())
-        return PlacementView(names.load(connection), snapshot, revisions, total, self.rebuilds, RecentChanges(total))
+        return PlacementView(
+            name_tables.load(connection), snapshot, revisions, total, self.rebuilds, RecentChanges(total)
+        )
 
     def _apply(
         self, connection: Connection, view: PlacementView, advanced: PlacementView, touched: Mapping[int, ChangeKind]
@@ -196,16 +198,16 @@ class SnapshotCache:
         if len(providers) * _REBUILD_SHARE > max(len(snapshot), 1000):
             return self._rebuild(connection)
         if usage:
-            snapshot = snapshot_update.update_usage(snapshot, loading.read_usages(connection, usage))
+            snapshot = snapshot_update.update_usage(snapshot, snapshot_queries.read_usages(connection, usage))
         if providers:
             snapshot = _reload_trees(connection, snapshot, providers)
             if (len(snapshot) - snapshot.provider_count) * _REBUILD_SHARE > max(len(snapshot), 1000):
                 return self._rebuild(connection)
-        stale = changes.NAMES_ID in touched or _lacks_names(view, snapshot)
-        roots = excerpt.find_roots(view.snapshot, touched) | excerpt.find_roots(snapshot, touched)
+        stale = change_log.NAMES_ID in touched or _lacks_names(view, snapshot)
+        roots = partial_snapshot.find_roots(view.snapshot, touched) | partial_snapshot.find_roots(snapshot, touched)
         return replace(
             advanced,
-            names=names.load(connection) if stale else view.names,
+            names=name_tables.load(connection) if stale else view.names,
             snapshot=snapshot,
             recent=view.recent.with_step(advanced.total, roots),
         )
@@ -213,8 +215,8 @@ class SnapshotCache:
     def _verify(self, connection: Connection, view: PlacementView) -> PlacementView:
         """Compare the checksum with the database's, unless something is committed meanwhile; rebuild if they differ."""
         self._verified_at = clock.monotonic()
-        sums = loading.read_checksum(connection)
-        if changes.read_total(connection) != view.total or sums == snapshots.compute_checksum(view.snapshot):
+        sums = snapshot_queries.read_checksum(connection)
+        if change_log.read_total(connection) != view.total or sums == snapshots.compute_checksum(view.snapshot):
             return view
         self.drifts += 1
         self._meters.record(DRIFTS)
@@ -252,7 +254,7 @@ def _reload_trees(connection: Connection, snapshot: ProviderSnapshot, touched: l
     """Reload the trees that contain the changed providers, and those that contained them before."""
     rows = [snapshot.row_of[id_] for id_ in touched if id_ in snapshot.row_of]
     roots = {info.id for row in rows if (info := snapshot.info[int(snapshot.root[row])]) is not None}
-    records = loading.read_trees(connection, touched, roots)
+    records = snapshot_queries.read_trees(connection, touched, roots)
     present = {record.id for record in records}
     before = [
         info.id

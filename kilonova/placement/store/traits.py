@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from kilonova.placement.errors import BadRequest, ObjectNotFound, StateConflict
 from kilonova.placement.store import providers
-from kilonova.placement.store.names import NameTables, is_custom, read_trait_ids
+from kilonova.placement.store.name_tables import NameTables, is_custom, read_trait_ids
 from kilonova.placement.store.schema import provider_traits, traits
 from kilonova.placement.store.transactions import Transaction
 from kilonova.sql.connection import Connection

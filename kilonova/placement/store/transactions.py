@@ -20,8 +20,8 @@ from kilonova.core.errors import Conflict
 from kilonova.core.metrics import OFF, Meters
 from kilonova.placement.errors import ConcurrentUpdate
 from kilonova.placement.metrics import CONFLICTS, classify_conflict
-from kilonova.placement.store import changes, project_usages
-from kilonova.placement.store.changes import ChangeKind
+from kilonova.placement.store import change_log, project_usages
+from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.project_usages import Owner
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
@@ -62,7 +62,7 @@ class Transaction:
 
     def touch_names(self) -> None:
         """Log that a trait, resource class or consumer type was created, renamed or deleted."""
-        self.touched[changes.NAMES_ID] = ChangeKind.NAMES
+        self.touched[change_log.NAMES_ID] = ChangeKind.NAMES
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -154,7 +154,7 @@ class Writer:
                 transaction = Transaction(connection)
                 result = work(transaction)
                 if transaction.touched:
-                    commit = LocalCommit(changes.append(connection, transaction.touched), transaction.touched)
+                    commit = LocalCommit(change_log.append(connection, transaction.touched), transaction.touched)
                     project_usages.add(connection, commit.slot, transaction.used)
                     self.local_commits.announce(commit)
         except BaseException:

@@ -23,7 +23,7 @@ from kilonova.core.wording import counted
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts
 from kilonova.scheduler.dry_run.simulation import DryRunPlacement, get_amounts
 from kilonova.scheduler.host_state import HostActivity, HostState, consume
-from kilonova.scheduler.parts import Pipeline
+from kilonova.scheduler.pipeline_components import Pipeline
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.stages import build_no_valid_host, restrict_to_named_hosts, run_filters

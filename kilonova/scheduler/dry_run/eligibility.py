@@ -22,9 +22,9 @@ from kilonova.core.wording import counted, listed
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts
 from kilonova.scheduler.dry_run.capacity import remove_candidate_limit
 from kilonova.scheduler.explain import no_candidates
-from kilonova.scheduler.explain.grouping import group_verdicts
+from kilonova.scheduler.explain.verdict_grouping import group_verdicts
 from kilonova.scheduler.host_state import HostActivity, HostSnapshot, HostState, build_states
-from kilonova.scheduler.parts import Pipeline
+from kilonova.scheduler.pipeline_components import Pipeline
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.stages import run_filters

@@ -9,7 +9,7 @@ from typing import Any, Final
 from kilonova.core.scheduling.eligibility import FilterSwitch
 from kilonova.core.scheduling.errors import UnknownPlugin
 from kilonova.scheduler import registry
-from kilonova.scheduler.parts import Pipeline
+from kilonova.scheduler.pipeline_components import Pipeline
 from kilonova.scheduler.plugins import Filter, RequestFilter
 from kilonova.scheduler.settings import SchedulerSettings
 

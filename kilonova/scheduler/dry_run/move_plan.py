@@ -17,7 +17,7 @@ from kilonova.scheduler import pipeline
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.dry_run.simulation import VERSION, DryRunPlacement, get_amounts
 from kilonova.scheduler.host_state import HostActivity, UnreportedClaims
-from kilonova.scheduler.parts import Pipeline, ignore_group_hosts
+from kilonova.scheduler.pipeline_components import Pipeline, ignore_group_hosts
 from kilonova.scheduler.request import Request, group_of
 from kilonova.scheduler.topology import requested_hardware
 from kilonova.scheduler.trace import Trace

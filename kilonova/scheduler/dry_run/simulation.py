@@ -13,7 +13,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.scheduler import pipeline
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.host_state import HostActivity
-from kilonova.scheduler.parts import Pipeline, ignore_group_hosts
+from kilonova.scheduler.pipeline_components import Pipeline, ignore_group_hosts
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.trace import Trace, record_failure
 

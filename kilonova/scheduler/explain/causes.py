@@ -13,7 +13,7 @@ from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.wording import counted
 from kilonova.scheduler.explain import no_candidates
-from kilonova.scheduler.explain.grouping import format_sentence
+from kilonova.scheduler.explain.verdict_grouping import format_sentence
 from kilonova.scheduler.trace import FilterResult, Trace
 from kilonova.scheduler.verdict import Verdict
 

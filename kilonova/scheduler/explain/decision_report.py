@@ -12,7 +12,7 @@ from datetime import datetime
 from kilonova.core.scheduling.decision import Added, Decision, Filtered, Reason, Refusal, Round, Score, Try
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.claim import ClaimAttempt
-from kilonova.scheduler.explain.grouping import find_nearest_miss, group_verdicts, truncate
+from kilonova.scheduler.explain.verdict_grouping import find_nearest_miss, group_verdicts, truncate
 from kilonova.scheduler.trace import FilterResult, Trace
 
 MAX_ATTEMPTS_STORED = 100

@@ -16,13 +16,13 @@ from kilonova.virt.libvirt.guest import consoles, devices, diagnostics, guest_ag
 from kilonova.virt.libvirt.host import inventory, nova_domains, orphans, resources
 from kilonova.virt.libvirt.host.events import Watcher
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.migration import cold, live, live_job
+from kilonova.virt.libvirt.migration import cold, live, live_monitor
 from kilonova.virt.libvirt.storage import (
     image_cache,
     image_cache_records,
     shares,
     snapshots,
-    volume_changes,
+    volume_extend_swap,
     volume_snapshots,
     volumes,
 )
@@ -152,8 +152,8 @@ class LibvirtDriver:
     attach = _wrap_change(devices.attach)
     detach = _wrap_change(devices.detach)
 
-    grow = _wrap_change(volume_changes.grow)
-    swap = _wrap_change(volume_changes.swap)
+    grow = _wrap_change(volume_extend_swap.grow)
+    swap = _wrap_change(volume_extend_swap.swap)
     take_snapshot = _wrap_change(volume_snapshots.take_snapshot)
     merge_snapshot = _wrap_change(volume_snapshots.merge_snapshot)
     mount = _wrap_call(shares.mount)
@@ -174,9 +174,9 @@ class LibvirtDriver:
     describe = _wrap_call(live.describe)
     offer = _wrap_change(live.offer)
     check = _wrap_call(live.check)
-    migrate = _wrap_change(live_job.migrate)
-    outgoing = _wrap_call(live_job.outgoing)
-    steer = _wrap_change(live_job.steer)
+    migrate = _wrap_change(live_monitor.migrate)
+    outgoing = _wrap_call(live_monitor.outgoing)
+    steer = _wrap_change(live_monitor.steer)
     land = _wrap_change(live.land)
     withdraw = _wrap_change(live.withdraw)
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.driver import GuestFailed, GuestNotFound, HypervisorUnreachable
-from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.python_binding import libvirt
 
 LOG = logging.getLogger(__name__)
 

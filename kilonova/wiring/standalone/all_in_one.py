@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from kilonova.agent.image_sources import AgentSources
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.sources import AgentSources
 from kilonova.agent.state import load_agent_id
 from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
@@ -26,10 +26,10 @@ from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
 from kilonova.compute.servers.password_encryption import PasswordCipher
+from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers.network_cache import NetworkCache
-from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsagePoller
@@ -53,7 +53,7 @@ from kilonova.metadata.app import MetadataApp
 from kilonova.placement import app as placement
 from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.store import project_usages
-from kilonova.placement.store.prepare import prepare as prepare_placement
+from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.scheduler.resource_request import sum_resources
 from kilonova.sql import connectivity

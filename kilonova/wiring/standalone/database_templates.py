@@ -12,14 +12,14 @@ from kilonova.embedded.identity import tables as identity
 from kilonova.embedded.images import tables as images
 from kilonova.embedded.network import tables as network
 from kilonova.embedded.volumes import tables as volumes
-from kilonova.placement.store import prepare as placement
+from kilonova.placement.store import db_sync
 from kilonova.placement.store import schema as placement_schema
 from kilonova.sql import migrate
 
 _SCHEMAS: Final = {
     "api": (api_schema.metadata, "kilonova.db.migrations.api", None),
     "cell": (cell_schema.metadata, "kilonova.db.migrations.cell", None),
-    "placement": (placement_schema.metadata, placement.REVISIONS, placement.insert_initial_rows),
+    "placement": (placement_schema.metadata, db_sync.REVISIONS, db_sync.insert_initial_rows),
     "identity": (identity.metadata, "kilonova.embedded.identity.migrations", None),
     "images": (images.metadata, "kilonova.embedded.images.migrations", None),
     "network": (network.METADATA, "kilonova.embedded.network.migrations", None),

@@ -18,7 +18,7 @@ from kilonova.conf.load import ConfigError
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.service import DataPlane
 from kilonova.metadata.lookup import sign
-from kilonova.rootless import libvirtd, machine
+from kilonova.rootless import libvirtd, machine_probe
 from kilonova.rootless.client import RootlessNamespace, SupervisorUnreachable
 from kilonova.virt.driver import HypervisorUnreachable, Sources
 from kilonova.virt.libvirt.driver import LibvirtDriver
@@ -36,7 +36,7 @@ class RealHosts:
     def __init__(self, settings: AllInOne, conf: Any, sources: Sources) -> None:
         self.yard = RootlessNamespace(settings.state_dir / YARD_DIR).open()
         options = LibvirtSettings.from_conf(conf)
-        kvm = options.virt_type == "kvm" and machine.has_kvm(self.yard) and machine.is_kvm_usable()
+        kvm = options.virt_type == "kvm" and machine_probe.has_kvm(self.yard) and machine_probe.is_kvm_usable()
         options = replace(options, virt_type="kvm" if kvm else "qemu")
         self._hosts = [self._host(number + 1, settings.hosts, options, sources) for number in range(settings.hosts)]
         self.start_daemons()
@@ -91,7 +91,7 @@ class RealHosts:
             run=self._run,
             tap_prefix=f"t{number:03}",
             tap_owner=0,
-            memory_mb=machine.get_guest_memory_mb() // count,
+            memory_mb=machine_probe.get_guest_memory_mb() // count,
             disk_gb=max(1, (shutil.disk_usage(home).total >> 30) // count),
         )
 

@@ -21,7 +21,7 @@ from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import compute_nodes, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.create import group_hosts
+from kilonova.workflows.create import group_policy
 from kilonova.workflows.create.build_devices import (
     finish_without_volumes,
     prepare_devices,
@@ -42,7 +42,7 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.steps import accelerators, guests, ports, user_token, vif_plugging
+from kilonova.workflows.steps import accelerators, agent_commands, ports, user_token, vif_plugging
 from kilonova.workflows.steps.guest_spec import build_guest
 
 
@@ -88,7 +88,7 @@ def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflo
         ),
         Step(
             "block_devices",
-            guests.retry_while_unreachable(prepare_devices, _get_host),
+            agent_commands.retry_while_unreachable(prepare_devices, _get_host),
             undo_devices,
             why="The undo detaches all volumes, and deletes only those that were made for this server.",
             task_state="block_device_mapping",
@@ -97,12 +97,12 @@ def _build_workflow(name: str, *after_claim: Step[Build, BuildState]) -> Workflo
         ),
         Step(
             "spawn",
-            guests.while_agent_up(
+            agent_commands.while_agent_up(
                 command(guest_spawn, build=_build_spawn_request, host=_get_host, done=_store_topology),
                 _get_host,
-                guests.try_another_host,
+                agent_commands.try_another_host,
             ),
-            guests.while_agent_up(destroy, _get_host, guests.leave_guest),
+            agent_commands.while_agent_up(destroy, _get_host, agent_commands.leave_guest),
             why="The guest starts paused while its interfaces are not plugged: it must not boot without its network.",
             task_state="spawning",
         ),
@@ -141,7 +141,7 @@ def claim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
     The scheduler has already claimed the first host.
     """
-    group_hosts.reserve(api, run, _get_host(run))
+    group_policy.reserve(api, run, _get_host(run))
     if run.attempt == 1:
         return Done()
     selection = _get_selection(run)
@@ -167,12 +167,12 @@ def claim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
 def unclaim(api: ApiContext, run: BuildRun) -> Done[BuildState]:
     """Delete the allocation, and remove the host from the server."""
-    group_hosts.release(api, run, _get_host(run))
+    group_policy.release(api, run, _get_host(run))
     api.placement.delete_allocations(run.subject)
     values = {"host": None, "node": None, "compute_id": None}
 
     def write(connection: Connection) -> None:
-        if run.failure is not None and run.failure.code not in group_hosts.NOT_HOST_FAULTS:
+        if run.failure is not None and run.failure.code not in group_policy.NOT_HOST_FAULTS:
             compute_nodes.count_build(connection, _get_selection(run).host, failed=True)
         servers.set_topology(connection, run.subject, None)
         _update_server(connection, run.subject, values)
@@ -265,7 +265,7 @@ def _get_host(run: BuildRun) -> str:
 def _resume(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     seconds = api.settings.vif_plugging_timeout + 600  # counted from the start of the step, which includes the wait
     act = command(guest_power, build=lambda api, run, ticket: Power(ticket, "running"), host=_get_host, seconds=seconds)
-    return guests.while_agent_up(act, _get_host, guests.try_another_host)(api, run)
+    return agent_commands.while_agent_up(act, _get_host, agent_commands.try_another_host)(api, run)
 
 
 def _get_vifs(run: BuildRun) -> tuple[dict[str, Any], ...]:
@@ -301,7 +301,7 @@ def complete(api: ApiContext, run: BuildRun) -> Write:
 
 def on_failed(api: ApiContext, run: BuildRun, failure: Failure) -> Write:
     """Set the server to ERROR, unless the user has cancelled the build."""
-    group_hosts.store_decision(api, run, failure)
+    group_policy.store_decision(api, run, failure)
     clear_volume_ids = release_volumes(api, run)
 
     def write(connection: Connection) -> None:

@@ -27,7 +27,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.transient_errors import log_failure, to_try_again
-from kilonova.workflows.engine import advance, state_machine
+from kilonova.workflows.engine import state_machine, step_runner
 from kilonova.workflows.engine.command_outbox import CommandOutbox
 from kilonova.workflows.engine.commands import to_event_payload
 from kilonova.workflows.engine.compensations import Compensations
@@ -82,7 +82,7 @@ class Engine:
         )
         self._callbacks = EngineCallbacks(self._read_events, self._commit_note, self._open_command)
         self._compensations = Compensations(self.journal, self._pool)
-        self._services = advance.EngineServices(
+        self._services = step_runner.EngineServices(
             api,
             recorder,
             self.journal,
@@ -337,7 +337,7 @@ class Engine:
                     if entry.timer is not None:
                         entry.timer.cancel()
                         entry.timer = None
-                runnable = advance.run_step(self._services, run)
+                runnable = step_runner.run_step(self._services, run)
                 run.expired = False
                 if not runnable or self._stopped:
                     return
@@ -359,7 +359,7 @@ class Engine:
             return claim(journal, entry, lambda row: self._create_run(entry, row), self._recorder)
         except WriteFailed as error:
             entry.epoch, cause = None, error.cause
-            if advance.should_retry(cause, entry.failures):
+            if step_runner.should_retry(cause, entry.failures):
                 raise cause from error
         except BaseException:
             entry.epoch = None
@@ -375,7 +375,7 @@ class Engine:
     def _create_failed_run(self, entry: Entry, row: sql.Row, error: Exception) -> ActiveRun | None:
         run = self._create_run(entry, row)
         if run is not None and run.checkpoint.fresh:
-            run.checkpoint = advance.fail_at_start(run, error)
+            run.checkpoint = step_runner.fail_at_start(run, error)
         return run
 
     def _hand_to_owner(self, entry: Entry, journal: sql.Journal) -> None:

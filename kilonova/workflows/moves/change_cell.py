@@ -18,8 +18,8 @@ from kilonova.core.context import Context
 from kilonova.core.errors import NotFound, TryAgain
 from kilonova.db.queries import cross_cell_copy, journal, requests, servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.advance import Cancelled
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, NoState, Run, Step, Workflow, Write, declare
+from kilonova.workflows.engine.step_runner import Cancelled
 from kilonova.workflows.steps.preempt import (
     PreemptionTimeout,
     change_unless_overridden,

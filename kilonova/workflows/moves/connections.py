@@ -25,7 +25,7 @@ from kilonova.workflows.moves.state import (
     get_source_host,
 )
 from kilonova.workflows.moves.sync_services import bind_ports, sync_if_fenced, sync_volumes
-from kilonova.workflows.steps import disks, guest_shares, guests, ports, share_access
+from kilonova.workflows.steps import agent_commands, disks, guest_shares, ports, share_access
 from kilonova.workflows.steps.guest_spec import get_server
 
 _SHARE_ADDRESS: Final = "share_address"  # key of the note with the destination's address
@@ -112,7 +112,7 @@ def revoke_shares(
 
 CONNECT: Final[MoveStep] = Step(
     "connect",
-    sync_if_fenced(guests.retry_while_unreachable(connect, get_destination_host)),
+    sync_if_fenced(agent_commands.retry_while_unreachable(connect, get_destination_host)),
     sync_if_fenced(disconnect),
     why="No guest runs while ports, volumes and shares change their host. The undo keeps the source's attachments.",
     tries=TRIES,

@@ -22,8 +22,8 @@ from kilonova.core.pci.placement import providers_of
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import block_devices, console_tokens, servers, shares
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.advance import Cancelled
 from kilonova.workflows.engine.step import NOTHING, TRIES, AnyRun, Done, Failure, Outcome, Step, StepFunction, Write
+from kilonova.workflows.engine.step_runner import Cancelled
 from kilonova.workflows.moves.connections import build_destination_server, revoke_shares
 from kilonova.workflows.moves.state import (
     MoveRun,
@@ -35,7 +35,7 @@ from kilonova.workflows.moves.state import (
     get_source,
 )
 from kilonova.workflows.moves.sync_services import sync_if_fenced, sync_volumes
-from kilonova.workflows.steps import accelerators, disks, guests, vif_plugging
+from kilonova.workflows.steps import accelerators, agent_commands, disks, vif_plugging
 from kilonova.workflows.steps.guest_spec import build_guest, get_server, with_root_image
 from kilonova.workflows.steps.preempt import is_overridden
 
@@ -216,10 +216,12 @@ ACCELERATORS: Final[MoveStep] = Step(
 )
 SPAWN: Final[MoveStep] = Step(
     "spawn",
-    guests.build_command_step(
-        guest_spawn, _build_spawn_request, get_destination_host, guests.try_another_host, done=store_topology
+    agent_commands.build_command_step(
+        guest_spawn, _build_spawn_request, get_destination_host, agent_commands.try_another_host, done=store_topology
     ),
-    guests.build_command_step(guest_destroy, _build_destroy_request, get_destination_host, guests.leave_guest),
+    agent_commands.build_command_step(
+        guest_destroy, _build_destroy_request, get_destination_host, agent_commands.leave_guest
+    ),
     why="The guest starts paused, in the place of any guest that the server has left on this host earlier.",
 )
 PLUG: Final[MoveStep] = Step(
@@ -239,7 +241,7 @@ SWITCH: Final[MoveStep] = Step(
 )
 RUN: Final[MoveStep] = Step(
     "run",
-    guests.build_command_step(guest_power, _build_power_request, get_destination_host, guests.fail),
+    agent_commands.build_command_step(guest_power, _build_power_request, get_destination_host, agent_commands.fail),
     NOTHING,
     why="Only now that the server is on this host may its guest run. That of a stopped server is off.",
 )

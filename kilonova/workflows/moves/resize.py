@@ -62,7 +62,7 @@ from kilonova.workflows.moves.state import (
     update_migration,
 )
 from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
-from kilonova.workflows.steps import guest_shares, guest_spec, guests
+from kilonova.workflows.steps import agent_commands, guest_shares, guest_spec
 from kilonova.workflows.steps.guest_spec import get_server
 
 _COPY_TIMEOUT_S = 24 * 3600.0  # large disks take hours, and an agent that is down is noticed within minutes
@@ -77,8 +77,8 @@ def resize() -> Workflow[Move, MoveState]:
         replace(SCHEDULE, event="compute_prep_resize", notifies=("resize_prep.start",)),
         Step(
             "pack",
-            guests.build_command_step(
-                guest_pack, _build_migrate_disk_request, get_source_host, guests.fail, done=_store_disk_info
+            agent_commands.build_command_step(
+                guest_pack, _build_migrate_disk_request, get_source_host, agent_commands.fail, done=_store_disk_info
             ),
             partial(restart_source, "original"),
             why="The guest shuts down when a host is claimed. The undo starts it again if it ran.",
@@ -90,16 +90,16 @@ def resize() -> Workflow[Move, MoveState]:
             replace(CONNECT, task_state="resize_migrated"),
             Step(
                 "unpack",
-                guests.build_command_step(
+                agent_commands.build_command_step(
                     guest_unpack,
                     _build_finish_request,
                     get_destination_host,
-                    guests.try_another_host,
+                    agent_commands.try_another_host,
                     done=_on_migration_finished,
                     seconds=_COPY_TIMEOUT_S,
                 ),
-                guests.build_command_step(
-                    guest_discard, _build_discard_new_request, get_destination_host, guests.leave_guest
+                agent_commands.build_command_step(
+                    guest_discard, _build_discard_new_request, get_destination_host, agent_commands.leave_guest
                 ),
                 why="The destination claims CPUs and devices, and copies the disks. The undo keeps the original.",
                 task_state="resize_finish",
@@ -128,16 +128,18 @@ def revert_resize() -> Workflow[Move, MoveState]:
         SETTLE,
         Step(
             "stop",
-            guests.build_command_step(guest_power, _build_stop_request, get_source_host, guests.fail),
+            agent_commands.build_command_step(guest_power, _build_stop_request, get_source_host, agent_commands.fail),
             partial(restart_source, "copy"),
             why="The copy must be off before the original gets the volumes. The undo starts it again if it ran.",
         ),
         replace(CONNECT, event="compute_finish_revert_resize"),
         Step(
             "activate",
-            guests.build_command_step(guest_activate, _build_activate_request, get_destination_host, guests.fail),
-            guests.build_command_step(
-                guest_power, _build_stop_original_request, get_destination_host, guests.leave_guest
+            agent_commands.build_command_step(
+                guest_activate, _build_activate_request, get_destination_host, agent_commands.fail
+            ),
+            agent_commands.build_command_step(
+                guest_power, _build_stop_original_request, get_destination_host, agent_commands.leave_guest
             ),
             why="The original starts paused. If its host has lost it, the server keeps the copy.",
         ),
@@ -146,7 +148,9 @@ def revert_resize() -> Workflow[Move, MoveState]:
         RUN,
         Step(
             "discard",
-            guests.build_command_step(guest_discard, _build_discard_old_request, get_source_host, guests.leave_guest),
+            agent_commands.build_command_step(
+                guest_discard, _build_discard_old_request, get_source_host, agent_commands.leave_guest
+            ),
             NOTHING,
             why="The copy is deleted only when the original has started.",
         ),
@@ -240,7 +244,9 @@ def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[M
         servers.update(connection, run.subject, {"vm_state": states.ERROR})
 
     try:
-        return guests.build_command_step(guest_activate, request, get_source_host, guests.fail)(api, run)
+        return agent_commands.build_command_step(guest_activate, request, get_source_host, agent_commands.fail)(
+            api, run
+        )
     except CommandFailed:
         return Done(write=set_error)
 
@@ -302,7 +308,7 @@ def on_revert_done(api: ApiContext, run: MoveRun, failure: Failure | None = None
 
 def on_revert_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
     """Finish a revert that failed after the host switch. The server is in ERROR if the original guest does not run."""
-    guests.send_once(api, run, guest_discard, _build_discard_old_request, get_source_host(run))
+    agent_commands.send_once(api, run, guest_discard, _build_discard_old_request, get_source_host(run))
     finish_on_destination.try_once(api, run, release_copy)
     return on_revert_done(api, run, failure)
 

@@ -22,7 +22,7 @@ from kilonova.core.server import ServerExtra
 from kilonova.db.queries import requests, servers, shares
 from kilonova.workflows.create.boot import DuplicateClaim
 from kilonova.workflows.create.build import AlternateClaimFailed
-from kilonova.workflows.create.group_hosts import GroupPolicyViolation
+from kilonova.workflows.create.group_policy import GroupPolicyViolation
 from kilonova.workflows.engine.step import NOTHING, TRIES, Alternates, Done, Outcome, Parked, Step
 from kilonova.workflows.moves import allocations
 from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, get_selection, get_source, update_migration

@@ -18,8 +18,8 @@ from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE, ShelvePar
 from kilonova.core import clock, states
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.advance import Cancelled
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Outcome, Run, Step, Workflow, Write, declare
+from kilonova.workflows.engine.step_runner import Cancelled
 from kilonova.workflows.moves import finish_on_destination
 from kilonova.workflows.moves.connections import CONNECT
 from kilonova.workflows.moves.finish_on_destination import SWITCH
@@ -27,7 +27,7 @@ from kilonova.workflows.moves.scheduling import SETTLE
 from kilonova.workflows.moves.state import MoveRun, MoveState, get_source_host
 from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
 from kilonova.workflows.moves.unshelve import check_image
-from kilonova.workflows.steps import guests, root_image
+from kilonova.workflows.steps import agent_commands, root_image
 from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.preempt import change_unless_overridden, is_overridden, wait_for_all_others
 
@@ -58,11 +58,11 @@ def shelve() -> Workflow[ShelveParams, ShelveState]:
         ),
         Step(
             "stop",
-            guests.build_command_step(
+            agent_commands.build_command_step(
                 guest_power,
                 _build_power_off_request,
                 _get_host,
-                guests.fail,
+                agent_commands.fail,
                 done=lambda *_: Done(ShelveState(off=True)),
             ),
             undo_stop,
@@ -91,7 +91,9 @@ def offload() -> Workflow[Move, MoveState]:
         SWITCH,
         Step(
             "destroy",
-            guests.build_command_step(guest_destroy, _build_destroy_request, get_source_host, guests.leave_guest),
+            agent_commands.build_command_step(
+                guest_destroy, _build_destroy_request, get_source_host, agent_commands.leave_guest
+            ),
             NOTHING,
             why="The guest is deleted only when the server cannot go back to it. An agent that is down does it later.",
         ),
@@ -120,8 +122,8 @@ def _build_power_off_request(api: ApiContext, run: ShelveRun, ticket: Ticket) ->
     return Power(ticket, "shutdown", timeout=0)  # a guest that is paused cannot shut down by itself
 
 
-_RUN = guests.build_command_step(
-    guest_power, lambda _api, _run, ticket: Power(ticket, "running"), _get_host, guests.leave_guest
+_RUN = agent_commands.build_command_step(
+    guest_power, lambda _api, _run, ticket: Power(ticket, "running"), _get_host, agent_commands.leave_guest
 )
 
 
@@ -182,7 +184,7 @@ def on_offload_done(api: ApiContext, run: MoveRun) -> Write:
 
 def on_offload_error(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
     """Set the server to SHELVED_OFFLOADED despite a failed cleanup of its former host, which is tried once more."""
-    guests.send_once(api, run, guest_destroy, _build_destroy_request, get_source_host(run))
+    agent_commands.send_once(api, run, guest_destroy, _build_destroy_request, get_source_host(run))
     finish_on_destination.try_once(api, run, release)
     return on_offload_done(api, run)
 

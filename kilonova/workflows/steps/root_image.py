@@ -18,7 +18,7 @@ from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.compute.servers.snapshot_properties import build_image_record
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import AnyRun, CommandFailed, Outcome, StepFunction
-from kilonova.workflows.steps import guests, user_token
+from kilonova.workflows.steps import agent_commands, user_token
 
 _UPLOAD_SECONDS: Final = 6 * 3600  # a terabyte at 50 MB/s
 
@@ -47,11 +47,11 @@ def upload(image: Callable[[AnyRun], str | None], owner: Callable[[ApiContext, A
         token = user_token.get(api, run) if run.ctx.project_id == owner(api, run) else None
         return Snapshot(ticket, str(image(run)), token)
 
-    send = guests.build_command_step(
+    send = agent_commands.build_command_step(
         guest_snapshot,
         build=build,
         host=lambda run: run.order.host if image(run) else None,
-        on_agent_down=guests.fail,
+        on_agent_down=agent_commands.fail,
         seconds=_UPLOAD_SECONDS,
     )
 

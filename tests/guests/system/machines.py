@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.virt.libvirt.host import binding
+from kilonova.virt.libvirt.host import python_binding
 from kilonova.virt.libvirt.host.hypervisor import run_locally
 
 QEMU_USER = "libvirt-qemu"
@@ -61,7 +61,7 @@ class Machine:
 @contextmanager
 def two_machines(cache: Path, qemu_user: str = QEMU_USER) -> Iterator[tuple[Machine, Machine]]:
     """Skips the test where they cannot be made. cache: a directory in which libvirt keeps what it knows of QEMU."""
-    if os.geteuid() != 0 or not all(map(shutil.which, _PROGRAMS)) or binding.get_import_error():
+    if os.geteuid() != 0 or not all(map(shutil.which, _PROGRAMS)) or python_binding.get_import_error():
         pytest.skip(f"System hosts need root, libvirt's Python binding, and {', '.join(_PROGRAMS)}.")
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kilonova-", dir="/var/tmp")))

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.core import states
-from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector
 from tests.guests.pairs import SLOW_LINK, LiveMove, paired
 from tests.guests.system.benches import system_hosts

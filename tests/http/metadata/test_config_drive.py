@@ -6,7 +6,7 @@ import hashlib
 
 import pytest
 
-from kilonova.agent.sources import AgentSources
+from kilonova.agent.image_sources import AgentSources
 from kilonova.bus.guest import GuestSpec
 from kilonova.clients.images import ImageNotFound
 from kilonova.core import ids, json

@@ -13,7 +13,7 @@ import pytest
 from kilonova.core import ids, json
 from kilonova.core.context import Context
 from kilonova.placement.app import make_app
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 
 ADMIN = {"roles": ["admin"], "project_id": "admin-project", "user_id": "admin-user"}

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kilonova.conf.load import load
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from kilonova.wiring.placement import placement_app
 from tests.http.placement.conftest import Client

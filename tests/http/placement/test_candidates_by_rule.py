@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from kilonova.placement.app import make_app
 from kilonova.placement.candidates.request import Query
 from kilonova.placement.candidates.snapshot import ProviderRecord
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from tests.http.placement.by_rule import (
     CLASSES,

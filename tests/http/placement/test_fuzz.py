@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
 from kilonova.placement.app import make_app
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from tests.http.bad_input.bodies import places, with_value
 from tests.http.placement.conftest import Client, Reply

@@ -14,7 +14,7 @@ import pytest
 from kilonova.conf.load import load
 from kilonova.core import ids
 from kilonova.placement.api import candidate_query
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from kilonova.wiring.placement import placement_app
 from tests.http.placement.conftest import Client, Reply, allocation

@@ -16,7 +16,7 @@ from kilonova.bus.bus import NobodyServes
 from kilonova.bus.calls import ConsoleOutput, HostReports, Refresh
 from kilonova.bus.guest_commands import Destroy
 from kilonova.bus.local import LocalBus
-from kilonova.conductor.reports import AgentReports
+from kilonova.conductor.agent_reports import AgentReports
 from kilonova.core.errors import NotFound
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import compute_nodes, hosts, services

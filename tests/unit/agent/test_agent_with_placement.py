@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
+from kilonova.agent.resource_tracker import ResourceTracker
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
-from kilonova.agent.tracker import ResourceTracker
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import make_app
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.waiting import until

@@ -10,8 +10,8 @@ import pytest
 from kilonova.bus import calls
 from kilonova.bus.calls import AgentBeat, BeatReply, HostReport, HostReports
 from kilonova.bus.local import LocalBus
+from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
-from kilonova.conductor.reports import AgentReports, NewHostPolicy
 from kilonova.core import clock, ids, liveness
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import compute_nodes, hosts, services

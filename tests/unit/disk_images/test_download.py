@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.core.image_data import ImageData
-from kilonova.disk_images import checks, download, programs, qemu_img
+from kilonova.disk_images import checks, download, qemu_img, subprocesses
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import MIB
 
@@ -79,7 +79,7 @@ def test_no_program_opens_an_image_that_lies_or_names_other_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, how: str, change: Callable[[bytes], bytes], declared: str, why: str
 ) -> None:
     content = change(converted(tmp_path, how))
-    monkeypatch.delattr(programs, "run")
+    monkeypatch.delattr(subprocesses, "run")
     assert why in refusal(tmp_path, image(content, declared))
 
 

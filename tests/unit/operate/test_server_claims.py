@@ -19,7 +19,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.operate.placement import allocations_by_host
 from kilonova.operate.server_claims import Cloud, Suspect
 from kilonova.placement.app import make_app
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 
 SMALL = EmbeddedFlavor("small", 2, 512, 10, 0, 0, ())

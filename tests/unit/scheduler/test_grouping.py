@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from kilonova.core.scheduling.decision import Reason
-from kilonova.scheduler.explain.grouping import MAX_GROUPS, MAX_SENTENCE_LENGTH, find_nearest_miss, group_verdicts
+from kilonova.scheduler.explain.verdict_grouping import (
+    MAX_GROUPS,
+    MAX_SENTENCE_LENGTH,
+    find_nearest_miss,
+    group_verdicts,
+)
 from kilonova.scheduler.verdict import Verdict, fail
 
 

@@ -16,7 +16,7 @@ import sqlalchemy as sa
 
 from kilonova.db.schema_sync import prepare_api, prepare_cell
 from kilonova.embedded.store import open_tables
-from kilonova.placement.store.prepare import prepare as prepare_placement
+from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
 from kilonova.sql.types import new_metadata

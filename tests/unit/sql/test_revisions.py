@@ -15,7 +15,7 @@ from alembic.migration import MigrationContext
 
 from kilonova.core import ids
 from kilonova.embedded.store import open_tables
-from kilonova.placement.store.prepare import prepare as prepare_placement
+from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
 from kilonova.sql.types import exists_in_dialect

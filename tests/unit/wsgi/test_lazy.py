@@ -15,7 +15,7 @@ import pytest
 from kilonova.core.errors import Unavailable
 from kilonova.db.schema_sync import prepare_api
 from kilonova.http.transport import WsgiTransport
-from kilonova.placement.store.prepare import prepare
+from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from kilonova.wiring.placement import placement_app
 from kilonova.wsgi.lazy import VARIABLE, Lazy

@@ -17,8 +17,8 @@ from kilonova.virt.driver import Device, GuestAborted, GuestFailed, GuestUnharme
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml import domain as domain_xml
 from kilonova.virt.libvirt.guest import domains
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import volumes
 

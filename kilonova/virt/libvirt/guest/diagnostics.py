@@ -11,8 +11,8 @@ from kilonova.virt.driver import GuestNotFound
 from kilonova.virt.libvirt.domain_xml import device_addresses
 from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host import processes
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import libvirt
 
 Stats = Mapping[str, Any]
 

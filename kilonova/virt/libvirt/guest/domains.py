@@ -15,8 +15,8 @@ from kilonova.virt.driver import GuestNotFound, GuestState
 from kilonova.virt.libvirt.errors import ignore
 from kilonova.virt.libvirt.guest import record
 from kilonova.virt.libvirt.guest.record import Record
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 
 _POLL_SECONDS: Final = 0.1
 

@@ -14,8 +14,8 @@ from kilonova.core import states
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 
 LOG = logging.getLogger(__name__)
 

@@ -12,8 +12,8 @@ from kilonova.core import clock, states
 from kilonova.virt.driver import GuestNotRunning, GuestState, GuestUnharmed, PowerTarget
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains, lifecycle
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.storage import volumes
 
 _POWER_BUTTON_INTERVAL: Final = 2.0  # seconds: a guest that is still booting does not notice its power button

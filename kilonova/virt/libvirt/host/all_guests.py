@@ -13,9 +13,9 @@ from kilonova.core import clock
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.errors import translate
 from kilonova.virt.libvirt.guest import domains, lifecycle
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 
 LOG = logging.getLogger(__name__)
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
 from kilonova.virt.driver import HypervisorUnreachable
-from kilonova.virt.libvirt.host.binding import libvirt
+from kilonova.virt.libvirt.host.python_binding import libvirt
 
 LOG = logging.getLogger(__name__)
 

@@ -18,8 +18,8 @@ from kilonova.core.concurrency import threads
 from kilonova.virt.driver import Changed, GuestState, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import consoles, domains
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import live_state
 
 T = TypeVar("T")

@@ -12,8 +12,8 @@ from kilonova.virt.host import DedicatedResources, Usage
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains, record
 from kilonova.virt.libvirt.host import orphans, resources
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import libvirt
 
 
 def get_guest(host: Hypervisor, server: str) -> GuestState:

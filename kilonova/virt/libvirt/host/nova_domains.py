@@ -7,8 +7,8 @@ from typing import Final
 from kilonova.core.errors import Conflict
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains, record
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import libvirt
 
 _NOVA: Final = "{http://openstack.org/xmlns/libvirt/nova/"  # the version of the metadata follows
 _MAX_LISTED_NAMES: Final = 5

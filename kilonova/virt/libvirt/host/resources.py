@@ -22,8 +22,8 @@ from kilonova.virt.libvirt.domain_xml.cpu import build_cpu_model
 from kilonova.virt.libvirt.domain_xml.elements import add, to_text
 from kilonova.virt.libvirt.domain_xml.machine import ARCHITECTURE
 from kilonova.virt.libvirt.host import hardware, traits
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 _NODE_NAMESPACE: Final = "7f0c2f0e-5d0b-4a57-9d55-3b1f6f1c8a42"  # the namespace of compute node UUIDs

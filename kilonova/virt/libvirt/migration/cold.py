@@ -17,8 +17,8 @@ from kilonova.bus.guest import Disk, GuestSpec, Version
 from kilonova.disk_images import files
 from kilonova.virt.driver import GuestFailed, GuestNotFound
 from kilonova.virt.libvirt.guest import domains, lifecycle
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.migration import tpm, transfer
 from kilonova.virt.libvirt.migration.transfer import Origin
 from kilonova.virt.libvirt.network import interfaces

@@ -21,9 +21,9 @@ from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.elements import to_text
 from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
 from kilonova.virt.libvirt.guest.record import Record
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.migration import live_call, transfer
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
+from kilonova.virt.libvirt.migration import live_thread, transfer
 from kilonova.virt.libvirt.migration.live_state import (
     Description,
     Destination,
@@ -103,7 +103,7 @@ def check(host: Hypervisor, server: str, migration: str, offer: DriverData, bloc
         raise CannotMigrate(reason="block migration cannot be used with shared storage")
     if block is False and destination.copied:
         raise CannotMigrate(reason="the hosts do not share their storage, so local disks need block migration")
-    live_call.build_parameters(host, domain, destination)  # refuses an offer that lacks a device
+    live_thread.build_parameters(host, domain, destination)  # refuses an offer that lacks a device
     return Plan(migration, domain.maxMemory() * 1024, tuple(disk.size for disk in destination.copied), offer)
 
 

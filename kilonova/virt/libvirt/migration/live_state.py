@@ -14,8 +14,8 @@ import msgspec
 from kilonova.bus.live_migration import Phase
 from kilonova.disk_images import files
 from kilonova.virt.driver import HypervisorUnreachable
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration.transfer import Origin
 from kilonova.virt.live_migration import Intervention
 

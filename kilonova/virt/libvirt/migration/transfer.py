@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from kilonova.core.errors import KilonovaError
-from kilonova.disk_images import files, programs
+from kilonova.disk_images import files, subprocesses
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import format_uri_host
 from kilonova.virt.libvirt.storage import image_cache, image_cache_records
@@ -61,7 +61,7 @@ def _copy(host: Hypervisor, origin: Origin, folder: Path, names: Sequence[str], 
         return
     if GuestDirectory(Path(origin.path)).owner == origin.host:  # the directory is on shared storage
         files.require_space(into / names[0], sum((folder / name).stat().st_blocks * 512 for name in names))
-        programs.run(
+        subprocesses.run(
             "cp", "-R", "--reflink=auto", "--remove-destination", "-t", into, *(folder / name for name in names)
         )
     else:
@@ -74,12 +74,12 @@ def _copy_with_ssh(address: str, folder: Path, names: Sequence[str], into: Path)
     """Copy files over SSH with tar, because scp does not preserve sparse files."""
     send = shlex.join(["tar", "--create", "--sparse", "--directory", str(folder), "--", *names])
     pipeline = f'{_SSH} -- "$0" "$1" | tar --extract --no-same-owner --directory "$2"'
-    programs.run("bash", "-o", "pipefail", "-c", pipeline, address, send, into)
+    subprocesses.run("bash", "-o", "pipefail", "-c", pipeline, address, send, into)
 
 
 def _copy_with_rsync(address: str, folder: Path, names: Sequence[str], into: Path) -> None:
     sources = (f"{format_uri_host(address)}:{folder / name}" for name in names)
-    programs.run("rsync", "--recursive", "--sparse", "--protect-args", "--rsh", _SSH, "--", *sources, into)
+    subprocesses.run("rsync", "--recursive", "--sparse", "--protect-args", "--rsh", _SSH, "--", *sources, into)
 
 
 _TRANSPORTS: Final[Mapping[str, Callable[[str, Path, Sequence[str], Path], None]]] = {

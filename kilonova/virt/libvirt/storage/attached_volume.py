@@ -14,8 +14,8 @@ from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml import domain
 from kilonova.virt.libvirt.guest import domains
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.storage.drives import Drive
 
 

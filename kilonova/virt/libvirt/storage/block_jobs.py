@@ -7,7 +7,7 @@ from typing import Final
 
 from kilonova.virt.libvirt.errors import ignore
 from kilonova.virt.libvirt.guest import domains
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 
 _PIVOT_TIMEOUT: Final = 60
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.core.image_properties import boot_images
-from kilonova.disk_images import files, programs, qemu_img
+from kilonova.disk_images import files, qemu_img, subprocesses
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted
@@ -165,7 +165,7 @@ def _format(path: Path, size: int, file_system: str, label: str) -> None:
         raise GuestAborted(reason=f"the format of a blank disk is one of {', '.join(_FORMATTERS)}, not {file_system!r}")
     with files.temporary_path(path, ".raw") as raw, files.create_atomically(path) as partial:
         files.grow(raw, size)
-        programs.run(*_FORMATTERS[file_system], label, raw)
+        subprocesses.run(*_FORMATTERS[file_system], label, raw)
         qemu_img.convert(raw, "raw", partial, _FORMAT)
 
 

@@ -17,8 +17,8 @@ from kilonova.virt.driver import GuestUnharmed, ImageData
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.elements import add, to_text
 from kilonova.virt.libvirt.guest import domains, guest_agent
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.storage import image_cache
 
 _FORMAT: Final = "qcow2"

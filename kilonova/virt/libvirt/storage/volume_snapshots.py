@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from kilonova.disk_images import files, qemu_img
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.libvirt.guest import domains, guest_agent
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage import block_jobs
 from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, open_attached_volume
 from kilonova.virt.libvirt.storage.drives import Drive

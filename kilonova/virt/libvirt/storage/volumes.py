@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from kilonova.bus.guest import Disk
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.storage import brick, shared_connections
+from kilonova.virt.libvirt.storage import os_brick_volumes, shared_connections
 from kilonova.virt.libvirt.storage.drives import Drive
 from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 
@@ -33,7 +33,7 @@ class _Transport:
 def get_connector(host: Hypervisor) -> dict[str, Any]:
     """Return the host's volume connector properties for Cinder."""
     base = {"host": host.name, "ip": host.settings.my_ip, "platform": platform.machine(), "os_type": sys.platform}
-    return base | {"multipath": False} | brick.get_connector_properties(host)
+    return base | {"multipath": False} | os_brick_volumes.get_connector_properties(host)
 
 
 def connect(host: Hypervisor, server: str, disk: Disk) -> Drive:
@@ -108,7 +108,7 @@ _TRANSPORTS: Final = {
     "rbd": _Transport(_connect_rbd),
     "nfs": _Transport(_mount_nfs, _unmount_nfs),
 }
-_OS_BRICK: Final = _Transport(brick.connect, brick.disconnect, brick.rescan)
+_OS_BRICK: Final = _Transport(os_brick_volumes.connect, os_brick_volumes.disconnect, os_brick_volumes.rescan)
 
 
 def _get_transport(disk: Disk) -> _Transport:

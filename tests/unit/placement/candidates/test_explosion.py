@@ -11,10 +11,10 @@ from unittest.mock import patch
 import pytest
 
 from kilonova.placement.api import candidate_view
-from kilonova.placement.candidates import packing, search, snapshot_update
+from kilonova.placement.candidates import backtracking, search, snapshot_update
 from kilonova.placement.candidates.request import Candidates, Query, RequestGroup
 from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot
-from kilonova.placement.store.names import NameTables
+from kilonova.placement.store.name_tables import NameTables
 from tests.unit.placement.candidates import reference
 from tests.unit.placement.candidates.worlds import NOW, SHARES
 
@@ -139,13 +139,13 @@ def _checked(snapshot: ProviderSnapshot, api: list[ProviderRecord], query: Query
 def steps() -> Iterator[list[int]]:
     """Counts the rows that searches try."""
     tried = [0]
-    place = packing._Search._place
+    place = backtracking._Search._place
 
-    def counted(self: packing._Search, depth: int, row: int) -> bool:
+    def counted(self: backtracking._Search, depth: int, row: int) -> bool:
         tried[0] += 1
         return place(self, depth, row)
 
-    with patch.object(packing._Search, "_place", counted):
+    with patch.object(backtracking._Search, "_place", counted):
         yield tried
 
 

@@ -9,13 +9,13 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from kilonova.placement.candidates import join, problem, search, snapshot_update
+from kilonova.placement.candidates import search, search_space, snapshot_update, vectorised_join
 from kilonova.placement.candidates.request import Candidates, Query, RequestGroup
 from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot
 from tests.unit.placement.candidates import reference
 from tests.unit.placement.candidates.worlds import NOW, SHARES, queries, worlds
 
-both_ways = pytest.mark.parametrize("small", [0, join.MAX_COMBINATIONS], ids=["search", "join"])
+both_ways = pytest.mark.parametrize("small", [0, vectorised_join.MAX_COMBINATIONS], ids=["search", "join"])
 """Everything searched scope by scope, and everything of these small worlds joined."""
 
 fuzz = settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
@@ -30,7 +30,7 @@ def _uuids(snapshot: ProviderSnapshot, answers: Candidates) -> list[tuple[str, .
 @given(api=worlds(), query=queries())
 def test_answers_equal_those_of_trying_everything(small: int, api: list[ProviderRecord], query: Query) -> None:
     snapshot = snapshot_update.build(api)
-    with patch.object(join, "MAX_COMBINATIONS", small):
+    with patch.object(vectorised_join, "MAX_COMBINATIONS", small):
         found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
     assert len(found) == len(set(found)), "an answer came twice"
     assert set(found) == reference.find(api, query, SHARES)
@@ -52,7 +52,7 @@ def test_before_nesting_an_answer_never_takes_two_providers_of_one_tree(
     small: int, api: list[ProviderRecord], query: Query
 ) -> None:
     snapshot = snapshot_update.build(api)
-    with patch.object(join, "MAX_COMBINATIONS", small):
+    with patch.object(vectorised_join, "MAX_COMBINATIONS", small):
         found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
     assert set(found) == reference.find(api, query, SHARES)
 
@@ -66,7 +66,7 @@ def test_a_limit_gives_that_many_of_the_answers_or_all(
 ) -> None:
     snapshot = snapshot_update.build(api)
     every = reference.find(api, query, SHARES)
-    with patch.object(join, "MAX_COMBINATIONS", small):
+    with patch.object(vectorised_join, "MAX_COMBINATIONS", small):
         found = _uuids(snapshot, search.find(snapshot, replace(query, limit=limit), sharing=SHARES))
     assert len(found) == len(set(found)) == min(limit, len(every))
     assert set(found) <= every
@@ -81,7 +81,7 @@ def test_a_search_that_is_cut_gives_answers_all_the_same_and_says_so(
 ) -> None:
     snapshot = snapshot_update.build(api)
     every = reference.find(api, query, SHARES)
-    with patch.object(join, "MAX_COMBINATIONS", small), patch.object(join, "_CHUNK_ROWS", 4):
+    with patch.object(vectorised_join, "MAX_COMBINATIONS", small), patch.object(vectorised_join, "_CHUNK_ROWS", 4):
         answers = search.find(snapshot, replace(query, steps=steps), sharing=SHARES)
     found = _uuids(snapshot, answers)
     assert len(found) == len(set(found))
@@ -97,7 +97,7 @@ def test_what_is_laid_out_in_two_passes_gives_the_same_answers(
     small: int, api: list[ProviderRecord], query: Query
 ) -> None:
     snapshot = snapshot_update.build(api)
-    with patch.object(join, "MAX_COMBINATIONS", small), patch.object(problem, "MAX_PAIRS", 0):
+    with patch.object(vectorised_join, "MAX_COMBINATIONS", small), patch.object(search_space, "MAX_PAIRS", 0):
         found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
     assert len(found) == len(set(found))
     assert set(found) == reference.find(api, query, SHARES)
@@ -117,7 +117,7 @@ def test_a_limit_takes_from_every_tree_in_turn(small: int) -> None:
     api = [facts for id_ in (100, 200, 300) for facts in _host(id_, 4, 1)]
     snapshot = snapshot_update.build(api)
     query = Query((RequestGroup("_a", ((1, 1),)), RequestGroup("_b", ((1, 1),))), isolate=True, limit=3)
-    with patch.object(join, "MAX_COMBINATIONS", small):
+    with patch.object(vectorised_join, "MAX_COMBINATIONS", small):
         answers = search.find(snapshot, query)
     assert len({int(snapshot.root[rows[0]]) for rows in answers.rows}) == 3
 

@@ -11,10 +11,10 @@ import sqlalchemy as sa
 from kilonova.core import ids
 from kilonova.placement.candidates import snapshot as columns
 from kilonova.placement.candidates import snapshot_update
-from kilonova.placement.store import claims, inventories, loading, providers
+from kilonova.placement.store import claims, inventories, providers, snapshot_queries
 from kilonova.placement.store.claims import Claim, IncompleteConsumer
+from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.inventories import Inventory
-from kilonova.placement.store.prepare import prepare
 from kilonova.placement.store.schema import allocations, metadata
 from kilonova.placement.store.schema import inventories as inventory_table
 from kilonova.placement.store.snapshot_cache import SnapshotCache
@@ -81,7 +81,7 @@ class Store:
                 assert row.used == sums.pop((row.provider_id, row.class_id), 0)
                 assert row.used <= row.capacity
             assert not sums
-            fresh = snapshot_update.build(loading.read_all_providers(connection))
+            fresh = snapshot_update.build(snapshot_queries.read_all_providers(connection))
         held = self.snapshots.get_current().snapshot
         assert columns.compute_checksum(held) == columns.compute_checksum(fresh)
         for class_id, column in fresh.columns.items():

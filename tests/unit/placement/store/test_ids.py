@@ -10,9 +10,18 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.placement.errors import BadRequest
-from kilonova.placement.store import changes, claims, classes, loading, names, providers, schema, traits
+from kilonova.placement.store import (
+    change_log,
+    claims,
+    classes,
+    name_tables,
+    providers,
+    schema,
+    snapshot_queries,
+    traits,
+)
 from kilonova.placement.store.claims import Claim
-from kilonova.placement.store.prepare import REVISIONS, sync_names
+from kilonova.placement.store.db_sync import REVISIONS, sync_names
 from kilonova.placement.store.transactions import Transaction
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
@@ -59,7 +68,7 @@ def test_an_old_database_keeps_its_rows_and_gives_no_id_again_that_it_knows(tmp_
     database = Database(f"sqlite:///{tmp_path}/placement.db")
     migrate.upgrade(database, REVISIONS, "0001")
     with database.write() as connection:
-        changes.create_counters(connection)
+        change_log.create_counters(connection)
     engine = sa.create_engine(database.url)
     schema.project_usages.create(engine)  # a later revision adds it, but this release writes to it
     store = Store.of(database)
@@ -99,7 +108,7 @@ def test_a_trait_that_is_deleted_while_a_provider_gets_it_is_refused(
     host = store.provider("host")
     store.writer.run(lambda tx: traits.create(tx, "CUSTOM_X"))
     with store.database.read() as connection:
-        found = [names.read_trait_ids(connection, ["CUSTOM_X"]), {}]
+        found = [name_tables.read_trait_ids(connection, ["CUSTOM_X"]), {}]
     store.writer.run(lambda tx: traits.delete(tx, "CUSTOM_X"))
     monkeypatch.setattr(traits, "read_trait_ids", lambda *_: found.pop(0))
     with pytest.raises(BadRequest, match="No such trait CUSTOM_X"):
@@ -114,7 +123,7 @@ def test_a_snapshot_knows_the_names_of_what_was_made_while_it_was_read(
     store.snapshots.get_current()
     other = Store.of(store.database)
     other.stock(host, VCPU=1)
-    read = loading.read_trees
+    read = snapshot_queries.read_trees
 
     def late(*arguments: object) -> object:
         monkeypatch.undo()
@@ -124,7 +133,7 @@ def test_a_snapshot_knows_the_names_of_what_was_made_while_it_was_read(
         other.stock(host, CUSTOM_Y=1)
         return read(*arguments)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(loading, "read_trees", late)
+    monkeypatch.setattr(snapshot_queries, "read_trees", late)
     view = store.snapshots.get_current()
     shown = view.snapshot.info[view.snapshot.row_of_uuid[host]]
     assert shown is not None

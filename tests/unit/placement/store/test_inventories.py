@@ -12,10 +12,10 @@ import sqlalchemy as sa
 from kilonova.core import ids
 from kilonova.core.errors import KilonovaError
 from kilonova.placement.errors import BadRequest, DuplicateName, InventoryInUse, ProviderInUse
-from kilonova.placement.store import allocation_queries, inventories, names, providers, reshape, traits
+from kilonova.placement.store import allocation_queries, inventories, name_tables, providers, reshape, traits
 from kilonova.placement.store.claims import Claim, IncompleteConsumer
+from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.inventories import Inventory
-from kilonova.placement.store.prepare import prepare
 from kilonova.placement.store.reshape import NewInventories
 from tests.unit.placement.store.conftest import Store
 
@@ -127,8 +127,8 @@ def test_preparing_again_adds_nothing(store: Store) -> None:
 
 
 def test_a_standard_name_that_is_new_to_the_database_is_added(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    usual = names.list_standard_traits()
-    monkeypatch.setattr(names, "list_standard_traits", lambda: [*usual, "HW_SOMETHING_NEW"])
+    usual = name_tables.list_standard_traits()
+    monkeypatch.setattr(name_tables, "list_standard_traits", lambda: [*usual, "HW_SOMETHING_NEW"])
     prepare(store.database)
     assert "HW_SOMETHING_NEW" in store.snapshots.get_current().names.trait_ids
 

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 import pytest
 
 from kilonova.core import ids
-from kilonova.placement.store import changes, providers
-from kilonova.placement.store.changes import ChangeKind
+from kilonova.placement.store import change_log, providers
+from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.transactions import Transaction
 from tests.deploy.servers import SERVERS
 from tests.unit.placement.store.conftest import Store
@@ -41,7 +41,7 @@ def appended(side: Store, slot: int) -> Iterator[str]:
         connection.info.update(slot=slot, until_prune=1000)
         transaction = Transaction(connection)
         providers.create(transaction, uuid, uuid, None)
-        changes.append(connection, transaction.touched)
+        change_log.append(connection, transaction.touched)
         yield uuid
 
 
@@ -113,7 +113,7 @@ def test_a_claim_on_a_provider_that_another_open_transaction_changed_waits_and_b
         with one.database.write() as connection:
             transaction = Transaction(connection)
             row = providers.increment_generation(transaction, host, None, kind=ChangeKind.USAGE)
-            changes.append(connection, {row.id: ChangeKind.USAGE})
+            change_log.append(connection, {row.id: ChangeKind.USAGE})
             held.set()
             assert go_on.wait(60)
 

@@ -11,7 +11,8 @@ import sqlalchemy as sa
 
 from kilonova.core import clock, ids
 from kilonova.core.errors import KilonovaError
-from kilonova.placement.store import aggregates, changes, providers, snapshot_cache, traits
+from kilonova.placement.store import aggregates, providers, snapshot_cache, traits
+from kilonova.placement.store import change_log as store_change_log
 from kilonova.placement.store.schema import changes as change_log
 from kilonova.placement.store.schema import inventories as table
 from kilonova.placement.store.transactions import Transaction
@@ -144,7 +145,7 @@ def test_a_reader_behind_the_pruned_log_starts_anew(store: Store, other: Store) 
 def test_the_log_keeps_only_so_many_revisions_per_slot(store: Store) -> None:
     def touch(tx: Transaction) -> None:
         tx.connection.info.update(slot=5, until_prune=0)
-        changes.append(tx.connection, {1: changes.ChangeKind.USAGE}, keep=2)
+        store_change_log.append(tx.connection, {1: store_change_log.ChangeKind.USAGE}, keep=2)
 
     for _ in range(12):
         store.writer.run(touch)
@@ -152,7 +153,7 @@ def test_the_log_keeps_only_so_many_revisions_per_slot(store: Store) -> None:
         kept = connection.execute(
             sa.select(change_log.c.revision).where(change_log.c.slot == 5).order_by("revision")
         ).scalars()
-        head = changes.read_revisions(connection)[5]
+        head = store_change_log.read_revisions(connection)[5]
     assert kept == [head - 1, head]
 
 

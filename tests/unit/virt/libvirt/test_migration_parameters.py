@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.bus.live_migration import Plan
 from kilonova.virt.libvirt.migration.destination_xml import rewrite
-from kilonova.virt.libvirt.migration.live_job import compute_max_downtime
+from kilonova.virt.libvirt.migration.live_monitor import compute_max_downtime
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.live_migration import CannotMigrate
 

@@ -12,8 +12,8 @@ from kilonova.disk_images import qemu_img
 from kilonova.disk_images.files import GIB
 from kilonova.virt.driver import GuestFailed, GuestUnharmed
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.host.binding import libvirt
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
+from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage import block_jobs, volumes
 from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, open_attached_volume
 from kilonova.virt.libvirt.storage.drives import Drive

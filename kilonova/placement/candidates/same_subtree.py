@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kilonova.placement.candidates.problem import SearchSpace
+from kilonova.placement.candidates.search_space import SearchSpace
 
 
 class SubtreeConditions:

@@ -10,7 +10,7 @@ from kilonova.core.scheduling.request_spec import Selection
 from kilonova.scheduler import group_policies
 from kilonova.scheduler.candidates import VERSION, Candidates
 from kilonova.scheduler.claim import ClaimAttempt, Claims
-from kilonova.scheduler.free_amounts import FreeAmounts
+from kilonova.scheduler.free_capacity import FreeAmounts
 from kilonova.scheduler.host_list import HostList, HostRechecker
 from kilonova.scheduler.host_state import HostState, add_servers, consume, host_names
 from kilonova.scheduler.in_flight_claims import ClaimChange, DecisionClaims

@@ -23,10 +23,10 @@ from kilonova.disk_images.files import GIB
 from kilonova.virt.driver import GuestFailed, HypervisorUnreachable
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains
-from kilonova.virt.libvirt.host.binding import Domain, libvirt
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
-from kilonova.virt.libvirt.migration import live_call
+from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
+from kilonova.virt.libvirt.migration import live_thread
 from kilonova.virt.libvirt.migration.live_state import (
     Destination,
     OutgoingState,
@@ -56,7 +56,7 @@ def migrate(host: Hypervisor, server: str, plan: Plan) -> Progress:
     if not isinstance(note, OutgoingState):
         ran = domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING
         write_state(host, server, OutgoingState(plan.migration, clock.utcnow(), ran, to.host if to.shared else None))
-        _calls[host, plan.migration] = live_call.start(host, domain, to)
+        _calls[host, plan.migration] = live_thread.start(host, domain, to)
         return Progress("pre-copy")
     try:
         return _MigrationPoll(host, domain, plan, to, note).get_progress()
@@ -155,7 +155,7 @@ class _MigrationPoll:
         if self._query_destination() == "absent" or self._has_timed_out():
             return self._complete()
         if resume and not calling:
-            _calls[self.host, self.plan.migration] = live_call.start(self.host, self.domain, self.to, resume)
+            _calls[self.host, self.plan.migration] = live_thread.start(self.host, self.domain, self.to, resume)
         return Progress("post-copy", seconds=self._seconds)
 
     def _resolve_outcome(self, error: BaseException | None) -> Progress:

@@ -21,9 +21,9 @@ from kilonova.core import states
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
-from kilonova.workflows.engine.advance import Cancelled
 from kilonova.workflows.engine.step import CommandFailed, Done, Outcome, Parked
-from kilonova.workflows.moves import finish_on_destination, live_connections
+from kilonova.workflows.engine.step_runner import Cancelled
+from kilonova.workflows.moves import finish_on_destination, live_migration_connections
 from kilonova.workflows.moves.state import (
     MoveRun,
     MoveState,
@@ -32,7 +32,7 @@ from kilonova.workflows.moves.state import (
     get_source_host,
     update_migration,
 )
-from kilonova.workflows.steps import guests
+from kilonova.workflows.steps import agent_commands
 
 # Keys of notes. Notes are used because undo functions also set them, and cannot change the workflow's state.
 _MOVED_NOTE: Final = "left"  # the source's last Progress
@@ -109,14 +109,18 @@ def _store_plan(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[
     return Done(MoveState(plan=msgspec.convert(result, Plan)), update_migration(run, status="preparing"))
 
 
-describe: Final = guests.build_command_step(
-    live.guest_describe, _build_describe_request, get_source_host, guests.fail, done=_store_description
+describe: Final = agent_commands.build_command_step(
+    live.guest_describe, _build_describe_request, get_source_host, agent_commands.fail, done=_store_description
 )
-offer: Final = guests.build_command_step(
-    live.guest_offer, _build_prepare_request, get_destination_host, guests.try_another_host, done=_store_preparation
+offer: Final = agent_commands.build_command_step(
+    live.guest_offer,
+    _build_prepare_request,
+    get_destination_host,
+    agent_commands.try_another_host,
+    done=_store_preparation,
 )
-check: Final = guests.build_command_step(
-    live.guest_check, _build_check_request, get_source_host, guests.fail, done=_store_plan
+check: Final = agent_commands.build_command_step(
+    live.guest_check, _build_check_request, get_source_host, agent_commands.fail, done=_store_plan
 )
 
 
@@ -158,7 +162,7 @@ def _monitor(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         if run.event(name, key) is not None and name not in run.notes:
             run.note(name, True)
     if live.POST_COPY in run.notes:
-        finish_on_destination.try_once(api, run, live_connections.activate)
+        finish_on_destination.try_once(api, run, live_migration_connections.activate)
     outcome = _send(api, _RunProxy(run, "migrate"))  # one command for do and undo, so there is one result
     if not isinstance(outcome, Parked):
         return outcome
@@ -191,7 +195,7 @@ def _switch_to_destination(api: ApiContext, run: MoveRun, result: dict[str, Any]
     """Switch the ports and the server's row to the destination, even if a later action has overridden the move."""
     if not has_moved(run):
         run.note(_MOVED_NOTE, result)
-    finish_on_destination.try_once(api, run, live_connections.activate)
+    finish_on_destination.try_once(api, run, live_migration_connections.activate)
 
     def write(connection: Connection) -> None:
         servers.lock(connection, run.subject)
@@ -202,11 +206,11 @@ def _switch_to_destination(api: ApiContext, run: MoveRun, result: dict[str, Any]
 
 
 # No timeout here: the agent enforces the migration's, and time in its queue is unlimited.
-_send: Final = guests.build_command_step(
+_send: Final = agent_commands.build_command_step(
     live.guest_migrate,
     _build_migrate_request,
     get_source_host,
-    guests.fail,
+    agent_commands.fail,
     done=_switch_to_destination,
     seconds=float("inf"),
 )
@@ -239,11 +243,11 @@ def _on_cleanup_done(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> D
     return Done() if result["withdrawn"] else _switch_to_destination(api, run, {"phase": "left"})
 
 
-_clear: Final = partial(guests.build_command_step, live.guest_withdraw, _build_cleanup_request)
-_clear_destination: Final = _clear(get_destination_host, guests.leave_guest, done=_on_cleanup_done)
-clear_source: Final = _clear(get_source_host, guests.leave_guest)
-land: Final = guests.build_command_step(
-    live.guest_land, _build_post_migration_request, get_destination_host, guests.fail, done=_store_power_state
+_clear: Final = partial(agent_commands.build_command_step, live.guest_withdraw, _build_cleanup_request)
+_clear_destination: Final = _clear(get_destination_host, agent_commands.leave_guest, done=_on_cleanup_done)
+clear_source: Final = _clear(get_source_host, agent_commands.leave_guest)
+land: Final = agent_commands.build_command_step(
+    live.guest_land, _build_post_migration_request, get_destination_host, agent_commands.fail, done=_store_power_state
 )
 
 

@@ -15,12 +15,12 @@ from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.state_machine import CANCELLED
 from kilonova.workflows.engine.step import NOTHING, TRIES, Failure, Outcome, Step, Workflow, Write, declare
-from kilonova.workflows.moves import finish_on_destination, live_connections, live_guest
-from kilonova.workflows.moves.live_guest import GuestLost, has_moved
+from kilonova.workflows.moves import finish_on_destination, live_migration_connections, live_migration_steps
+from kilonova.workflows.moves.live_migration_steps import GuestLost, has_moved
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host, unschedule
 from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, get_destination_host, update_migration
 from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
-from kilonova.workflows.steps import guests, vif_plugging
+from kilonova.workflows.steps import agent_commands, vif_plugging
 
 
 @declare
@@ -29,7 +29,12 @@ def live_migration() -> Workflow[Move, MoveState]:
     steps = (
         SETTLE,
         replace(SCHEDULE, undo=sync_if_fenced(release_other_host)),
-        Step("describe", live_guest.describe, NOTHING, why="A destination must know the CPU and the disk files."),
+        Step(
+            "describe",
+            live_migration_steps.describe,
+            NOTHING,
+            why="A destination must know the CPU and the disk files.",
+        ),
         try_on_each_host(*_build_preparation_steps()),
         Step(
             "plug",
@@ -42,15 +47,15 @@ def live_migration() -> Workflow[Move, MoveState]:
         ),
         Step(
             "migrate",
-            live_guest.migrate,
-            live_guest.find_guest,
+            live_migration_steps.migrate,
+            live_migration_steps.find_guest,
             why="The source queues and sends the guest. Then ports and row follow. The undo learns where the guest is.",
             event="compute_live_migration",
             notifies=("live_migration_pre.end",),
         ),
         Step(
             "land",
-            live_guest.land,
+            live_migration_steps.land,
             NOTHING,
             why="The destination takes the guest over, and says whether it runs.",
             event="compute_post_live_migration_at_destination",
@@ -58,7 +63,7 @@ def live_migration() -> Workflow[Move, MoveState]:
         ),
         Step(
             "withdraw",
-            live_guest.clear_source,
+            live_migration_steps.clear_source,
             NOTHING,
             why="The source disconnects volumes, and deletes the disks that were copied.",
             notifies=("live_migration_post_dest.end",),
@@ -80,21 +85,23 @@ def _build_preparation_steps() -> tuple[MoveStep, ...]:
     return (
         Step(
             "connect",
-            sync_if_fenced(guests.retry_while_unreachable(live_connections.connect, get_destination_host)),
-            sync_if_fenced(live_connections.disconnect_other_host),
+            sync_if_fenced(
+                agent_commands.retry_while_unreachable(live_migration_connections.connect, get_destination_host)
+            ),
+            sync_if_fenced(live_migration_connections.disconnect_other_host),
             why="The destination gets inactive port bindings and its own volume attachments. The source keeps its own.",
             tries=TRIES,
         ),
         Step(
             "offer",
-            live_guest.offer,
-            live_guest.clear_other_host,
+            live_migration_steps.offer,
+            live_migration_steps.clear_other_host,
             why="The destination claims CPUs and devices, and waits. The undo clears the host without the guest.",
             event="compute_check_can_live_migrate_destination",
         ),
         Step(
             "check",
-            live_guest.check,
+            live_migration_steps.check,
             NOTHING,
             why="The source compares its guest with the offer, and finds out which disks it has to copy.",
             event="compute_check_can_live_migrate_source",
@@ -107,14 +114,14 @@ def plug(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
     Raises VifsNotPlugged if the events do not arrive.
     """
-    live_connections.announce(api, run)
-    wait = vif_plugging.wait_until_plugged(live_connections.get_awaited_vifs, lambda _api, _run: None)
+    live_migration_connections.announce(api, run)
+    wait = vif_plugging.wait_until_plugged(live_migration_connections.get_awaited_vifs, lambda _api, _run: None)
     return wait(api, run) if api.settings.live_migration_wait_for_vif_plug else None
 
 
 def release(api: ApiContext, run: MoveRun) -> None:
     """Release the server's port bindings, attachments, allocation and server group reservation on the source."""
-    live_connections.disconnect_other_host(api, run)
+    live_migration_connections.disconnect_other_host(api, run)
     release_other_host(api, run)
 
 
@@ -129,7 +136,7 @@ def release_other_host(api: ApiContext, run: MoveRun) -> None:
 
 def on_end(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Write:
     """Record the result of the migration. The server keeps its vm_state, or goes to ERROR if its guest may be lost."""
-    values, code = live_guest.get_final_state(run), failure.code if failure else ""
+    values, code = live_migration_steps.get_final_state(run), failure.code if failure else ""
     lost = "vm_state" in values
 
     def explain(connection: Connection) -> None:
@@ -153,7 +160,7 @@ def _list_notifications(run: MoveRun) -> list[str]:
     """Return the names of the final notifications, which depend on the outcome of the migration."""
     names = [
         f"{control}.{phase}"
-        for control in live_guest.CONTROL_EVENTS
+        for control in live_migration_steps.CONTROL_EVENTS
         if control in run.notes
         for phase in ("start", "end")
     ]

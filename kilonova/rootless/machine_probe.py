@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.rootless.client import RootlessNamespace
-from kilonova.rootless.layout import get_path_in_process
 from kilonova.rootless.libvirtd import EMULATOR
+from kilonova.rootless.paths import get_path_in_process
 
 KVM: Final = Path("/dev/kvm")
 _PROBE_TIMEOUT: Final = 10  # seconds

@@ -9,8 +9,8 @@ from kilonova.core import json
 from kilonova.http import openapi
 from kilonova.http.op import Answer, Op
 from kilonova.http.versions import Version
+from kilonova.placement.api.common import UUID_PATTERN
 from kilonova.placement.api.requests import PlacementOp, PlacementRequest
-from kilonova.placement.api.responses import UUID_PATTERN
 from kilonova.placement.error_format import FAULT
 from kilonova.placement.versions import VERSIONS
 

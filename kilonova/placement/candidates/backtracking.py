@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from kilonova.placement.candidates.problem import SearchSpace
-from kilonova.placement.candidates.subtrees import SubtreeConditions
+from kilonova.placement.candidates.same_subtree import SubtreeConditions
+from kilonova.placement.candidates.search_space import SearchSpace
 
 Assignment = tuple[int, ...]
 """A candidate: the row of each slot, in the order of the request's slots."""

@@ -10,7 +10,7 @@ import numpy as np
 from kilonova.core import ids
 from kilonova.placement.api import parameters
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.candidates import select
+from kilonova.placement.candidates import row_filters
 from kilonova.placement.candidates.request import RequestGroup, Slot
 from kilonova.placement.candidates.snapshot import ProviderSnapshot
 from kilonova.placement.store import providers as store
@@ -53,7 +53,9 @@ def find_providers(req: PlacementRequest) -> list[Provider]:
 
 
 def _filter_snapshot(req: PlacementRequest, view: PlacementView) -> list[Provider]:
-    rows = select.find_eligible(view.snapshot, Slot(0, _SUFFIX, _parse_resources(req, view)), _build_mask(req, view))
+    rows = row_filters.find_eligible(
+        view.snapshot, Slot(0, _SUFFIX, _parse_resources(req, view)), _build_mask(req, view)
+    )
     return [_to_provider(view.snapshot, row) for row in rows.tolist()]
 
 
@@ -91,7 +93,7 @@ def _build_mask(req: PlacementRequest, view: PlacementView) -> np.ndarray[Any, A
         allow_repeated=req.flag("repeated_aggregates"),
     )
     group = RequestGroup(_SUFFIX, (), required, forbidden, member_of, not_member_of)
-    return select.mask_allowed_rows(view.snapshot, group, skip_required=False)
+    return row_filters.mask_allowed_rows(view.snapshot, group, skip_required=False)
 
 
 def _to_provider(snapshot: ProviderSnapshot, row: int) -> Provider:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.placement.store import changes, names
+from kilonova.placement.store import change_log, name_tables
 from kilonova.placement.store.schema import metadata, resource_classes, traits
 from kilonova.placement.store.transactions import Transaction, Writer
 from kilonova.sql import migrate
@@ -17,13 +17,13 @@ def prepare(database: Database) -> None:
 
     Raises the errors of `sql.migrate.prepare`.
     """
-    migrate.prepare(database, metadata, REVISIONS, seed=changes.create_counters)
+    migrate.prepare(database, metadata, REVISIONS, seed=change_log.create_counters)
     Writer(database).run(sync_names)
 
 
 def insert_initial_rows(connection: Connection) -> None:
     """Insert the change log counters and standard names into a new database, for `sql.migrate.build_template`."""
-    changes.create_counters(connection)
+    change_log.create_counters(connection)
     _add_standard_names(connection)
 
 
@@ -34,5 +34,5 @@ def sync_names(transaction: Transaction) -> None:
 
 
 def _add_standard_names(connection: Connection) -> int:
-    added = names.add_missing(connection, resource_classes, names.list_standard_classes())
-    return added + names.add_missing(connection, traits, names.list_standard_traits())
+    added = name_tables.add_missing(connection, resource_classes, name_tables.list_standard_classes())
+    return added + name_tables.add_missing(connection, traits, name_tables.list_standard_traits())

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import cache
 
 from kilonova.http.validate import Validator
+from kilonova.placement.api.common import CUSTOM_NAME
 from kilonova.placement.api.requests import PlacementRequest
-from kilonova.placement.api.responses import CUSTOM_NAME
 from kilonova.placement.errors import BadRequest
 
 TRAIT_RULE = (

@@ -31,7 +31,7 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
-from kilonova.workflows.steps import guests
+from kilonova.workflows.steps import agent_commands
 
 _VM_STATES: Final = {states.RUNNING: states.ACTIVE, states.POWER_PAUSED: states.PAUSED}
 
@@ -57,8 +57,8 @@ def drop_original(api: ApiContext, run: AnyRun) -> Outcome[Any]:
     if migration is None:
         return None
     source = migration.source_compute
-    outcome = guests.build_command_step(
-        guest_discard, _make_discard_builder(migration), lambda _run: source, guests.leave_guest
+    outcome = agent_commands.build_command_step(
+        guest_discard, _make_discard_builder(migration), lambda _run: source, agent_commands.leave_guest
     )(api, run)
     if isinstance(outcome, Parked):
         return outcome
@@ -94,7 +94,7 @@ def on_failed(api: ApiContext, run: AnyRun, _failure: Failure) -> Write | None:
     migration = _find_unconfirmed(api, run)
     if migration is None:
         return None
-    guests.send_once(api, run, guest_discard, _make_discard_builder(migration), migration.source_compute)
+    agent_commands.send_once(api, run, guest_discard, _make_discard_builder(migration), migration.source_compute)
     with suppress(KilonovaError):  # else a reconciler releases it
         _release(api, run, migration)
     return _mark_confirmed(migration)

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from kilonova.placement.candidates.problem import SearchSpace
+from kilonova.placement.candidates.search_space import SearchSpace
 from kilonova.placement.candidates.snapshot import Ints, Mask, Rows
 
 MAX_COMBINATIONS = 64

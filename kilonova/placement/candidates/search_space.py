@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from kilonova.placement.candidates import select
+from kilonova.placement.candidates import row_filters
 from kilonova.placement.candidates.request import Query, RequestGroup, Slot
 from kilonova.placement.candidates.snapshot import Ints, Mask, ProviderSnapshot, Rows
 from kilonova.placement.candidates.snapshot_update import to_word_masks
@@ -89,7 +89,7 @@ def build_search_space(
     If the result would exceed MAX_PAIRS, only as many trees are kept as the search budget allows to examine.
     """
     complete = candidates & (snapshot.root == np.arange(len(snapshot)))
-    allowed = select.mask_allowed_roots(snapshot, query)
+    allowed = row_filters.mask_allowed_roots(snapshot, query)
     if allowed is not None:
         complete &= allowed
     too_many = len(slots) * (len(snapshot) + len(links.rows)) > MAX_PAIRS
@@ -139,7 +139,7 @@ def _iter_eligible_by_slot(
         if slot.group != group:
             group = slot.group
             mask = _mask_allowed(snapshot, query.groups[group], shared)
-        rows = select.find_eligible(snapshot, slot, mask)
+        rows = row_filters.find_eligible(snapshot, slot, mask)
         rows = rows[candidates[rows]]
         yield rows, _filter_links(links, np.isin(links.rows, rows))
 
@@ -209,15 +209,15 @@ def _mask_allowed(snapshot: ProviderSnapshot, group: RequestGroup, shared: Rows)
 
     For sharing providers, member_of of the unsuffixed group applies to the provider itself, not to its root.
     """
-    mask = select.mask_allowed_rows(snapshot, group, skip_required=not group.suffix)
+    mask = row_filters.mask_allowed_rows(snapshot, group, skip_required=not group.suffix)
     if not len(shared) or snapshot.flat or group.suffix or mask is None or not (group.member_of or group.not_member_of):
         return mask
     own = np.ones(len(snapshot), np.bool_)
     for aggregates in group.member_of:
-        own &= select.mask_any_aggregate(snapshot, aggregates, through_root=False)
+        own &= row_filters.mask_any_aggregate(snapshot, aggregates, through_root=False)
     if group.not_member_of:
-        own &= ~select.mask_any_aggregate(snapshot, group.not_member_of, through_root=False)
-    rest = select.mask_allowed_rows(snapshot, _strip_aggregates(group), skip_required=True)
+        own &= ~row_filters.mask_any_aggregate(snapshot, group.not_member_of, through_root=False)
+    rest = row_filters.mask_allowed_rows(snapshot, _strip_aggregates(group), skip_required=True)
     mask[shared] = own[shared] if rest is None else (own & rest)[shared]
     return mask
 
