@@ -1,7 +1,8 @@
-"""The `kilonova` command. Only the module of the chosen subcommand is imported, so that help is fast.
+"""Entry point of the `kilonova` command: parses the command line and runs a subcommand.
 
-The module of a subcommand has `configure(parser)` and `run(arguments) -> exit code`. A KilonovaError is printed as one
-sentence to standard error, with exit code 1. Invalid options have exit code 2.
+Only the chosen subcommand's module is imported, so that help is fast. That module has `configure(parser)` and
+`run(arguments) -> exit code`. A KilonovaError is printed as one sentence to standard error, with exit code 1. Invalid
+options give exit code 2.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from kilonova.core.errors import KilonovaError
 
 
 class Group(NamedTuple):
-    """A section of `kilonova --help`, and the subpackage of `kilonova.cmd` that has the modules of its commands."""
+    """A section of `kilonova --help`, with the subpackage of `kilonova.cmd` that implements its commands."""
 
     package: str
     title: str
@@ -31,7 +32,7 @@ GROUPS = (
     Group("cloud", "A cloud on this machine", {
         "up": "start a whole cloud in one process",
         "env": "print the variables that point OpenStack clients at the cloud",
-        "page": "open the cloud's web page as its administrator",
+        "page": "open the cloud's web UI as its administrator",
         "status": "show whether the cloud is running, and its address",
         "down": "stop the cloud and keep its data",
         "backup": "copy the cloud to a directory, even while it runs",
@@ -85,7 +86,7 @@ COMMANDS = {name: text for group in GROUPS for name, text in group.commands.item
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a subcommand; returns its exit code."""
+    """Run the subcommand that the arguments name and return its exit code."""
     if "_ARGCOMPLETE" in os.environ:
         _complete()
     words = list(sys.argv[1:] if arguments is None else arguments) or ["help"]
@@ -108,7 +109,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def script() -> NoReturn:
-    """The console script."""
+    """Run `kilonova` as a console script and exit with its exit code."""
     stack_dump.install()
     sys.exit(main())
 
@@ -120,7 +121,7 @@ def import_command(name: str) -> ModuleType:
 
 
 def _complete() -> None:
-    """Answer the script of `kilonova completion`, and exit."""
+    """Print completions for the shell script of `kilonova completion`, and exit."""
     import argcomplete
 
     name = next((word for word in os.environ.get("COMP_LINE", "").split()[1:] if word in COMMANDS), None)
@@ -142,7 +143,7 @@ def _overview() -> str:
 
 
 def _parser(name: str | None) -> argparse.ArgumentParser:
-    """Return the parser. Only the subcommand `name` gets its options."""
+    """Build the argument parser. Only the subcommand `name` is imported and gets its options."""
     parser = argparse.ArgumentParser(
         prog="kilonova",
         usage="kilonova COMMAND [options]",

@@ -1,4 +1,6 @@
-"""`nova-manage` for operators and scripts that know it. These commands are supported, by calling `kilonova`:
+"""A `nova-manage` console script that translates its arguments to `kilonova` commands.
+
+These commands are supported:
     nova-manage [--config-file FILE] cell_v2 ACTION …    is    kilonova cell ACTION …
     nova-manage [--config-file FILE] db sync|version     is    kilonova db sync|version --cell
                                      … archive_deleted_rows|purge is kilonova db archive_deleted_rows|purge
@@ -7,8 +9,8 @@
                                      … heal_allocations  is    kilonova placement heal --check missing
                                      … sync_aggregates   is    kilonova aggregates sync
 
-Exit codes are those of the `kilonova` command, and for `placement` and the archive those of Nova; 2 for an
-unknown category or action, 127 for unsupported options of `placement`.
+Exit codes are Nova's for `placement`, `archive_deleted_rows` and `purge`, and otherwise those of `kilonova`;
+2 for an unknown category or action, 127 for unsupported options of `placement`.
 """
 
 from __future__ import annotations
@@ -43,13 +45,13 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def script() -> NoReturn:
-    """The console script."""
+    """Run `nova-manage` as a console script and exit with its exit code."""
     stack_dump.install()
     sys.exit(run(sys.argv[1:]))
 
 
 def _split(words: list[str]) -> tuple[list[str], list[str]]:
-    """Options before the category, without those that are ignored, and all arguments from the category on."""
+    """Split the arguments into global options (dropping ignored ones) and the rest, from the category on."""
     options: list[str] = []
     while words and words[0].startswith("-"):
         word = words.pop(0)
@@ -75,7 +77,7 @@ def _database(kind: str) -> Callable[[list[str], list[str]], list[str]]:
 
 
 class Unusable(ValueError):
-    """Options of an action that are not supported or cannot be combined. The text is a full sentence."""
+    """An action's options are unsupported or cannot be combined. The message is a full sentence."""
 
 
 _UNUSABLE: Final = 127
@@ -88,7 +90,7 @@ _NOT_HERE: Final = {
 
 
 def _placement(options: list[str], rest: list[str]) -> list[str]:
-    """Translate the `placement` commands of `nova-manage`. Raises Unusable."""
+    """Translate a `nova-manage placement` command to `kilonova` arguments. Raises OptionsUnsupported."""
     action, words = (rest[0] if rest else ""), [word for word in rest[1:] if word not in _IGNORED]
     if action == "audit":
         return ["placement", *options, "audit", "--exit-codes", "audit", *_translated(words, _AUDIT)]
@@ -102,12 +104,12 @@ def _placement(options: list[str], rest: list[str]) -> list[str]:
 
 
 def _translated(words: list[str], table: Mapping[str, tuple[str, ...]]) -> list[str]:
-    found: list[str] = []
+    translated: list[str] = []
     for word in words:
         name, separator, value = word.partition("=")
-        known = table.get(name)
-        found += [word] if known is None else [*known, *([value] if separator else [])]
-    return found
+        replacement = table.get(name)
+        translated += [word] if replacement is None else [*replacement, *([value] if separator else [])]
+    return translated
 
 
 def _check_heal(words: list[str]) -> None:

@@ -43,7 +43,6 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _forwards(path: Path) -> list[dict[str, Any]]:
     """Return the floating IP ports that the control plane forwards on this machine, with their server names."""
-
     from kilonova.embedded.network.dataplane import port_forwards_file
 
     with qemu_guests.yard_of(path) as yard:

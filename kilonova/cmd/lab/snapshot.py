@@ -1,4 +1,4 @@
-"""`kilonova snapshot`: saves the whole state of a running cloud, and returns to it."""
+"""`kilonova snapshot`: saves and restores the whole state of a running cloud."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the subcommands."""
     add = Subcommands(parser).add
     save = add("save", _save, "save the whole state of the cloud")
-    restore = add("restore", _restore, "discard the present state and return to a saved one")
+    restore = add("restore", _restore, "discard the cloud's current state and restore a snapshot")
     listing = add("list", _list, "list the snapshots")
     delete = add("delete", _delete, "delete a snapshot")
     for child in (save, restore, delete):
         child.add_argument("name", metavar="NAME", help="the name of the snapshot")
         scheduler_api.cloud_options(child)
-    save.add_argument("--replace", action="store_true", help="replace a snapshot that has this name")
+    save.add_argument("--replace", action="store_true", help="replace an existing snapshot of the same name")
     scheduler_api.options(listing)
 
 
@@ -42,9 +42,9 @@ def _restore(arguments: argparse.Namespace) -> None:
 
 
 def _list(arguments: argparse.Namespace) -> None:
-    found = lab_api.call(arguments, "GET", "/snapshots")["snapshots"]
-    if found or arguments.format == "json":
-        rows = [(one["name"], one["created_at"], _mebibytes(one)) for one in found]
+    snapshots = lab_api.call(arguments, "GET", "/snapshots")["snapshots"]
+    if snapshots or arguments.format == "json":
+        rows = [(snapshot["name"], snapshot["created_at"], _mebibytes(snapshot)) for snapshot in snapshots]
         tables.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
     else:
         print(f"There are no snapshots. `kilonova snapshot save NAME{scheduler_api.same_cloud(arguments)}` saves one.")

@@ -1,8 +1,10 @@
-"""`kilonova aggregates audit`: finds properties of aggregates that no scheduler filter reads, and isolation rules that
-work in one direction only; and `sync`, which repairs the mirror of aggregates in Placement (`aggregate_mirror`).
+"""`kilonova aggregates audit|sync`: checks host aggregates for mistakes, or syncs them to Placement.
 
-It reads the Compute API and Placement as an administrator, and the enabled filters from the configuration file. Exit
-code 0 without findings, 1 with findings, 2 if the aggregates could not be read.
+`audit` finds aggregate properties that no scheduler filter reads, and isolation rules that work in one direction only.
+`sync` repairs the mirror of the aggregates in Placement (`aggregate_mirror`).
+
+The Compute API and Placement are read as an administrator, and the enabled filters come from the configuration file.
+Exit code 0 without findings, 1 with findings, 2 if the aggregates could not be read.
 """
 
 from __future__ import annotations
@@ -24,17 +26,19 @@ def configure(parser: argparse.ArgumentParser) -> None:
     sync = _action(actions, "sync", "add the hosts of each host aggregate to its aggregate in Placement")
     sync.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
     add = audit.add_argument
-    add("--ignore", choices=_KINDS, action="append", default=[], help="leave out findings of this kind, repeatable")
+    add("--ignore", choices=_KINDS, action="append", default=[], help="omit findings of this kind; repeatable")
     tables.options(audit)
 
 
 def _action(actions: Any, name: str, text: str) -> argparse.ArgumentParser:
-    made: argparse.ArgumentParser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-    configuration.options(made, inner=True)
-    state_dir.configure(made)
-    made.add_argument("--os-cloud", metavar="NAME", help="an entry of clouds.yaml with an administrator's credentials")
-    made.add_argument("--region", metavar="NAME", help="region of the catalogue (default: that of the cloud, or any)")
-    return made
+    parser: argparse.ArgumentParser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
+    configuration.options(parser, inner=True)
+    state_dir.configure(parser)
+    parser.add_argument(
+        "--os-cloud", metavar="NAME", help="an entry of clouds.yaml with an administrator's credentials"
+    )
+    parser.add_argument("--region", metavar="NAME", help="region of the endpoints (default: from credentials, or any)")
+    return parser
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -47,21 +51,21 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _audit(arguments: argparse.Namespace) -> int:
-    """Print the findings."""
+    """Audit the host aggregates, print the findings and return the exit code."""
     from kilonova.cmd.support.cloud_access import open_cloud
     from kilonova.core.errors import KilonovaError
     from kilonova.operate import aggregate_audit
 
     try:
         conf = configuration.load(arguments)
-        # Placement's configuration, because it is without compute's options for other services
+        # Use Placement's configuration, which lacks compute's options for other services.
         cloud = open_cloud(arguments, configuration.load(arguments, "placement"))
         if isinstance(cloud, str):
             return _failed(cloud)
-        found = aggregate_audit.audit(_facts(cloud, conf))
+        findings = aggregate_audit.audit(_facts(cloud, conf))
     except KilonovaError as error:
         return _failed(error.text)
-    shown = [row for row in found if row.kind not in arguments.ignore]
+    shown = [row for row in findings if row.kind not in arguments.ignore]
     if shown or arguments.format == "json":
         rows = [(row.kind, row.subject, row.text) for row in shown]
         tables.show(("Kind", "Subject", "Found"), rows, arguments.format)
@@ -87,10 +91,10 @@ def _facts(cloud: Any, conf: Any) -> Any:
     traits: dict[str, frozenset[str]] = {}
     for trait in wanted_traits(rows):
         try:
-            having = cloud.placement.list_providers(required=trait)
+            providers = cloud.placement.list_providers(required=trait)
         except RemoteInvalid:  # no such trait: no host has it
-            having = []
-        traits[trait] = frozenset(nodes[row["uuid"]] for row in having if row["uuid"] in nodes)
+            providers = []
+        traits[trait] = frozenset(nodes[row["uuid"]] for row in providers if row["uuid"] in nodes)
     return CloudState(
         rows, frozenset(compute.list_hosts()), settings.from_conf(conf), compute.get_extra_specs_by_flavor(), traits
     )

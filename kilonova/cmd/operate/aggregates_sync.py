@@ -1,8 +1,9 @@
-"""`kilonova aggregates sync`: adds hosts to Placement's aggregates that are in the host aggregates of Nova's API.
+"""`kilonova aggregates sync`: mirrors the members of Nova's host aggregates to Placement's aggregates.
 
-Normally a host joins both at once; this repairs cases in which Placement failed. It removes no host. The exit codes are
-those of `nova-manage placement sync_aggregates`: 0 for success, 1 if a host has several nodes, 2 if the aggregates
-could not be read, 3 if Placement could not be changed, 5 if a host has no node, 6 if a node has no resource provider.
+Normally a host is added to both at once; this command repairs cases in which the Placement call failed. It removes no
+host. The exit codes are those of `nova-manage placement sync_aggregates`: 0 for success, 1 if a host has several nodes,
+2 if the aggregates could not be read, 3 if Placement could not be changed, 5 if a host has no node, 6 if a node has no
+resource provider.
 """
 
 from __future__ import annotations
@@ -26,14 +27,14 @@ _TRIES: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The result for one host in one aggregate. code: the exit code if there were no other results."""
+    """The result of syncing one host of one aggregate: its exit code and the line to print."""
 
     code: int
     text: str
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Compare the aggregates and repair all differences. The exit code is that of the first failure."""
+    """Add all missing hosts to Placement's aggregates. Return the exit code of the first failure, or 0."""
     try:
         cloud = open_cloud(arguments, configuration.load(arguments, "placement"))
         if isinstance(cloud, str):
@@ -57,29 +58,29 @@ def sync(
     """Add each host of the aggregates to its aggregate in Placement. nodes: resource providers by host."""
     for aggregate in aggregates:
         for host in sorted(aggregate["hosts"]):
-            found = nodes.get(host, [])
-            if not found:
+            providers = nodes.get(host, [])
+            if not providers:
                 text = "has no compute node: start its agent, or remove the host from the aggregate."
                 yield Step(NO_NODE, f"{host} of aggregate {aggregate['name']} {text}")
-            elif len(found) > 1:
-                yield Step(SEVERAL_NODES, f"{host} of aggregate {aggregate['name']} has {len(found)} nodes.")
+            elif len(providers) > 1:
+                yield Step(SEVERAL_NODES, f"{host} of aggregate {aggregate['name']} has {len(providers)} nodes.")
             else:
-                yield from _join(placement, found[0], aggregate, host, dry_run=dry_run)
+                yield from _join(placement, providers[0], aggregate, host, dry_run=dry_run)
 
 
 def _join(placement: Placement, provider: str, aggregate: Doc, host: str, *, dry_run: bool) -> Iterator[Step]:
     where = f"{host} in aggregate {aggregate['name']}"
     try:
         for _ in range(_TRIES):
-            known, generation = placement.get_aggregates(provider)
-            if aggregate["uuid"] in known:
+            current, generation = placement.get_aggregates(provider)
+            if aggregate["uuid"] in current:
                 return
             if dry_run:
                 yield Step(DONE, f"Would put {where}.")
                 return
             try:
-                placement.set_aggregates(provider, {*known, aggregate["uuid"]}, generation)
-            except ProviderConflict:  # changed at the same time by somebody else
+                placement.set_aggregates(provider, {*current, aggregate["uuid"]}, generation)
+            except ProviderConflict:  # concurrent update
                 continue
             yield Step(DONE, f"Put {where}.")
             return

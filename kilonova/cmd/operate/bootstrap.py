@@ -1,7 +1,8 @@
-"""`kilonova bootstrap`: creates what Compute and Placement need in an identity service, if it is missing.
+"""`kilonova bootstrap`: creates the Keystone users, roles and endpoints that Compute and Placement need.
 
-These are the roles, the project `service`, the users nova and placement with their roles in it, the services in the
-catalogue, and the endpoints whose URLs are given. For images, network and volumes only catalogue entries are created.
+It creates whichever of these are missing: the roles, the project `service`, the users nova and placement with their
+roles in it, the services in the catalogue, and the endpoints whose URLs are given. For images, network and volumes only
+catalogue entries are created.
 """
 
 from __future__ import annotations
@@ -45,13 +46,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add(
         "--service-password",
         metavar="TEXT",
-        help=f"password of nova and placement; visible in `ps`, so prefer the variable {PASSWORD}",
+        help=f"password of the users nova and placement; visible in `ps`, so prefer the variable {PASSWORD}",
     )
     configuration.patience(parser, "an identity service")
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Create what is missing, and print each result."""
+    """Create the missing identity resources and print one line for each resource."""
     from kilonova.clients.keystone_bootstrap import KeystoneBootstrap
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
@@ -61,16 +62,16 @@ def run(arguments: argparse.Namespace) -> int:
     _wait(accounts, arguments.wait)
     urls = {kind: _by_interface(getattr(arguments, f"{option}_url")) for option, (kind, _) in _SERVICES.items()}
     password = arguments.service_password or os.environ.get(PASSWORD) or None
-    for done in accounts.ensure(password, urls):
-        print(f"{done.how:<8} {done.what:<9} {done.name}", flush=True)
+    for result in accounts.ensure(password, urls):
+        print(f"{result.how:<8} {result.what:<9} {result.name}", flush=True)
     return 0
 
 
 def _wait(accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None] = configuration.say) -> None:
-    """Wait until the identity service answers."""
+    """Wait until the identity service responds. Raises IdentityUnreachable after `seconds`."""
     from kilonova.clients.keystone_bootstrap import IdentityUnreachable
 
-    deadline, said = clock.monotonic() + seconds, float("-inf")
+    deadline, last_report = clock.monotonic() + seconds, float("-inf")
     while True:
         try:
             return accounts.check()
@@ -78,17 +79,17 @@ def _wait(accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None
             now = clock.monotonic()
             if now >= deadline:
                 raise
-            if now - said >= _SAY_EVERY:
+            if now - last_report >= _SAY_EVERY:
                 say(f"Waiting: {error.text}")
-                said = now
+                last_report = now
             clock.sleep(min(_PAUSE, deadline - now))
 
 
-def _by_interface(given: list[tuple[str, str]]) -> dict[str, str]:
-    """URLs by interface. One without an interface applies to all that have no URL of their own."""
-    everywhere = [url for interface, url in given if not interface]
-    urls = dict.fromkeys(_INTERFACES, everywhere[-1]) if everywhere else {}
-    return urls | {interface: url for interface, url in given if interface}
+def _by_interface(endpoints: list[tuple[str, str]]) -> dict[str, str]:
+    """Return endpoint URLs by interface. A URL given without an interface is the default for all three."""
+    defaults = [url for interface, url in endpoints if not interface]
+    urls = dict.fromkeys(_INTERFACES, defaults[-1]) if defaults else {}
+    return urls | {interface: url for interface, url in endpoints if interface}
 
 
 def _address(text: str) -> tuple[str, str]:

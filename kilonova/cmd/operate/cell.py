@@ -1,4 +1,4 @@
-"""`kilonova cell`: the registry of cells and of their hosts.
+"""`kilonova cell`: registers cells and maps hosts to them.
 
 Names, options and exit codes are those of `nova-manage cell_v2`. URLs that are not given come from the configuration.
 Passwords in URLs are shown only with --verbose.
@@ -30,7 +30,10 @@ DATABASE: Final[Option] = (
     ("--database_connection", "--database-connection"),
     {"dest": "database_connection", "metavar": "URL", "help": "the cell's database (default [database]connection)"},
 )
-VERBOSE: Final[Option] = (("--verbose",), {"action": "store_true", "help": "say more"})
+VERBOSE: Final[Option] = (
+    ("--verbose",),
+    {"action": "store_true", "help": "print each cell and its newly mapped hosts"},
+)
 
 
 def _uuid(*, required: bool) -> Option:
@@ -44,9 +47,9 @@ def _flag(name: str, text: str) -> Option:
 
 @dataclass(frozen=True)
 class Action:
-    """An action.
+    """A subcommand of `kilonova cell`, with its help text, handler and options.
 
-    codes: exit codes by error code, 1 for all others. table: whether it prints a table and takes --format.
+    codes: exit codes by error code; all other errors give 1. table: whether it prints a table and takes --format.
     """
 
     text: str
@@ -70,7 +73,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the chosen action on the API database, whose tables must exist."""
+    """Run the chosen action on the API database, whose tables must exist, and return the exit code."""
     from kilonova.conf import databases
     from kilonova.db.schema_sync import require_api
     from kilonova.sql import connectivity
@@ -95,8 +98,8 @@ def _map_cell0(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.conf import databases
 
     address = arguments.database_connection or databases.cell0_address(conf)
-    done = registry.map_cell0(api, address)
-    print(f"cell0 {'is registered' if done else 'was registered already'}: {masked_database(address)}")
+    registered = registry.map_cell0(api, address)
+    print(f"cell0 {'is registered' if registered else 'was registered already'}: {masked_database(address)}")
     return 0
 
 
@@ -118,15 +121,15 @@ def _create(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
 def _list(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
     from kilonova.cells import registry
 
-    def shown(mask: Callable[[str], str], address: str) -> str:
+    def display(mask: Callable[[str], str], address: str) -> str:
         return address if arguments.verbose else mask(address)
 
     rows = [
         (
             row.name,
             row.uuid,
-            shown(masked_transport, row.transport_url),
-            shown(masked_database, row.database_connection),
+            display(masked_transport, row.transport_url),
+            display(masked_database, row.database_connection),
             bool(row.disabled),
         )
         for row in registry.list_cells(api)
@@ -161,17 +164,17 @@ def _discover(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
     from kilonova.conf import databases
 
-    found = registry.discover(api, databases.opener(conf), arguments.cell_uuid, by_service=arguments.by_service)
-    for cell in found:
+    cells = registry.discover(api, databases.opener(conf), arguments.cell_uuid, by_service=arguments.by_service)
+    for cell in cells:
         if arguments.verbose:
             print(f"Cell {cell.name or cell.uuid}: {cell.hosts} hosts report, {len(cell.mapped)} of them are new")
             print(*(f"  {host} mapped to {cell.uuid}" for host in cell.mapped), sep="\n", end="\n" * bool(cell.mapped))
         for host, other in cell.elsewhere.items():
             text = f"Host {host} reports in cell {cell.uuid} and is mapped to cell {other}: remove one of the two."
             print(f"kilonova: {text}", file=sys.stderr)
-    if any(cell.elsewhere for cell in found):
+    if any(cell.elsewhere for cell in cells):
         return 2
-    return 1 if arguments.strict and not any(cell.mapped for cell in found) else 0
+    return 1 if arguments.strict and not any(cell.mapped for cell in cells) else 0
 
 
 def _hosts(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
@@ -210,7 +213,7 @@ def _database(arguments: argparse.Namespace, conf: Any) -> str:
 
 ACTIONS: Final[Mapping[str, Action]] = {
     "map_cell0": Action("register cell0, which stores the servers that found no host", _map_cell0, (
-        (DATABASE[0], {**DATABASE[1], "help": "its database (default [database]connection, ending in _cell0)"}),
+        (DATABASE[0], {**DATABASE[1], "help": "cell0's database (default [database]connection, ending in _cell0)"}),
     )),
     "create_cell": Action("register a cell", _create, (
         NAME, TRANSPORT, DATABASE, _flag("--disabled", "send no new servers to the cell"),
@@ -218,19 +221,19 @@ ACTIONS: Final[Mapping[str, Action]] = {
     ), {"cell_exists": 2}),
     "list_cells": Action("show the cells", _list, (_flag("--verbose", "show the passwords in URLs"),), table=True),
     "update_cell": Action(
-        "change a cell; by default to the URLs in the configuration", _update, (
+        "update a cell; without options, set its URLs from the configuration", _update, (
             _uuid(required=True), NAME, TRANSPORT, DATABASE, _flag("--disable", "send no new servers to the cell"),
             _flag("--enable", "send new servers to the cell again"),
         ), {"no_such_cell": 1, "cell_exists": 3, "cell0_stays": 5, "database_address_unusable": 2,
             "cell_transport_invalid": 2}),
     "delete_cell": Action("remove a cell from the registry", _delete, (
-        _uuid(required=True), _flag("--force", "even if it has hosts or deleted servers"),
+        _uuid(required=True), _flag("--force", "delete the cell even if it has hosts or deleted servers"),
     ), {"no_such_cell": 1, "cell_has_hosts": 2, "cell_has_servers": 3, "cell_has_deleted_servers": 4}),
     "discover_hosts": Action("map new compute hosts to their cells", _discover, (
-        _uuid(required=False), _flag("--strict", "exit with 1 if none is new"),
-        _flag("--by-service", "search services, not compute nodes"), VERBOSE,
+        _uuid(required=False), _flag("--strict", "exit with 1 if no new host is found"),
+        _flag("--by-service", "discover hosts by their services, not compute nodes"), VERBOSE,
     )),
-    "list_hosts": Action("show the hosts", _hosts, (_uuid(required=False),), table=True),
+    "list_hosts": Action("list the mapped hosts", _hosts, (_uuid(required=False),), table=True),
     "delete_host": Action("remove a host that has no servers from its cell", _delete_host, (
         _uuid(required=True), (("--host",), {"required": True, "help": "name of the host"}),
     ), {"no_such_cell": 1, "no_such_host": 2, "host_elsewhere": 3, "host_has_servers": 4}),

@@ -1,7 +1,7 @@
-"""`kilonova db`: creates and upgrades the tables of all databases in a configuration, and archives deleted servers.
+"""`kilonova db`: creates and upgrades the tables of all configured databases, and archives deleted servers.
 
-Without `--api`, `--cell` or `--placement` these are the databases that have a `connection`, or all of them, as files,
-if none has one. Cells are read from the registry; the one in `[database]` is added.
+Without `--api`, `--cell` or `--placement` it acts on the databases that have a `connection` option; if none has one, on
+all databases as SQLite files. Cells are read from the cell registry, plus the database in `[database]`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 GROUPS: Final = {"api": "api_database", "cell": "database", "placement": "placement_database"}
 LOCAL: Final = "local"
 ACTIONS: Final = {
-    "sync": "create or upgrade the tables, and correct derived ones; safe to repeat",
+    "sync": "create or upgrade the tables, and repair derived tables; safe to repeat",
     "version": "show the schema revision of each database",
 }
 _API_REVISION_OF_FIRST_RELEASE: Final = "0003"
@@ -38,8 +38,10 @@ _STOP_CONDUCTORS: Final = (
 
 @dataclass(frozen=True)
 class DatabaseTarget:
-    """A database. revisions: the package with its migrations. check: compares its derived tables with their sources,
-    and corrects them if its second argument is true.
+    """A database that `kilonova db` acts on, with the functions that upgrade and check it.
+
+    revisions: the package with its migrations. check: compares its derived tables with their sources, and repairs them
+    if its second argument is true.
     """
 
     name: str
@@ -58,8 +60,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
         configuration.options(child, inner=True)
         for kind, group in GROUPS.items():
             where = "every cell's database" if kind == "cell" else f"the database of [{group}]"
-            child.add_argument(f"--{kind}", dest="kinds", action="append_const", const=kind, help=f"only {where}")
-        names, text = ("--local_cell", "--local-cell"), "only the database of [database]"
+            child.add_argument(
+                f"--{kind}", dest="kinds", action="append_const", const=kind, help=f"act only on {where}"
+            )
+        names, text = ("--local_cell", "--local-cell"), "act only on the cell database in [database]"
         child.add_argument(*names, dest="kinds", action="append_const", const=LOCAL, help=text)
         if name == "version":
             tables.options(child)
@@ -67,7 +71,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the chosen action. Exit code 1 if a database failed; all others are done nevertheless."""
+    """Run the chosen action. A failing database gives exit code 1, but does not stop the others."""
     actions = {"sync": sync, "version": version}
     return actions.get(arguments.action, db_archive.run)(arguments)
 
@@ -122,10 +126,10 @@ def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     from kilonova.placement.store import db_sync
 
     conf = configuration.load(arguments)
-    place = configuration.load(arguments, "placement")
-    of = {kind: place if kind == "placement" else conf for kind in GROUPS}
-    named = {kind for kind, group in GROUPS.items() if databases.is_named(of[kind], group)}
-    chosen = set(arguments.kinds or named or GROUPS)
+    placement_conf = configuration.load(arguments, "placement")
+    conf_by_kind = {kind: placement_conf if kind == "placement" else conf for kind in GROUPS}
+    configured = {kind for kind, group in GROUPS.items() if databases.is_named(conf_by_kind[kind], group)}
+    chosen = set(arguments.kinds or configured or GROUPS)
     cell = (schema_sync.prepare_cell, schema_sync.CELL_REVISIONS, _check_cell)
     if "api" in chosen:
         database = databases.open_database(conf, "api_database")
@@ -133,24 +137,24 @@ def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
             "api", database, schema_sync.prepare_api, schema_sync.API_REVISIONS, partial(_check_api, conf)
         )
     if "placement" in chosen:
-        database = databases.open_database(place, "placement_database")
+        database = databases.open_database(placement_conf, "placement_database")
         yield DatabaseTarget("placement", database, db_sync.prepare, db_sync.REVISIONS, _check_placement)
     if LOCAL in chosen:
         yield DatabaseTarget("cell", databases.open_database(conf, "database"), *cell)
     elif "cell" in chosen:
-        registry = "api" in chosen or "api" in named or not named
+        registry = "api" in chosen or "api" in configured or not configured
         for name, database in _cells(conf, arguments.wait if registry else None):
             yield DatabaseTarget(name, database, *cell)
 
 
-def _cells(conf: Any, patience: float | None) -> Iterator[tuple[str, Database]]:
-    """Names and databases of the registered cells, and that of `[database]` if it is not among them.
+def _cells(conf: Any, timeout: float | None) -> Iterator[tuple[str, Database]]:
+    """Yield the name and database of each registered cell, then `[database]` if it is not registered.
 
-    patience: seconds to wait for the registry; None to leave it out.
+    timeout: seconds to wait for the API database; None to skip the cell registry.
     """
     from kilonova.conf import databases
 
-    addresses = {} if patience is None else _registered(conf, patience)
+    addresses = {} if timeout is None else _registered(conf, timeout)
     open_database = databases.opener(conf)
     for address, name in addresses.items():
         yield name, open_database(address)
@@ -158,15 +162,15 @@ def _cells(conf: Any, patience: float | None) -> Iterator[tuple[str, Database]]:
         yield "cell", databases.open_database(conf, "database")
 
 
-def _registered(conf: Any, patience: float) -> dict[str, str]:
-    """Names of the registered cells by database URL; empty if the API database has no tables yet."""
+def _registered(conf: Any, timeout: float) -> dict[str, str]:
+    """Return the names of the registered cells by database URL; empty if the API database has no tables yet."""
     from kilonova.cells import registry
     from kilonova.conf import databases
     from kilonova.sql import connectivity, migrate
 
     api = databases.open_database(conf, "api_database")
     try:
-        connectivity.wait(api, patience, report=configuration.say)
+        connectivity.wait(api, timeout, report=configuration.say)
         with connectivity.translate_errors(api):
             if migrate.get_revision(api) is None:
                 return {}
@@ -175,12 +179,12 @@ def _registered(conf: Any, patience: float) -> dict[str, str]:
         api.dispose()
 
 
-def _synced(target: DatabaseTarget, patience: float) -> str:
+def _synced(target: DatabaseTarget, timeout: float) -> str:
     from kilonova.db.schema_sync import API_REVISIONS
     from kilonova.sql import connectivity, migrate
     from kilonova.sql.urls import mask_password
 
-    connectivity.wait(target.database, patience, report=configuration.say)
+    connectivity.wait(target.database, timeout, report=configuration.say)
     with connectivity.translate_errors(target.database):
         before = migrate.get_revision(target.database)
         target.prepare(target.database)
@@ -196,7 +200,7 @@ def _synced(target: DatabaseTarget, patience: float) -> str:
 
 
 def _correct(target: DatabaseTarget) -> None:
-    """Correct the derived tables. A failed check is only a warning, because it may need another database."""
+    """Repair the derived tables. A failed check is only a warning, because it may need another database."""
     for name, wrong, error in target.check(target.database, True):
         if error:
             print(f"kilonova: {target.name}: table {name} could not be checked: {error}", file=sys.stderr, flush=True)
@@ -205,7 +209,7 @@ def _correct(target: DatabaseTarget) -> None:
 
 
 def _derived_state(target: DatabaseTarget) -> str:
-    """Name the derived tables that are wrong or cannot be checked; empty if there are none."""
+    """Describe the derived tables that are out of date or cannot be checked; "" if there are none."""
     return "; ".join(
         f"{name} could not be checked: {error}" if error else f"{name} is out of date: run `kilonova db sync`"
         for name, _, error in target.check(target.database, False)

@@ -1,7 +1,7 @@
-"""`kilonova db archive_deleted_rows` and `kilonova db purge`: what becomes of deleted servers in the databases.
+"""`kilonova db archive_deleted_rows` and `kilonova db purge`: archive deleted servers and purge the archive.
 
-Exit code 0 if it could be done; or, with --exit-codes nova, those of the `nova-manage` commands of the same names: 1 if
-servers were archived and 0 if there were none; 0 if rows were purged and 3 if there were none.
+Exit code 0 on success. With --exit-codes nova, the codes are those of the `nova-manage` commands of the same names: 1
+if servers were archived and 0 if there were none; 0 if rows were purged and 3 if there were none.
 """
 
 from __future__ import annotations
@@ -26,24 +26,29 @@ _TEXTS: Final = {
 
 
 def configure(actions: Any) -> None:
-    """Add the two actions to those of `kilonova db`."""
+    """Add the `archive_deleted_rows` and `purge` actions to `kilonova db`."""
     for name, text in _TEXTS.items():
         parser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
         configuration.options(parser, inner=True)
         add = parser.add_argument
-        add("--before", type=_moment, metavar="DATE", help="only servers that were deleted before this time (UTC)")
-        add("--exit-codes", choices=("kilonova", "nova"), default="kilonova", help="default: %(default)s")
-        add("--verbose", action="store_true", help="print the number of servers or rows")
+        add("--before", type=_moment, metavar="DATE", help="act only on servers deleted before this time (UTC)")
+        add(
+            "--exit-codes",
+            choices=("kilonova", "nova"),
+            default="kilonova",
+            help="use Kilonova's exit codes or those of `nova-manage` (default: %(default)s)",
+        )
+        add("--verbose", action="store_true", help="print the number of archived servers or purged rows")
         add("--all-cells", action="store_true", help="accepted for compatibility; all cells are always included")
         if name == PURGE:
-            add("--all", action="store_true", help="all archived servers")
+            add("--all", action="store_true", help="purge all archived servers")
             continue
-        text = "number of servers to archive (default %(default)s)"
+        text = "maximum number of servers to archive in one batch (default %(default)s)"
         add("--max_rows", "--max-rows", type=_number, default=1000, metavar="N", help=text)
         add("--until-complete", action="store_true", help="repeat until all deleted servers are archived")
         text = "seconds between the batches of --until-complete (default %(default)g)"
         add("--sleep", type=configuration.seconds, default=0.0, metavar="SECONDS", help=text)
-        add("--purge", action="store_true", help="empty the archive afterwards")
+        add("--purge", action="store_true", help="purge the archive tables after archiving")
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -57,11 +62,11 @@ def _archive(arguments: argparse.Namespace, cells: Cells) -> int:
     from kilonova.core import clock
 
     before = arguments.before or clock.utcnow()
-    count = found = archive.archive(cells, before, arguments.max_rows)
-    while found and arguments.until_complete:
+    count = batch = archive.archive(cells, before, arguments.max_rows)
+    while batch and arguments.until_complete:
         clock.sleep(arguments.sleep)
-        found = archive.archive(cells, before, arguments.max_rows)
-        count += found
+        batch = archive.archive(cells, before, arguments.max_rows)
+        count += batch
     if arguments.verbose:
         print(f"{count} deleted servers archived")
     if arguments.purge:
@@ -86,7 +91,7 @@ def _purge(arguments: argparse.Namespace, cells: Cells) -> int:
 
 @contextmanager
 def _cells(arguments: argparse.Namespace) -> Iterator[Cells]:
-    """The registered cells. Their tables must be those of this version."""
+    """Open the databases of all registered cells. Their schemas must match this release."""
     from kilonova.cells.cell_databases import Cells
     from kilonova.conf import databases
     from kilonova.db.schema_sync import require_api, require_cell

@@ -27,15 +27,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     file: dict[str, Any] = {"type": Path, "action": "append", "default": [], "metavar": "FILE"}
     seconds: dict[str, Any] = {"type": configuration.seconds, "metavar": "SECONDS"}
-    add("--config-file", help=f"of a controller or an agent; repeatable (default {configuration.DEFAULT_FILE})", **file)
-    add("--placement-config-file", help="also check Placement's database and user; repeatable", **file)
+    add(
+        "--config-file",
+        help=f"configuration file of the controller or agent to check; repeatable (default {configuration.DEFAULT_FILE})",
+        **file,
+    )
+    add(
+        "--placement-config-file",
+        help="Placement's configuration file, to also check its database and user; repeatable",
+        **file,
+    )
     add("-f", "--format", choices=("text", "json"), default="text", help="output format (default: text)")
-    add("--timeout", default=20.0, help="time limit of each check (default 20)", **seconds)
+    add("--timeout", default=20.0, help="timeout of each check in seconds (default 20)", **seconds)
     add("--boot", action="store_true", help="also create and remove a server with a port and a volume")
-    add("--image", metavar="NAME", help="for --boot (default: the smallest public image)")
-    add("--flavor", metavar="NAME", help="for --boot (default: the smallest that the image fits)")
-    add("--network", metavar="NAME", help="for --boot (default: a temporary network)")
-    add("--boot-timeout", help="for --boot: how long to wait for each resource (default 600)", **seconds)
+    add("--image", metavar="NAME", help="image of the --boot test server (default: the smallest public image)")
+    add("--flavor", metavar="NAME", help="flavor of the --boot test server (default: the smallest that the image fits)")
+    add("--network", metavar="NAME", help="network of the --boot test server (default: a temporary network)")
+    add("--boot-timeout", help="seconds to wait for each resource that --boot creates (default 600)", **seconds)
     parser.set_defaults(usage_error=parser.error)
 
 
@@ -47,8 +55,8 @@ def run(arguments: argparse.Namespace) -> int:
     if not arguments.boot and (given := [name for name in _OF_BOOT if getattr(arguments, name) is not None]):
         arguments.usage_error(f"--{given[0].replace('_', '-')} needs --boot")
     report = Report(arguments.timeout, _print if arguments.format == "text" else lambda _: None)
-    logging.disable()  # the findings say the same
-    before = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a trial server is removed
+    logging.disable()  # log lines would only repeat the findings
+    previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a trial server is removed
     try:
         _examine(report, arguments)
     except KeyboardInterrupt:
@@ -56,7 +64,7 @@ def run(arguments: argparse.Namespace) -> int:
     except Exception as error:  # monitoring must get a failure, and its JSON
         report.add(Finding("doctor", Result.FAILURE, f"It could not go on: {describe(error)}", "Run it again"))
     finally:
-        signal.signal(signal.SIGTERM, before)
+        signal.signal(signal.SIGTERM, previous_handler)
         logging.disable(logging.NOTSET)
     if arguments.format == "json":
         checks = [asdict(finding) | {"result": finding.result.name.lower()} for finding in report.findings]
@@ -83,8 +91,8 @@ def _examine(report: Report, arguments: argparse.Namespace) -> None:
         return
     has_placement = arguments.placement_config_file or placement.placement_database.connection
     seconds = 600.0 if arguments.boot_timeout is None else arguments.boot_timeout
-    wishes = Wishes(arguments.image, arguments.flavor, arguments.network, seconds) if arguments.boot else None
-    examine(report, conf, placement if has_placement else None, wishes)
+    boot_options = Wishes(arguments.image, arguments.flavor, arguments.network, seconds) if arguments.boot else None
+    examine(report, conf, placement if has_placement else None, boot_options)
 
 
 def _print(finding: Finding) -> None:

@@ -1,6 +1,6 @@
-"""`kilonova host drain|restore HOST`: takes all servers off a host for its maintenance, and brings them back.
+"""`kilonova host drain|restore HOST`: migrates all servers off a host for maintenance, and back again.
 
-Conductors do the work, so it goes on if this command ends. The exit code is 1 if a server does not move.
+Conductors do the work, so it continues if this command exits. The exit code is 1 if a server does not move.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
 
 _STARTS: Final = {
-    "drain": "disable the host and move its servers to others: running ones live, stopped ones cold",
+    "drain": "disable the host, live-migrate its running servers and cold-migrate its stopped servers",
     "restore": "enable the host and bring back the servers that were drained from it",
 }
 _OTHERS: Final = {
@@ -49,13 +49,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
             child.add_argument("--parallel", type=int, metavar="N", help="number of simultaneous moves (default: 2)")
         if name != "pause":
             child.add_argument(
-                "--wait", action=argparse.BooleanOptionalAction, help="show the progress until it has finished"
+                "--wait", action=argparse.BooleanOptionalAction, help="show progress until the drain or restore ends"
             )
         scheduler_api.options(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Make the request, and print the servers."""
+    """Start, control or show the host's drain or restore, and print the status of each server."""
     call = partial(_call, scheduler_api.client(arguments))
     path = f"/hosts/{quote(arguments.host, safe='')}"
     if arguments.plan:
@@ -72,12 +72,14 @@ def run(arguments: argparse.Namespace) -> int:
         )
         return 130
     _show(batch, arguments.format)
-    incomplete = batch["status"] in ("failed", "cancelled") or any(one["status"] == "stays" for one in batch["servers"])
+    incomplete = batch["status"] in ("failed", "cancelled") or any(
+        member["status"] == "stays" for member in batch["servers"]
+    )
     return int(arguments.do not in ("pause", "cancel") and incomplete)
 
 
 def _call(client: RestClient, method: str, path: str, body: Document | None = None) -> Document:
-    """Return the API's refusals are whole sentences, and are printed as they are."""
+    """Call the API. Conflict and NotFound are raised as Invalid with only the API's own message."""
     try:
         return scheduler_api.call(client, method, path, body)
     except (Conflict, NotFound) as error:
@@ -92,29 +94,29 @@ def _request(arguments: argparse.Namespace) -> tuple[str, Document | None]:
 
 
 def _follow(batch: Document, read: Callable[[], Document]) -> Document:
-    """Wait for the end, also through a pause, and print each change to standard error."""
-    said = ""
+    """Poll until the drain or restore ends, even while it is paused; print each change to standard error."""
+    last_summary = ""
     while batch["status"] not in ("done", "cancelled", "failed"):
-        if batch["servers"] and said != _summary(batch):
-            print(said := _summary(batch), file=sys.stderr)
+        if batch["servers"] and last_summary != _summary(batch):
+            print(last_summary := _summary(batch), file=sys.stderr)
         clock.sleep(_POLL_S)
         batch = read()
     return batch
 
 
 def _summary(batch: Document) -> str:
-    counts = Counter(one["status"] for one in batch["servers"])
+    counts = Counter(member["status"] for member in batch["servers"])
     numbers = ", ".join(f"{status}: {count}" for status, count in sorted(counts.items()))
     return f"The {batch['kind']} of {batch['host']} is {batch['status']}{f' ({numbers})' if numbers else ''}."
 
 
 def _table(members: list[Document], columns: tuple[str, ...], form: str = "table") -> None:
-    tables.show(columns, ([one[column.lower()] for column in columns] for one in members), form)
+    tables.show(columns, ([member[column.lower()] for column in columns] for member in members), form)
 
 
 def _show_plan(members: list[Document], form: str) -> int:
     _table(members, ("Server", "Name", "Way", "Destination", "Reason"), form)
-    return int(any(one["status"] == "stays" for one in members))
+    return int(any(member["status"] == "stays" for member in members))
 
 
 def _show(batch: Document, form: str) -> None:

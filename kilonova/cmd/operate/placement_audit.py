@@ -33,13 +33,13 @@ _ENOUGH: Final = "--max-count is reached"
 
 
 def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
-    """Add the options. fix: for `heal`, which repairs by default."""
+    """Add the options of `placement audit`, or with `fix` those of `placement heal`, which repairs by default."""
     add = parser.add_argument
     if fix:
         add("--dry-run", action="store_true", help="show what would be repaired, and change nothing")
         parser.set_defaults(fix=True)
     else:
-        add("--fix", action="store_true", help="also repair, like `placement heal`")
+        add("--fix", action="store_true", help="also repair the problems found, like `placement heal`")
         parser.set_defaults(dry_run=False)
     text = "run only this check and its repairs; repeatable"
     add("--check", action="append", default=[], metavar="CHECK", help=text)
@@ -48,9 +48,9 @@ def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
     add("--max-count", type=_count, metavar="N", help="maximum number of repairs")
     text = "use the exit codes of `nova-manage placement` audit or heal_allocations (default %(default)s)"
     add("--exit-codes", choices=tuple(CODES), default="kilonova", help=text)
-    add("--only-database", action="store_true", help="do not compare with servers")
+    add("--only-database", action="store_true", help="check only Placement's database; do not compare with servers")
     add("--os-cloud", metavar="NAME", help="an administrator's entry of clouds.yaml, to list servers")
-    add("--region", metavar="NAME", help="region of the catalogue (default: that of the cloud, or any)")
+    add("--region", metavar="NAME", help="region of the endpoints (default: from credentials, or any)")
     text = "skip consumers and servers younger than this many seconds (default %(default)g)"
     add("--age", type=configuration.seconds, default=_AGE, metavar="SECONDS", help=text)
     text = "seconds before a suspected problem is checked again (default %(default)g)"
@@ -85,9 +85,10 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
 
 @dataclass
 class Report:
-    """Findings and repairs. failure: why the checks could not finish.
+    """The findings and repairs of one audit.
 
-    limit: maximum number of repairs. codes: a key of CODES. wants: whether to report a finding.
+    failure: why the checks could not finish. limit: maximum number of repairs. codes: a key of EXIT_CODES. wants: a
+    filter that selects the findings to report.
     """
 
     fix: bool
@@ -103,9 +104,10 @@ class Report:
     wants: Callable[[Finding], bool] = lambda _finding: True
 
     def add(self, finding: Finding, mend: Callable[[], str], *, can: bool = True) -> None:
-        """Add a finding, and repair it if requested.
+        """Add a finding, and repair it if repairs were requested.
 
-        mend: repairs it, and returns the reason if it cannot. can: for --dry-run.
+        mend: performs the repair; returns "" on success, otherwise the reason. can: whether a repair is possible, shown
+        by --dry-run.
         """
         if not self.wants(finding):
             return
@@ -118,7 +120,7 @@ class Report:
         self.rows.append((finding.check, result, finding.subject, finding.text, done))
 
     def show(self, form: str) -> int:
-        """Print the findings; returns the exit code."""
+        """Print the findings and return the exit code."""
         if self.rows or form == "json":
             tables.show(COLUMNS, self.rows, form)
         for note in self.notes:
@@ -150,7 +152,10 @@ def _own_code(report: Report) -> int:
 
 
 def _audit_code(report: Report) -> int:
-    """Nova's exit codes: 1 for a failure, 0 without findings, 3 if some remain, 4 if all were repaired."""
+    """Return the exit code of `nova-manage placement audit`.
+
+    1 for a failure, 0 without findings, 3 if findings remain, 4 if all were repaired.
+    """
     if report.failure:
         return 1
     if not report.wrong:
@@ -159,7 +164,10 @@ def _audit_code(report: Report) -> int:
 
 
 def _heal_code(report: Report) -> int:
-    """Nova's exit codes: 255 for a failure, 3 if a repair failed, 1 if --max-count left some, 4 without findings."""
+    """Return the exit code of `nova-manage placement heal_allocations`.
+
+    255 for a failure, 3 if a repair failed, 1 if --max-count was reached first, 4 without findings.
+    """
     if report.failure:
         return 255
     if report.dry_run:
@@ -190,7 +198,7 @@ def _check_database(database: Database, report: Report) -> None:
 
 
 def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database, report: Report) -> None:
-    """Compare servers and allocations twice.
+    """Compare servers with their allocations, and confirm each difference after a pause.
 
     Surplus allocations are deleted first, which makes room for missing ones.
     """
@@ -198,19 +206,19 @@ def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database,
     from kilonova.operate import server_claims
     from kilonova.operate.placement import allocations_by_host
 
-    found = cloud_access.open_cloud(arguments, conf)
-    if isinstance(found, str):
-        text = f"Servers were not compared: {found}"
+    services = cloud_access.open_cloud(arguments, conf)
+    if isinstance(services, str):
+        text = f"Servers were not compared: {services}"
         if report.codes == "kilonova":
             report.notes.append(text)
         else:
             report.failure = text
         return
-    cloud = server_claims.Cloud(found.servers, found.placement, timedelta(seconds=arguments.age))
-    looked = cloud.find_suspects(allocations_by_host.pages(database))
-    report.notes += _skipped(looked, arguments.age)
-    looked.suspects = [one for one in looked.suspects if _is_asked_for(arguments, one)]
-    for suspect in _confirmed(cloud, looked, arguments.pause):
+    cloud = server_claims.Cloud(services.servers, services.placement, timedelta(seconds=arguments.age))
+    first_pass = cloud.find_suspects(allocations_by_host.pages(database))
+    report.notes += _skipped(first_pass, arguments.age)
+    first_pass.suspects = [candidate for candidate in first_pass.suspects if _is_asked_for(arguments, candidate)]
+    for suspect in _confirmed(cloud, first_pass, arguments.pause):
         report.add(suspect.finding, lambda suspect=suspect: cloud.repair(suspect), can=cloud.can_repair(suspect))  # type: ignore[misc]
 
 
@@ -223,18 +231,18 @@ def _is_asked_for(arguments: argparse.Namespace, suspect: Suspect) -> bool:
     return not arguments.provider or (allocations is not None and arguments.provider in allocations.by_provider())
 
 
-def _confirmed(cloud: Cloud, looked: FirstPass, pause: float) -> Iterator[Any]:
-    if looked.suspects:
+def _confirmed(cloud: Cloud, first_pass: FirstPass, pause: float) -> Iterator[Any]:
+    if first_pass.suspects:
         clock.sleep(pause)
-        yield from cloud.confirm(looked.suspects)
+        yield from cloud.confirm(first_pass.suspects)
 
 
-def _skipped(looked: FirstPass, age: float) -> list[str]:
-    notes = [f"Consumers were compared with {looked.servers} servers."]
-    if looked.others:
-        notes.append(f"{looked.others} consumers of other types than INSTANCE and MIGRATION were skipped.")
-    if looked.too_new:
-        notes.append(f"{looked.too_new} consumers and servers younger than {age:g} seconds were skipped.")
+def _skipped(first_pass: FirstPass, age: float) -> list[str]:
+    notes = [f"Consumers were compared with {first_pass.servers} servers."]
+    if first_pass.others:
+        notes.append(f"{first_pass.others} consumers of other types than INSTANCE and MIGRATION were skipped.")
+    if first_pass.too_new:
+        notes.append(f"{first_pass.too_new} consumers and servers younger than {age:g} seconds were skipped.")
     return notes
 
 

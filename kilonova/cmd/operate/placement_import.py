@@ -1,4 +1,4 @@
-"""`kilonova placement import`: copies the database of OpenStack's Placement. When repeated, it copies changes.
+"""`kilonova placement import`: copies the database of OpenStack's Placement; later runs copy only changes.
 
 Exit code 0 if both databases are equal, 1 if they would differ, in which case nothing was written, and 2 after a
 failure.
@@ -22,28 +22,28 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument("--from", dest="source", metavar="URL", help="URL of the database to copy")
-    text = "read the URL from a placement.conf or nova.conf, to keep its password off the command line"
+    text = "read the source database's URL from a placement.conf or nova.conf, to keep it off the command line"
     where.add_argument("--from-config", dest="source_config", type=Path, metavar="FILE", help=text)
-    add("--merge", action="store_true", help="keep providers that exist only in this database")
+    add("--merge", action="store_true", help="keep providers that exist only in the target database")
     add("--overwrite", action="store_true", help="discard local changes and copy the source exactly")
     add("--dry-run", action="store_true", help="show what would change, and write nothing")
 
 
 def run(arguments: argparse.Namespace, conf: Any) -> int:
-    """Import, and print a comparison of both databases."""
+    """Import the source database, and print a comparison of both databases."""
     from kilonova.conf import databases
     from kilonova.operate.placement import importing
     from kilonova.placement.store.claims import IncompleteConsumer
     from kilonova.sql import connectivity
 
-    nobody = IncompleteConsumer(
+    incomplete_consumer = IncompleteConsumer(
         conf.placement.incomplete_consumer_project_id, conf.placement.incomplete_consumer_user_id
     )
     how = importing.ImportOptions(
         merge=arguments.merge and not arguments.overwrite,
         overwrite=arguments.overwrite,
         dry_run=arguments.dry_run,
-        incomplete=nobody,
+        incomplete=incomplete_consumer,
     )
     database = databases.open_database(conf, "placement_database")
     try:
@@ -88,7 +88,7 @@ def _address(arguments: argparse.Namespace) -> str:
 
 
 class _Progress:
-    """Prints progress every two seconds."""
+    """A progress callback that prints at most one line every two seconds, and the last one."""
 
     def __init__(self) -> None:
         self._said = clock.monotonic()

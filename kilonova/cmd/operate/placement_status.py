@@ -1,4 +1,4 @@
-"""`kilonova placement status`: checks of the database before an upgrade.
+"""`kilonova placement status`: checks Placement's database before an upgrade.
 
 Exit codes are those of `placement-status upgrade check`: 0 for success, 1 for warnings, 2 for failures.
 """
@@ -12,7 +12,7 @@ from kilonova.cmd.support import tables
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """This action has no options of its own."""
+    """Add nothing, because `placement status` has no options of its own."""
 
 
 def run(arguments: argparse.Namespace, conf: Any) -> int:

@@ -1,6 +1,6 @@
-"""`kilonova reconcile [NAME]`: lists what conductors repair by themselves, or has one of these reconcilers run now.
+"""`kilonova reconcile [NAME]`: lists the conductors' automatic repairs (reconcilers), or runs one now.
 
-A difference is repaired only if it lasts for a minute. What is younger is shown with the time that is left.
+An inconsistency is repaired only after it has lasted for a minute; newer ones are shown with the remaining time.
 `--pending` lists the findings that wait for an operator, and `--apply` repairs them.
 """
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class ReconcileUsageInvalid(Invalid):
-    """The options of the command do not go together."""
+    """An option of `kilonova reconcile` was given without another argument that it requires."""
 
     code, message = "reconcile_usage_invalid", "{option} needs {needed}."
 
@@ -28,18 +28,24 @@ class ReconcileUsageInvalid(Invalid):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("name", nargs="?", metavar="NAME", help="the reconciler to run (default: list all)")
-    parser.add_argument("--dry-run", action="store_true", help="show what it would do, and change nothing")
+    parser.add_argument("--dry-run", action="store_true", help="show what the reconciler would do; change nothing")
     add = parser.add_mutually_exclusive_group().add_argument
     add("--pending", action="store_true", help="list the findings that wait for an operator, and change nothing")
-    add("--apply", nargs="+", action="extend", metavar="ID", help="apply the repairs of these findings of NAME")
-    add("--apply-all", action="store_true", help="apply all repairs of NAME that wait for an operator")
+    add(
+        "--apply",
+        nargs="+",
+        action="extend",
+        metavar="ID",
+        help="repair the findings with these ids, of the reconciler NAME",
+    )
+    add("--apply-all", action="store_true", help="apply all repairs of the reconciler NAME that wait for an operator")
     text = "with --apply-all: ignore [reconcilers] max_affected_servers"
     parser.add_argument("--no-limit", action="store_true", help=text)
     scheduler_api.options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the list, or what was found. Raises ReconcileUsageInvalid."""
+    """List the reconcilers, or run one and print its findings. Raises ReconcileUsageInvalid."""
     if arguments.no_limit and not arguments.apply_all:
         raise ReconcileUsageInvalid(option="--no-limit", needed="--apply-all")
     if arguments.name is None and not arguments.pending:
@@ -56,18 +62,18 @@ def run(arguments: argparse.Namespace) -> int:
         tables.show(("Name", "Seconds", "Looks for"), shown, arguments.format)
         return 0
     choices = {name: value for name in ("apply", "apply_all", "no_limit") if (value := getattr(arguments, name))}
-    found = _reconcile(client, arguments.name, dry_run=arguments.dry_run, **choices)
+    result = _reconcile(client, arguments.name, dry_run=arguments.dry_run, **choices)
     if arguments.format == "json":
-        print(json.dumps(found, indent=2))
+        print(json.dumps(result, indent=2))
     else:
-        print(*_lines(found, dry_run=arguments.dry_run, apply_all=arguments.apply_all), sep="\n")
-    unapplied = found["left"] if arguments.apply else arguments.apply_all and any(map(_is_too_new, found["left"]))
+        print(*_lines(result, dry_run=arguments.dry_run, apply_all=arguments.apply_all), sep="\n")
+    unapplied = result["left"] if arguments.apply else arguments.apply_all and any(map(_is_too_new, result["left"]))
     return 1 if unapplied and not arguments.dry_run else 0
 
 
-def _is_too_new(left: dict[str, Any]) -> bool:
-    """Whether --apply-all leaves a finding out, because the conductor's own runs have not found it for a minute."""
-    return bool(left.get("reason") and left["repairable"] and left["seconds"])
+def _is_too_new(finding: dict[str, Any]) -> bool:
+    """Return whether --apply-all skips a finding because periodic runs have seen it for less than a minute."""
+    return bool(finding.get("reason") and finding["repairable"] and finding["seconds"])
 
 
 def _list(client: RestClient) -> list[dict[str, Any]]:
@@ -78,40 +84,40 @@ def _reconcile(client: RestClient, name: str, **body: Any) -> dict[str, Any]:
     from kilonova.clients.rest import RemoteConflict, RemoteNotFound
 
     try:
-        found = scheduler_api.call(client, "POST", f"/reconcilers/{quote(name, safe='')}", {"reconcile": body})
-    except (RemoteNotFound, RemoteConflict) as error:  # their text names the scheduler, whose API only passes them on
+        result = scheduler_api.call(client, "POST", f"/reconcilers/{quote(name, safe='')}", {"reconcile": body})
+    except (RemoteNotFound, RemoteConflict) as error:  # drop the scheduler's name: its API only relays the error
         raise type(error)(error.details["reason"]) from error
-    return dict(found["reconciled"])
+    return dict(result["reconciled"])
 
 
 def _show_pending(client: RestClient, name: str | None, form: str) -> int:
     """Print the findings that wait for an operator. Returns 1 if a reconciler could not finish."""
     rows, failed = [], False
-    for one in [name] if name else [row["name"] for row in _list(client)]:
+    for reconciler in [name] if name else [row["name"] for row in _list(client)]:
         try:
-            left = _reconcile(client, one, dry_run=True)["left"]
+            unrepaired = _reconcile(client, reconciler, dry_run=True)["left"]
         except KilonovaError as error:
-            print(f"kilonova: reconciler {one}: {error.text}", file=sys.stderr)
+            print(f"kilonova: reconciler {reconciler}: {error.text}", file=sys.stderr)
             failed = True
             continue
-        rows += [(one, row["id"], row["reason"], row["text"]) for row in left if row.get("reason")]
+        rows += [(reconciler, row["id"], row["reason"], row["text"]) for row in unrepaired if row.get("reason")]
     if rows or not failed:
         tables.show(("Reconciler", "ID", "Reason", "Finding"), rows, form)
     return int(failed)
 
 
-def _lines(found: dict[str, Any], *, dry_run: bool, apply_all: bool) -> list[str]:
-    lines = [f"done: {text}" for text in found["done"]]
-    for left in found["left"]:
-        if apply_all and _is_too_new(left):
-            advice = f"try again in {left['seconds']:.0f} seconds or later, or use --apply {left['id']}"
-            lines.append(f"not applied, because it is too new ({advice}): {left['text']}")
+def _lines(result: dict[str, Any], *, dry_run: bool, apply_all: bool) -> list[str]:
+    lines = [f"done: {text}" for text in result["done"]]
+    for finding in result["left"]:
+        if apply_all and _is_too_new(finding):
+            advice = f"try again in {finding['seconds']:.0f} seconds or later, or use --apply {finding['id']}"
+            lines.append(f"not applied, because it is too new ({advice}): {finding['text']}")
             continue
-        if left.get("reason") or not left["repairable"]:
-            which = f" [{left['id']}, {left['reason']}]" if left.get("reason") else ""
-            lines.append(f"needs an operator: {left['text']}{which}")
+        if finding.get("reason") or not finding["repairable"]:
+            which = f" [{finding['id']}, {finding['reason']}]" if finding.get("reason") else ""
+            lines.append(f"needs an operator: {finding['text']}{which}")
             continue
-        when = f" in {left['seconds']:.0f} seconds, if the problem persists" if left["seconds"] else ""
+        when = f" in {finding['seconds']:.0f} seconds, if the problem persists" if finding["seconds"] else ""
         state = f"to do{when}" if dry_run or when else "not done, because it has changed"
-        lines.append(f"{state}: {left['text']}")
+        lines.append(f"{state}: {finding['text']}")
     return lines or ["nothing to do"]

@@ -1,4 +1,4 @@
-"""`kilonova agent`: an agent with its hypervisors as a process of its own."""
+"""`kilonova agent`: runs an agent, which controls hypervisors like nova-compute, as a separate process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the service until a signal."""
+    """Run the agent until a signal stops it."""
     from kilonova.wiring import agent
 
     return service_process.run("agent", arguments, lambda conf: agent.agent(conf))

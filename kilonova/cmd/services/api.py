@@ -1,4 +1,4 @@
-"""`kilonova api`: the Compute API as a process of its own."""
+"""`kilonova api`: runs the Compute API as a separate process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the service until a signal."""
+    """Run the Compute API until a signal stops it."""
     from kilonova.wiring import compute_api
 
     return service_process.run("api", arguments, lambda conf: compute_api.api(conf, arguments.host, arguments.port))

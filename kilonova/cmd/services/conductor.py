@@ -1,4 +1,4 @@
-"""`kilonova conductor`: a conductor as a process of its own."""
+"""`kilonova conductor`: runs a conductor as a separate process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the service until a signal."""
+    """Run the conductor until a signal stops it."""
     from kilonova.wiring import conductor
 
     return service_process.run("conductor", arguments, lambda conf: conductor.conductor(conf, arguments.instance))

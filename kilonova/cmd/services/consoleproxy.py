@@ -1,4 +1,4 @@
-"""`kilonova consoleproxy`: the console proxy as a process of its own."""
+"""`kilonova consoleproxy`: runs the console proxy as a separate process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the service until a signal."""
+    """Run the console proxy until a signal stops it."""
     from kilonova.wiring import consoleproxy
 
     return service_process.run(

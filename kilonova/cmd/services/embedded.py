@@ -1,4 +1,4 @@
-"""`kilonova embedded`: identity, images, network and volumes as a process of their own."""
+"""`kilonova embedded`: runs the built-in identity, image, network and volume services in one process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the service until a signal."""
+    """Run the embedded services until a signal stops them."""
     from kilonova.wiring import embedded_process
 
     return service_process.run("embedded", arguments, lambda conf: embedded_process.embedded(conf))

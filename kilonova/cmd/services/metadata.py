@@ -1,4 +1,4 @@
-"""`kilonova metadata`: the metadata service as a process of its own."""
+"""`kilonova metadata`: runs the metadata service as a separate process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the service until a signal."""
+    """Run the metadata service until a signal stops it."""
     from kilonova.wiring import metadata
 
     return service_process.run(

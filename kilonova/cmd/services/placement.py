@@ -1,4 +1,4 @@
-"""`kilonova placement`: runs Placement as a process of its own, or an action on its database."""
+"""`kilonova placement`: runs Placement as a separate process, or runs an action on its database."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ACTIONS: Final = {
     "heal": "check for inconsistencies, and repair them where possible",
     "import": "copy the database of an OpenStack Placement",
 }
-"""Actions with their help texts. Their modules are `kilonova.cmd.placement_<action>`."""
+"""Actions with their help texts. Their modules are `kilonova.cmd.operate.placement_<action>`."""
 
 
 class NoCloudThere(NotFound):
@@ -48,7 +48,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the chosen action, or the service until a signal."""
+    """Run the chosen database action or, without one, the Placement service until a signal stops it."""
     if arguments.action is not None:
         return operate(arguments)
     from kilonova.wiring import placement
@@ -59,7 +59,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def operate(arguments: argparse.Namespace) -> int:
-    """Run an action. Exit code 2 if it cannot finish."""
+    """Run an action on Placement's database and return its exit code, which is 2 if it cannot finish."""
     if arguments.action == "db":
         words = {"action": arguments.db_action, "kinds": ["placement"], "config_file": _files(arguments)}
         return db.run(argparse.Namespace(**{**vars(arguments), **words, "inner_config_file": []}))
@@ -80,9 +80,9 @@ def _configure_db(parser: argparse.ArgumentParser) -> None:
 
 
 def _load(arguments: argparse.Namespace) -> Any:
-    """Placement's configuration; with --state-dir, that of the cloud there.
+    """Load Placement's configuration; with --state-dir, point it at that cloud's database.
 
-    Raises BadConfiguration and NoCloudThere.
+    Raises BadConfiguration or PlacementDatabaseNotFound.
     """
     from kilonova.conf.load import ConfigError, load
 
@@ -100,7 +100,7 @@ def _load(arguments: argparse.Namespace) -> Any:
 
 
 def _files(arguments: argparse.Namespace) -> list[Path]:
-    """Return the configuration files in the options, or the default files that exist."""
+    """Return the configuration files given on the command line, or else the default files that exist."""
     return _asked(arguments) or [path for path in FILES if path.exists()]
 
 

@@ -1,4 +1,4 @@
-"""`kilonova scheduler`: a scheduler as a process of its own."""
+"""`kilonova scheduler`: runs a scheduler as a separate process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the service until a signal. SIGHUP makes it read cells and hosts again."""
+    """Run the scheduler until a signal stops it. SIGHUP makes it reload cells and hosts."""
     from kilonova.wiring import scheduler
 
     return service_process.run(

@@ -20,7 +20,10 @@ from kilonova.webui import keys
 
 
 def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: bool) -> list[str]:
-    """Return the lines of the text. The last one begins with `ready`. seconds: duration of the start."""
+    """Return the lines of the start-up banner. The last line begins with `ready`.
+
+    seconds: how long the start took.
+    """
     program, option = _program(same_terminal=detached), option_for(settings.state_dir)
     stop = f"`{program} down{option}`" if detached else "Ctrl-C"
     hosts = counted(settings.hosts, "QEMU hypervisor" if settings.real_guests else "simulated hypervisor")
@@ -48,13 +51,13 @@ def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: boo
 
 
 def _guests(settings: AllInOne) -> list[str]:
-    """What runs in a server."""
+    """Return the banner lines that say whether guests are simulated, emulated or run with KVM."""
     if not settings.real_guests:
         return ["Its servers have states, addresses and consoles, but run no operating system."]
     from kilonova.rootless import machine_probe
 
-    with qemu_guests.yard_of(settings.state_dir) as yard:
-        kvm = machine_probe.has_kvm(yard)
+    with qemu_guests.yard_of(settings.state_dir) as namespace:
+        kvm = machine_probe.has_kvm(namespace)
     why = (
         machine_probe.get_kvm_unavailable_reason()
         or "it has not booted a test guest, or [libvirt] virt_type turns it off"
@@ -79,7 +82,7 @@ def _first_server(settings: AllInOne, program: str) -> list[str]:
 
 
 def _page(settings: AllInOne, base_url: str) -> str:
-    """Return the address of the web page. On loopback it has a one-time key."""
+    """Return the banner line with the web UI's URL, which on loopback includes a one-time key."""
     if keys.is_loopback(settings.host):
         with suppress(OSError):  # a full disk must not stop a cloud that runs
             return f"Open in a browser: {keys.page_url(settings.state_dir, base_url)}"
@@ -87,7 +90,7 @@ def _page(settings: AllInOne, base_url: str) -> str:
 
 
 def _reach(host: str, base_url: str) -> list[str]:
-    """For a cloud that listens on all addresses: how clients on other machines can reach it."""
+    """Return a hint for clients on other machines, if the cloud listens on all addresses."""
     if host not in ("0.0.0.0", "::"):
         return []
     here = urlsplit(base_url).hostname
@@ -98,30 +101,36 @@ def _reach(host: str, base_url: str) -> list[str]:
 
 
 def _trust(settings: AllInOne) -> list[str]:
-    """For a generated certificate: the authority that other clients must trust."""
+    """Return a line that names the CA that clients must trust, if the certificate has one."""
     authority = settings.certificate and settings.certificate.authority
     return [f"Clients must trust its certificate authority, {authority}"] if authority else []
 
 
 def _program(*, same_terminal: bool) -> str:
-    """`kilonova` if the user's shell will find it, or else its path: under uvx, or in a virtual environment."""
+    """Return `kilonova` if the user's shell will find it, otherwise its full path (uvx, virtual environments)."""
     script = Path(sys.executable).with_name("kilonova")
-    found = shutil.which("kilonova")
+    on_path = shutil.which("kilonova")
     activated = same_terminal and os.environ.get("VIRTUAL_ENV") == sys.prefix
-    if not script.exists() or (found and (Path(found) != script or sys.prefix == sys.base_prefix or activated)):
+    if not script.exists() or (on_path and (Path(on_path) != script or sys.prefix == sys.base_prefix or activated)):
         return "kilonova"
     return shlex.quote(str(script))
 
 
 def _prepare_shell(state_dir: Path, env_command: str) -> list[str]:
-    """Commands that give the user's shell a client and credentials. Of a container, that shell sees no files."""
+    """Return the commands that give the user's shell an OpenStack client and credentials.
+
+    If the cloud runs in a container, that shell cannot see its files, so they are read with `docker exec`.
+    """
     if os.environ.get("KILONOVA_CONTAINER"):
         return [shells.applied(f"docker exec CONTAINER cat {shlex.quote(str(state_dir / 'openrc'))}")]
     return [*([] if shutil.which("openstack") else [_get_client(state_dir)]), shells.applied(env_command)]
 
 
 def _get_client(state_dir: Path) -> str:
-    """`make client` in a source checkout; for an installed package, a virtual environment in the state directory."""
+    """Return the shell command that installs the OpenStack client.
+
+    In a source checkout this is `make client`; otherwise it creates a virtual environment in the state directory.
+    """
     checkout = Path(__file__).resolve().parents[3]
     if (checkout / "Makefile").is_file() and (checkout / "requirements/client.lock").is_file():
         root = shlex.quote(str(checkout))

@@ -1,6 +1,6 @@
-"""The certificate for HTTPS of a cloud in one process: the user's own, or one that is generated and stored.
+"""The HTTPS certificate of an all-in-one cloud: either supplied by the user, or generated and stored.
 
-A generated certificate is replaced at a start if it expires soon, or if the host has other names.
+A generated certificate is replaced at start-up if it expires soon or the host's names have changed.
 """
 
 from __future__ import annotations
@@ -33,12 +33,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
     text = "serve HTTPS with this certificate (PEM, including intermediate certificates)"
     choice.add_argument("--tls-cert", type=Path, metavar="FILE", help=text)
     parser.add_argument(
-        "--tls-key", type=Path, metavar="FILE", help="the private key, if it is not in the certificate's file"
+        "--tls-key", type=Path, metavar="FILE", help="private key of --tls-cert, if that file does not contain it"
     )
 
 
 def given(arguments: argparse.Namespace) -> Certificate | None:
-    """Return the certificate in the options, if there is one. Raises KeyWithoutCertificate and CertificateUnusable."""
+    """Return the certificate that --tls-cert and --tls-key name, or None without these options.
+
+    Raises KeyWithoutCertificate or CertificateUnusable.
+    """
     if arguments.tls_cert is None:
         if arguments.tls_key is not None:
             raise KeyWithoutCertificate
@@ -57,7 +60,7 @@ def given(arguments: argparse.Namespace) -> Certificate | None:
 
 
 def generated(directory: Path, host: str) -> Certificate:
-    """Return the generated certificate in a directory, for the names of this machine and for `host`."""
+    """Return a certificate for `host` and this machine's names, generating it in `directory` if needed."""
     from kilonova.cmd.support.certificate_generation import make
 
     authority, file, key = (directory / name for name in ("authority.pem", "server.pem", "server.key"))

@@ -1,6 +1,6 @@
-"""Generates a server certificate, and a certificate authority that signs only this one: its key is not stored.
+"""Generation of a TLS server certificate and a single-use CA, whose key is discarded after signing.
 
-Import this module late, because few starts need it.
+Import this module lazily, because few starts need it.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ _CLOCKS: Final = timedelta(days=1)  # tolerance for clients whose clocks are beh
 
 
 def make(names: list[str]) -> tuple[str, str, str]:
-    """Return the authority's certificate, the server's certificate, and the server's key, in PEM.
+    """Generate a CA certificate, a server certificate and the server's key, and return them as PEM.
 
-    names: host names and addresses.
+    names: the server's host names and IP addresses.
     """
     authority_key, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
     issuer = _name(f"Kilonova authority {x509.random_serial_number():x}")
@@ -51,20 +51,20 @@ def make(names: list[str]) -> tuple[str, str, str]:
 
 
 def read(pem: bytes) -> tuple[list[str], datetime]:
-    """Return the names in a certificate that `make` generated, and its end of validity in UTC.
+    """Return the subject alternative names of a generated certificate, and its expiry time in UTC.
 
-    Raises ValueError for any other.
+    Raises ValueError if the PEM is invalid or has no such names.
     """
-    found = x509.load_pem_x509_certificate(pem)
+    certificate = x509.load_pem_x509_certificate(pem)
     try:
-        names = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound as error:
         raise ValueError(str(error)) from error
-    return [str(name.value) for name in names], found.not_valid_after_utc.replace(tzinfo=None)
+    return [str(name.value) for name in names], certificate.not_valid_after_utc.replace(tzinfo=None)
 
 
 def signs_itself(pem: bytes) -> bool:
-    """Return whether the last certificate is self-signed, so that clients must be configured to trust it."""
+    """Return whether the last certificate of a PEM chain is self-signed, so that clients need it as their CA."""
     last = x509.load_pem_x509_certificates(pem)[-1]
     return last.issuer == last.subject
 

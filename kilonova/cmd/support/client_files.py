@@ -36,7 +36,7 @@ def write_client_files(directory: Path, base_url: str, secrets: Secrets, authori
 
 
 def variables(cloud: dict[str, Any]) -> dict[str, str]:
-    """Return the OS_* variables that mean the same as an entry of this clouds.yaml."""
+    """Return the OS_* environment variables that are equivalent to an entry of clouds.yaml."""
     settings = {"auth_type": "password", **cloud["auth"], **cloud}
     return {f"OS_{name.upper()}": str(value) for name, value in settings.items() if name != "auth"}
 

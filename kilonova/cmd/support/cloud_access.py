@@ -1,4 +1,4 @@
-"""The compute service and Placement of a cloud, found in the catalogue with an administrator's credentials.
+"""Compute and Placement clients for operator commands, found in the catalogue with admin credentials.
 
 The credentials are the first of these: --os-cloud, the clouds.yaml in --state-dir, the OS_* variables, and the
 configuration (`[service_user]` or `[keystone_authtoken]`).
@@ -25,7 +25,7 @@ _INTERFACES: Final = ("internal", "public")
 
 @dataclass(frozen=True)
 class Services:
-    """Clients of the cloud."""
+    """Clients of a cloud's Compute API and Placement."""
 
     servers: HttpServers
     placement: HttpPlacement
@@ -33,9 +33,9 @@ class Services:
 
 
 def open_cloud(arguments: argparse.Namespace, conf: Any) -> Services | str:
-    """Clients of the cloud, or the reason why there are none: no credentials, no identity service, or no endpoint.
+    """Return the cloud's clients, or a message if credentials, the identity service or an endpoint are missing.
 
-    Raises RemoteUnavailable if the credentials are refused, and the errors of `credentials` if they are invalid.
+    Raises RemoteUnavailable if the credentials are rejected, and the errors of `credentials` if they are invalid.
     """
     for name in ("keystoneauth", "urllib3"):
         logging.getLogger(name).setLevel(logging.ERROR)  # this command reports the same errors itself

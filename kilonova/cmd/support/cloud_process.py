@@ -1,6 +1,6 @@
-"""The process of a state directory: reads its state, and stops it.
+"""Status queries and shutdown for the `kilonova up` process that owns a state directory.
 
-Requests to it ignore proxies in the environment.
+HTTP requests to the process ignore proxy variables.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ from kilonova.core import clock
 
 @dataclass(frozen=True)
 class CloudProcess:
-    """The state of a cloud. state: stopped, starting, ready, or silent if it runs but does not answer."""
+    """The status of a `kilonova up` process.
+
+    state: "stopped", "starting", "ready", or "silent" if the process runs but does not respond.
+    """
 
     state: str
     pid: int | None = None
@@ -45,13 +48,15 @@ def read_state(path: Path) -> CloudProcess:
 
 
 def read_health(url: str, *, timeout: float = 5) -> dict[str, Any] | None:
-    """Return the JSON object from `/healthz`, `{}` for any other body; None if the status is not 200."""
-    anybody = ssl.create_default_context()  # no certificate check, because the request contains no secret
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=anybody))
+    """Return the JSON object from `/healthz`: `{}` if the body is not one, None if the request fails."""
+    unverified = ssl.create_default_context()  # no certificate check, because the request contains no secret
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    opener = urllib.request.build_opener(
+        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=unverified)
+    )
     try:
-        with opener.open(f"{url}/healthz", timeout=timeout) as answer:
-            document = json.loads(answer.read() or b"{}")
+        with opener.open(f"{url}/healthz", timeout=timeout) as response:
+            document = json.loads(response.read() or b"{}")
     except OSError:  # refused, timed out, or an error status
         return None
     except ValueError:

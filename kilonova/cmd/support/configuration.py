@@ -1,4 +1,4 @@
-"""Options of commands that read a configuration file, change databases, and end."""
+"""The --config-file and --wait options, and configuration loading, for one-shot database commands."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ DEFAULT_FILE = Path("/etc/kilonova/kilonova.conf")
 
 
 def options(parser: argparse.ArgumentParser, *, inner: bool = False) -> None:
-    """Add options that can stand before the name of the action or, with `inner`, after it."""
-    text = f"a configuration file; repeatable (default {DEFAULT_FILE} if it exists)"
+    """Add --config-file and --wait. With `inner`, they are accepted after the action's name instead of before."""
+    text = f"configuration file to read; repeatable (default {DEFAULT_FILE} if it exists)"
     place: dict[str, Any] = {"dest": "inner_config_file"} if inner else {}
     parser.add_argument("--config-file", type=Path, action="append", default=[], metavar="FILE", help=text, **place)
     patience(parser, "a database", default=argparse.SUPPRESS if inner else 0.0)
 
 
 def patience(parser: argparse.ArgumentParser, what: str, default: float | str = 0.0) -> None:
-    """Add the option --wait. what: the thing to wait for."""
-    text = f"seconds to wait for {what} to answer (default 0)"
+    """Add the --wait option. `what` names the service to wait for in the help text."""
+    text = f"seconds to wait for {what} to become reachable (default 0)"
     parser.add_argument("--wait", type=seconds, default=default, metavar="SECONDS", help=text)
 
 
@@ -38,9 +38,9 @@ def load(arguments: argparse.Namespace, application: str = "compute") -> Any:
 
 
 def files(arguments: argparse.Namespace) -> list[Path]:
-    """Return the configuration files in the options, or the default file if it exists."""
-    asked = [*arguments.config_file, *getattr(arguments, "inner_config_file", ())]
-    return asked or [path for path in (DEFAULT_FILE,) if path.exists()]
+    """Return the configuration files given on the command line, or else the default file if it exists."""
+    given = [*arguments.config_file, *getattr(arguments, "inner_config_file", ())]
+    return given or [path for path in (DEFAULT_FILE,) if path.exists()]
 
 
 def say(line: str) -> None:
@@ -51,9 +51,9 @@ def say(line: str) -> None:
 def seconds(text: str) -> float:
     """Parse the value of an option as a number of seconds."""
     try:
-        found = float(text)
+        value = float(text)
     except ValueError:
-        found = -1.0
-    if not 0 <= found < float("inf"):
+        value = -1.0
+    if not 0 <= value < float("inf"):
         raise argparse.ArgumentTypeError(f"{text} is not a number of seconds")
-    return found
+    return value

@@ -1,6 +1,6 @@
-"""Credentials for commands: those of a state directory, or those that the `openstack` command would use.
+"""Credentials for commands, from a state directory or from the same sources as the `openstack` command.
 
-openstacksdk finds the latter. It takes half a second to import, so a state directory's file is read without it.
+openstacksdk reads the latter. It takes half a second to import, so a state directory's file is read without it.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Login:
 
 
 def from_client_config(cloud: str | None) -> Login:
-    """Return a session for a named cloud (default: `OS_CLOUD`), or else for the `OS_*` variables.
+    """Return a login for a named clouds.yaml entry (default: `OS_CLOUD`), or else for the `OS_*` variables.
 
     Raises NoCredentials, NoSuchCloud, CloudFileUnusable and CredentialsIncomplete.
     """
@@ -105,7 +105,7 @@ def _load_client_config() -> Any:
 
 
 def from_state_dir(path: Path, cloud: str | None) -> Login:
-    """Return a session for a cloud of a state directory, by default the administrator's.
+    """Return a login for an entry of a state directory's clouds.yaml, by default the administrator's.
 
     Raises NoSuchCloud and CloudFileUnusable.
     """
@@ -151,7 +151,10 @@ def selected_by_env(environ: Mapping[str, str]) -> bool:
 
 
 def transport(login: Login, timeout: float | None = None) -> SocketTransport:
-    """Return a transport with the TLS options of a login. timeout: seconds to wait for a response."""
+    """Create an HTTP transport with the TLS options of a login.
+
+    timeout: seconds to wait for a response.
+    """
     from kilonova.http.transport import SocketTransport
 
     verify: Any = login.session.verify

@@ -1,4 +1,4 @@
-"""Runs a service in the background. The calling process returns when the service is ready."""
+"""Daemonizing for `kilonova up --detach`: the calling process returns when the service is ready."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from kilonova.core.errors import KilonovaError
 
 
 def in_background(serve: Callable[[Callable[[], None]], int], output: Path) -> int:
-    """Run `serve(become_ready)` in a child process. Returns 0 when it is ready, or its exit code if it ends before.
+    """Run `serve(become_ready)` in a child process; return 0 once it is ready, or its code if it exits first.
 
-    Its output is printed here until it calls `become_ready`, and is then written to the file `output`. Must be called
+    The child's output goes to the terminal until it calls `become_ready`, and then to the file `output`. Must be called
     while the process has only one thread.
     """
     reader, writer = os.pipe()
@@ -36,7 +36,7 @@ def in_background(serve: Callable[[Callable[[], None]], int], output: Path) -> i
 
 
 def _serve_child(serve: Callable[[Callable[[], None]], int], writer: int, output: Path) -> None:
-    """The child process: leave the terminal's session, serve, and exit without returning to the caller."""
+    """Run in the child process: start a new session, serve, and exit without returning to the caller."""
     os.setsid()
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
 

@@ -1,4 +1,7 @@
-"""What real guests need from this machine. All problems are reported together, each with the command that solves it."""
+"""Checks that this machine can run QEMU guests: packages, /dev/net/tun, user namespaces and kernel modules.
+
+All problems are reported together, each with the command that solves it.
+"""
 
 from __future__ import annotations
 
@@ -56,16 +59,16 @@ class MachineNotReady(Unavailable):
 
 
 def require(state_dir: Path) -> None:
-    """Raises MachineNotReady."""
-    found = problems()
+    """Raise MachineNotReady unless this machine and state directory can run QEMU guests."""
+    unmet = problems()
     if state_dir.resolve().is_relative_to("/run"):
-        found.append(_problem("Guests cannot see a state directory below /run.", "kilonova up --state-dir ~/cloud …"))
-    if found:
-        raise MachineNotReady(problems="\n\n".join(found))
+        unmet.append(_problem("Guests cannot see a state directory below /run.", "kilonova up --state-dir ~/cloud …"))
+    if unmet:
+        raise MachineNotReady(problems="\n\n".join(unmet))
 
 
 def problems() -> list[str]:
-    """Each problem as a sentence, with its solution on the next line."""
+    """Return each unmet prerequisite of QEMU guests as a sentence, with its solution on the next line."""
     if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
         return [_problem("They need Linux on x86-64. Simulated guests run anywhere:", "kilonova up --guests simulated")]
     return [*_packages(), *_tun(), *_namespaces()]
@@ -88,13 +91,15 @@ def _packages() -> Iterator[str]:
     missing = [
         name for name in _PACKAGES if (python_binding.get_import_error() if name == _BINDING else not _has(name))
     ]
-    ours = f"python{sys.version_info.major}.{sys.version_info.minor}"
-    if _BINDING in missing and _SYSTEM_PYTHON.resolve().name != ours:
+    python_name = f"python{sys.version_info.major}.{sys.version_info.minor}"
+    if _BINDING in missing and _SYSTEM_PYTHON.resolve().name != python_name:
         missing.remove(_BINDING)
         build = f"{_install([_TO_BUILD_BINDING])} && {shlex.quote(sys.executable)} -m pip install libvirt-python"
-        yield _problem(f"{_BINDING} is missing, and the distribution has none for {ours}.", build)
+        yield _problem(f"{_BINDING} is missing, and the distribution has none for {python_name}.", build)
     if missing:
-        yield _problem(f"These are not installed: {', '.join(missing)}.", _install([_PACKAGES[one] for one in missing]))
+        yield _problem(
+            f"These are not installed: {', '.join(missing)}.", _install([_PACKAGES[name] for name in missing])
+        )
 
 
 def _tun() -> Iterator[str]:
@@ -122,9 +127,9 @@ def _namespaces() -> Iterator[str]:
 
 
 def _fails(*argv: str) -> str | None:
-    """Return the complaint of a program that runs in new namespaces, if it fails."""
-    done = subprocess.run([*NEW_NAMESPACES, *argv], env={"PATH": get_search_path()}, capture_output=True, text=True)
-    return (done.stderr.strip() or f"exit code {done.returncode}") if done.returncode else None
+    """Run a program in new namespaces; return its error output if it fails, otherwise None."""
+    result = subprocess.run([*NEW_NAMESPACES, *argv], env={"PATH": get_search_path()}, capture_output=True, text=True)
+    return (result.stderr.strip() or f"exit code {result.returncode}") if result.returncode else None
 
 
 def _allow_namespaces() -> str:

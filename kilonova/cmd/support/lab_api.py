@@ -1,4 +1,4 @@
-"""Access to the laboratory's API of a running cloud, with the credentials that `scheduler_api` finds."""
+"""Client for the lab API of a running cloud, using the credentials that `scheduler_api` finds."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ class NoLaboratory(NotFound):
 
 
 def call(arguments: argparse.Namespace, method: str, path: str, body: Mapping[str, Any] | None = None) -> Any:
-    """Call the laboratory of the cloud that `scheduler_api.cloud_options` select; returns the body.
+    """Call the lab API of the cloud that the command line selects, and return the response body.
 
-    Raises NoLaboratory, NotAdministrator and the errors of `clients.rest`.
+    Raises LabNotFound, AdminRequired or an error of `clients.rest`.
     """
     api = scheduler_api.beside_compute(arguments, "lab")
     try:
@@ -31,7 +31,7 @@ def call(arguments: argparse.Namespace, method: str, path: str, body: Mapping[st
             _require_laboratory(api)
         if error.details.get("service") != api.service:
             raise
-        raise type(error)(error.details["reason"], **error.details) from error  # only the laboratory's own message
+        raise type(error)(error.details["reason"], **error.details) from error  # only the lab's own message
 
 
 def _require_laboratory(api: RestClient) -> None:

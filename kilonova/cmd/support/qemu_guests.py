@@ -1,4 +1,7 @@
-"""The real guests of a state directory, for commands. A simulated cloud loads none of the code behind this module."""
+"""Helpers that let commands count and stop the QEMU guests of a state directory.
+
+Imports are lazy, so a simulated cloud loads no QEMU code.
+"""
 
 from __future__ import annotations
 
@@ -26,13 +29,16 @@ class GuestsUnreachable(Unavailable):
 
 
 def are_in(path: Path) -> bool:
-    """Return whether the directory has a cloud with real guests."""
+    """Return whether the cloud in a state directory uses QEMU guests."""
     return (path / YARD_DIR).exists() and state_dir.remembered(path).get("guests") == QEMU
 
 
 @contextmanager
 def yard_of(path: Path) -> Iterator[RootlessNamespace]:
-    """The namespace of the guests. Raises GuestsAreSimulated, and GuestsUnreachable in the place of an OSError."""
+    """Yield the rootless namespace in which a state directory's guests run.
+
+    Raises GuestsAreSimulated if the cloud has no QEMU guests. An OSError is converted to GuestsUnreachable.
+    """
     if not are_in(path):
         raise GuestsAreSimulated(path=str(path))
     from kilonova.rootless.client import RootlessNamespace
@@ -44,33 +50,36 @@ def yard_of(path: Path) -> Iterator[RootlessNamespace]:
 
 
 def running(path: Path) -> int:
-    """How many guests run or are paused."""
+    """Return the number of running or paused guests."""
     from kilonova.rootless import libvirtd
 
-    with yard_of(path) as yard:
-        return libvirtd.count_guests(yard)
+    with yard_of(path) as namespace:
+        return libvirtd.count_guests(namespace)
 
 
 def leave(path: Path) -> list[str]:
-    """After the control plane has stopped: say which guests go on. Without guests, end their daemons and networks."""
+    """Destroy the rootless namespace if no guest runs; otherwise return a notice that guests keep running.
+
+    Call it after the control plane has stopped.
+    """
     if count := running(path):
         verb, them = ("keeps", "it") if count == 1 else ("keep", "them")
         return [f"{counted(count, 'guest')} {verb} running. To end {them}: {state_dir.down_command(path)} --guests"]
-    with yard_of(path) as yard:
-        yard.destroy()
+    with yard_of(path) as namespace:
+        namespace.destroy()
     return []
 
 
 def end(path: Path, timeout: float) -> list[str]:
-    """Shut the guests of a stopped cloud down, end their daemons and networks, and say what happened."""
+    """Shut down a stopped cloud's guests, destroy their daemons and networks, and return lines to print."""
     count = forced = running(path)
-    with yard_of(path) as yard:
+    with yard_of(path) as namespace:
         if count:
             from kilonova.wiring.standalone.qemu_guests import shut_down
 
-            shut_down(yard, state_dir.remembered(path)["hosts"], timeout)
+            shut_down(namespace, state_dir.remembered(path)["hosts"], timeout)
             forced = running(path)
-        yard.destroy()
+        namespace.destroy()
     lines = [f"Ended {counted(count, 'guest')}. Disks are kept." if count else "No guest was running."]
     if forced:
         lines.append(f"{forced} did not shut down in {timeout:g} seconds and had to be switched off.")
