@@ -56,7 +56,7 @@ class LogFile:
             self._file = None
 
     def _current(self, size: int) -> int:
-        """Return the descriptor of the file now at `path`, after rotating it if `size` more bytes would be too many."""
+        """Return the descriptor of the file at `path`, rotating first if `size` more bytes would exceed the limit."""
         try:
             path_stat = os.stat(self.path)
         except FileNotFoundError:

@@ -1,8 +1,8 @@
-"""Random numbers that a seed reproduces in a running cloud, in whatever order its threads happen to run.
+"""Reproducible random numbers for a seeded cloud, independent of the order in which its threads run.
 
-Threads cannot share one generator for that. So each cause of work (a request, a workflow, a background thread) gets a
-`Source` of its own, which follows from the seed, the name of the cause, and how often that name has occurred before.
-A request that is repeated, such as a poll, does not change the numbers of any other.
+Threads cannot share one generator for this. So each unit of work (a request, a workflow, a background thread) gets its
+own `RandomSource`, derived from the seed, the name of the work, and how often that name has occurred before. A repeated
+request, such as a poll, does not change the numbers of any other request.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _COUNTERS: Final = 65536  # for each kind of cause; names share them, so that cl
 
 
 class Seed:
-    """The origin of all sources of one cloud. Thread-safe."""
+    """A cloud's seed, from which the random source of each request, workflow and thread is derived. Thread-safe."""
 
     def __init__(self, value: str) -> None:
         self._value = value
@@ -31,7 +31,10 @@ class Seed:
         self._occurred: Counter[tuple[Cause, int]] = Counter()
 
     def source(self, cause: Cause, name: str = "") -> Source:
-        """Return the source for the next occurrence of a cause. No two calls return the same numbers."""
+        """Derive a new random source for the next request, workflow or thread of this kind and name.
+
+        No two calls return sources with the same numbers.
+        """
         counter = cause, zlib.crc32(name.encode()) % _COUNTERS
         with self._lock:
             number = self._occurred[counter] = self._occurred[counter] + 1
@@ -39,14 +42,17 @@ class Seed:
 
 
 class Source:
-    """The generators of one cause. There is one for each purpose, so that a retry with jitter changes no id."""
+    """The random generators of one request, workflow or thread.
+
+    Each purpose has its own generator, so that, for example, the jitter of a retry does not change any id.
+    """
 
     def __init__(self, seed: Seed, key: str) -> None:
         self.seed, self._key = seed, key
         self._generators: dict[Purpose, random.Random] = {}
 
     def generator(self, purpose: Purpose) -> random.Random:
-        """Return the generator for a purpose."""
+        """Return the random generator for a purpose (ids, passwords, jitter ...), creating it on first use."""
         if purpose not in self._generators:
             self._generators[purpose] = random.Random(f"{purpose} {self._key}")
         return self._generators[purpose]
@@ -56,25 +62,25 @@ _current: ContextVar[Source | None] = ContextVar("source", default=None)
 
 
 def generator(purpose: Purpose) -> random.Random | None:
-    """Return the generator of the work that this thread does; None in a cloud without a seed."""
+    """Return the current thread's seeded generator for a purpose; None if the cloud has no seed."""
     source = _current.get()
     return None if source is None else source.generator(purpose)
 
 
 def in_use() -> bool:
-    """Return whether this thread works for a cloud with a seed. Its results must then not depend on timers or races."""
+    """Return whether the current thread runs in a seeded cloud, where results must not depend on timers or races."""
     return _current.get() is not None
 
 
 def source_for(cause: Cause, name: str) -> Source | None:
-    """Return a new source from the seed of the cloud that this thread works for; None if it has no seed."""
+    """Derive a new random source from the current cloud's seed; None if the cloud has no seed."""
     source = _current.get()
     return None if source is None else source.seed.source(cause, name)
 
 
 @contextmanager
 def use(source: Source | None) -> Iterator[None]:
-    """Let `core.ids` take its numbers from this source inside the block."""
+    """Make `core.ids` draw its random numbers from `source` inside the block."""
     token = _current.set(source)
     try:
         yield

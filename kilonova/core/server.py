@@ -1,4 +1,4 @@
-"""A server as a frozen value, with its faults, block devices and shares. Databases, build requests and views use it."""
+"""Immutable records of a server and its faults, block devices and shares, used by database and API code."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
 class ServerExtra(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One row of the table `instance_extra`: data of a server that few operations need.
 
-    numa_topology: the topology fitted to its host, as JSON of `core.numa.wire`; None before it is built. pci_requests:
+    numa_topology: the topology fitted to its host, as JSON of `core.numa.serialization`; None before it is built. pci_requests:
     requests of its flavor, as JSON of `core.pci.requests`.
     """
 
@@ -141,9 +141,9 @@ class ServerShare(msgspec.Struct, frozen=True):
 
 
 def boots_from_volume(devices: Iterable[BlockDevice]) -> bool:
-    """Return whether the root disk of a server with these block devices is a volume.
+    """Return whether the root disk among these block devices is a volume.
 
-    Its image may be set all the same.
+    The server's `image_ref` may be set even then.
     """
     return any(device.boot_index == 0 and device.destination_type == "volume" for device in devices)
 

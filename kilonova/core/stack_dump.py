@@ -13,7 +13,7 @@ LOG = logging.getLogger(__name__)
 
 
 def install() -> None:
-    """Handle SIGUSR2 from now on. Must be called in the main thread.
+    """Install the SIGUSR2 handler that logs all threads' stacks. Must be called in the main thread.
 
     In a process that has not set up logging, the stacks go to standard error.
     """

@@ -35,7 +35,7 @@ POWER_NAMES: Final = {
     CRASHED: "crashed",
     POWER_SUSPENDED: "suspended",
 }
-"""Names of power states for people."""
+"""Human-readable names of the power states."""
 
 CHANGING_CELL: Final = "changing_cell"
 """The only task_state that Nova does not have: the server's rows are copied to another cell, and cannot be changed."""
@@ -67,7 +67,7 @@ STATUS: Final[dict[str, tuple[str, dict[str, str]]]] = {
 
 
 def status_of(vm_state: str | None, task_state: str | None, *, deleted: bool = False) -> str:
-    """Return the status that the API shows; UNKNOWN for an unknown vm_state."""
+    """Return the API status for a vm_state and task_state; UNKNOWN for an unknown vm_state."""
     if deleted:
         return "DELETED"
     default, exceptions = STATUS.get(vm_state or "", ("UNKNOWN", {}))
@@ -75,10 +75,10 @@ def status_of(vm_state: str | None, task_state: str | None, *, deleted: bool = F
 
 
 def states_of(status: str) -> tuple[list[str], list[str] | None]:
-    """Return the (vm_states, task_states) by which servers with this status are looked up, as Nova's list filter does.
+    """Translate an API status into the (vm_states, task_states) to filter servers by, as Nova does.
 
-    Both are empty for an unknown status. task_states is None, which means any, when the status is the default of some
-    vm_state: so the result can include servers whose task_state gives them another status.
+    Both are empty for an unknown status. task_states is None, which means any, if the status is the default of some
+    vm_state. The filter can then match servers whose task_state gives them another status.
     """
     vm_states: list[str] = []
     tasks: list[str] = []

@@ -1,4 +1,4 @@
-"""Numbers and lists in sentences for users."""
+"""Formats counts and lists of names for human-readable messages."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 
 def counted(number: int, noun: str) -> str:
-    """`1 host` or `1,000 hosts`."""
+    """Format a count with its noun in singular or plural: `1 host`, `1,000 hosts`."""
     return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
-def listed(names: Sequence[str], most: int = 10) -> str:
-    """Return the first names, and the number of the others: `a, b and 3 more`."""
-    return ", ".join(names[:most]) + (f" and {len(names) - most:,} more" if len(names) > most else "")
+def listed(names: Sequence[str], limit: int = 10) -> str:
+    """Join the first `limit` names with commas, and count the rest: `a, b and 3 more`."""
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")

@@ -1,0 +1,1 @@
+"""The logic of operators' commands: health checks, audits, Placement import and scheduler replay."""

@@ -1,7 +1,7 @@
-"""Audits host aggregates: finds properties that nothing reads, and isolation that works in one direction only.
+"""Audits host aggregates for unused or misspelled metadata, hosts in no aggregate, and one-way isolation.
 
-Isolation ("lock") has two directions: the subject (a flavor, image or project) is scheduled to these hosts only, and
-these hosts accept this subject only. Most scheduler plug-ins enforce only one of them.
+Isolation has two directions: a flavor, image or project is scheduled only to these hosts, and these hosts accept only
+that flavor, image or project. Most scheduler plug-ins enforce only one direction.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _NUMBERED: Final = re.compile(r"^(?P<key>.*\D)\d+$")
 
 @dataclass(frozen=True, slots=True)
 class Aggregate:
-    """One aggregate."""
+    """A host aggregate with its hosts and metadata."""
 
     name: str
     hosts: frozenset[str]
@@ -39,7 +39,7 @@ class Aggregate:
 
 @dataclass(frozen=True, slots=True)
 class CloudState:
-    """The input of the audit.
+    """The input of the aggregate audit: aggregates, hosts, scheduler settings, flavors and traits.
 
     flavors: extra specs by the flavor's name. traits: for each trait in aggregates' metadata, the hosts that have it.
     """
@@ -53,7 +53,7 @@ class CloudState:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem. subject: the aggregate or host that has it."""
+    """A problem found by the aggregate audit. subject: name of the affected aggregate or host."""
 
     kind: str
     subject: str
@@ -61,7 +61,7 @@ class Finding:
 
 
 def audit(state: CloudState) -> list[Finding]:
-    """Return all problems, ordered by kind."""
+    """Run all aggregate checks and return their findings, ordered by kind."""
     checks: tuple[Callable[[CloudState], Iterable[Finding]], ...] = (
         _unread_properties,
         _hosts_without_aggregate,
@@ -86,14 +86,16 @@ def _enabled_filters(state: CloudState) -> frozenset[str]:
 def _readers(state: CloudState, key: str) -> list[tuple[str, bool]]:
     """Return the scheduler plug-ins that use a metadata key, each with whether it is enabled."""
     settings, active = state.settings, _enabled_filters(state)
-    found: list[tuple[str, bool]] = []
+    plugins: list[tuple[str, bool]] = []
     if key == _ZONE:
-        found.append(("map_az_to_placement_aggregate", True))
+        plugins.append(("map_az_to_placement_aggregate", True))
     if key.startswith(_TENANT):
-        found.append(("[scheduler]limit_tenants_to_placement_aggregate", settings.limit_tenants_to_placement_aggregate))
-        found.append(("AggregateMultiTenancyIsolation", "AggregateMultiTenancyIsolation" in active))
+        plugins.append(
+            ("[scheduler]limit_tenants_to_placement_aggregate", settings.limit_tenants_to_placement_aggregate)
+        )
+        plugins.append(("AggregateMultiTenancyIsolation", "AggregateMultiTenancyIsolation" in active))
     if key.startswith(_TRAIT):
-        found.append(("[scheduler]enable_isolated_aggregate_filtering", settings.enable_isolated_aggregate_filtering))
+        plugins.append(("[scheduler]enable_isolated_aggregate_filtering", settings.enable_isolated_aggregate_filtering))
     by_filter = {
         _NECTAR: "NectarAggregateMultiTenancyIsolation",
         _TAGS: "ProjectTagsFilter",
@@ -102,14 +104,14 @@ def _readers(state: CloudState, key: str) -> list[tuple[str, bool]]:
         "max_instances_per_host": "AggregateNumInstancesFilter",
     }
     if key in by_filter:
-        found.append((by_filter[key], by_filter[key] in active))
+        plugins.append((by_filter[key], by_filter[key] in active))
     if _image_property(settings, key):
-        found.append(("AggregateImagePropertiesIsolation", "AggregateImagePropertiesIsolation" in active))
+        plugins.append(("AggregateImagePropertiesIsolation", "AggregateImagePropertiesIsolation" in active))
     enabled = registry.load_enabled_weighers(settings)
-    found += [(row.name, row in enabled) for row in registry.WEIGHERS.values() if row.metadata_key == key]
+    plugins += [(row.name, row in enabled) for row in registry.WEIGHERS.values() if row.metadata_key == key]
     if _flavors_requesting(state, key):
-        found.append(("AggregateInstanceExtraSpecsFilter", "AggregateInstanceExtraSpecsFilter" in active))
-    return found
+        plugins.append(("AggregateInstanceExtraSpecsFilter", "AggregateInstanceExtraSpecsFilter" in active))
+    return plugins
 
 
 def _image_property(settings: SchedulerSettings, key: str) -> bool:
@@ -151,7 +153,7 @@ def _hosts_without_aggregate(state: CloudState) -> Iterator[Finding]:
 
 
 def _intended_key(key: str) -> str:
-    """Return the correct key, if a number was appended to one that supports none; otherwise an empty string."""
+    """Return the metadata key without its numeric suffix, if that key supports no suffix; otherwise ""."""
     match = _NUMBERED.match(key)
     intended = match["key"].rstrip("_-") if match else ""
     return (
@@ -180,13 +182,13 @@ def _key_error(state: CloudState, key: str, value: str) -> str:
     return ""
 
 
-# -- one-way locks ----------------------------------------------------------------------------------------------------
+# -- one-way isolation ------------------------------------------------------------------------------------------------
 
 
 def _one_way_locks(state: CloudState) -> Iterator[Finding]:
     for row in state.aggregates:
-        for lock in (_flavor_lock, _project_lock, _image_lock, _trait_lock):
-            for text in lock(state, row):
+        for check in (_flavor_lock, _project_lock, _image_lock, _trait_lock):
+            for text in check(state, row):
                 yield Finding(ONE_WAY, row.name, text)
 
 
@@ -245,12 +247,12 @@ def _trait_lock(state: CloudState, row: Aggregate) -> Iterator[str]:
         return
     for key in sorted(key for key, value in row.metadata.items() if key.startswith(_TRAIT) and value == "required"):
         trait = key.removeprefix(_TRAIT)
-        having = state.traits.get(trait, frozenset())
-        kept = {host for other in state.aggregates if other.metadata.get(key) == "required" for host in other.hosts}
-        if lacking := row.hosts - having:
+        with_trait = state.traits.get(trait, frozenset())
+        reserved = {host for other in state.aggregates if other.metadata.get(key) == "required" for host in other.hosts}
+        if lacking := row.hosts - with_trait:
             yield f"hosts {_names(lacking)} accept no server: they lack the trait {trait} of their aggregate."
-        if loose := having - kept:
-            yield f"servers with {trait} may go to {_names(loose)} too, which are in no aggregate reserved for it."
+        if unreserved := with_trait - reserved:
+            yield f"servers with {trait} may go to {_names(unreserved)} too, which are in no aggregate reserved for it."
 
 
 def _list(text: str) -> set[str]:

@@ -1,4 +1,4 @@
-"""Schedules recorded requests again with other settings, offline, and measures how the hosts are filled.
+"""Replays recorded scheduling requests offline with other settings, and measures how full the hosts become.
 
 The same recording, settings and seed give the same result, because random choices depend on the seed only.
 """
@@ -33,7 +33,7 @@ _NAMESPACE: Final = "8f0d3c0e-6b0a-4d9f-9a57-5d1d0c5f7d11"
 
 @dataclass(frozen=True, slots=True)
 class ReplayOptions:
-    """Options of a replay.
+    """Options of a scheduler replay.
 
     ratios: allocation ratios by `cpu`, `ram` and `disk`, which replace those of the hosts. empty: start with hosts
     without servers.
@@ -47,7 +47,7 @@ class ReplayOptions:
 
 @dataclass(slots=True)
 class Result:
-    """The result of a replay.
+    """The outcome of a scheduler replay: where servers were placed, failures, and how full the hosts are.
 
     placements: host by (index of the request, index of the server in it). failures: the number of unplaced servers, by
     the filter that left no host. hosts_used: hosts with a server. packing: average memory use of these hosts. spread:
@@ -65,46 +65,46 @@ class Result:
     fullest: float = 0.0
 
 
-def replay(recording: Recording, terms: ReplayOptions) -> Result:
+def replay(recording: Recording, options: ReplayOptions) -> Result:
     """Schedule all requests of the recording in order."""
-    ids.seed(terms.seed)
+    ids.seed(options.seed)
     try:
-        return _Replay(recording, terms).run()
+        return _Replay(recording, options).run()
     finally:
         ids.seed(None)
 
 
 class _Replay:
-    """One run, with the changing state of the hosts."""
+    """One replay of a recording, with the simulated state of the hosts."""
 
-    def __init__(self, recording: Recording, terms: ReplayOptions) -> None:
-        self._requests, self._at, self._terms = recording.requests, recording.at, terms
-        rows = [_initial_row(row, terms) for row in recording.hosts]
+    def __init__(self, recording: Recording, options: ReplayOptions) -> None:
+        self._requests, self._at, self._terms = recording.requests, recording.at, options
+        rows = [_initial_row(row, options) for row in recording.hosts]
         self._rows = {row.uuid: row for row in rows}
         self._seen: dict[str, datetime] = {}
         self._aggregates = Aggregates(recording.aggregates)
         self._placement = ReplayPlacement(rows, recording.aggregates, recording.traits)
         self._guests: dict[str, UnreportedClaims] = {}
         self._groups: dict[str, set[tuple[str, str]]] = {}
-        self._pipeline = pipeline_components.build(terms.settings, self._placement, lambda snapshot, _: snapshot)
-        self._down_time = liveness.down_after(terms.settings.report_interval, terms.settings.service_down_time)
+        self._pipeline = pipeline_components.build(options.settings, self._placement, lambda snapshot, _: snapshot)
+        self._down_time = liveness.down_after(options.settings.report_interval, options.settings.service_down_time)
 
     def run(self) -> Result:
         result = Result(hosts=len(self._rows))
-        for number, asked in enumerate(self._requests):
-            self._schedule(number, asked, result)
+        for number, recorded in enumerate(self._requests):
+            self._schedule(number, recorded, result)
         self._measure(result)
         return result
 
-    def _schedule(self, number: int, asked: RecordedRequest, result: Result) -> None:
-        servers = tuple(ids.derived_uuid(_NAMESPACE, f"{number}/{index}") for index in range(asked.servers))
-        trace = Trace(None, servers, asked.spec)
+    def _schedule(self, number: int, recorded: RecordedRequest, result: Result) -> None:
+        servers = tuple(ids.derived_uuid(_NAMESPACE, f"{number}/{index}") for index in range(recorded.servers))
+        trace = Trace(None, servers, recorded.spec)
         result.servers += len(servers)
-        group = group_of(asked.spec, self._groups.get(asked.spec.group.uuid, ()) if asked.spec.group else ())
+        group = group_of(recorded.spec, self._groups.get(recorded.spec.group.uuid, ()) if recorded.spec.group else ())
         snapshot = HostSnapshot(self._rows, self._seen, self._aggregates)
-        request = Request(asked.spec, self._terms.settings, snapshot, group=group)
+        request = Request(recorded.spec, self._terms.settings, snapshot, group=group)
         try:
-            found = pipeline.select_destinations(
+            selections = pipeline.select_destinations(
                 self._pipeline, request, servers, HostActivity(self._guests, self._is_up), trace, alternates=False
             )
         except KilonovaError as error:
@@ -112,15 +112,15 @@ class _Replay:
             result.failures[_failure_reason(trace)] += len(servers)
             return
         result.placed += len(servers)
-        self._record_placements(asked.spec, found, servers)
-        result.placements.update({(number, index): row[0].host for index, row in enumerate(found)})
+        self._record_placements(recorded.spec, selections, servers)
+        result.placements.update({(number, index): row[0].host for index, row in enumerate(selections)})
 
     def _is_up(self, seen: datetime | None) -> bool:
         return liveness.is_up(seen, self._at, self._down_time)
 
-    def _record_placements(self, spec: RequestSpec, found: Selections, servers: tuple[str, ...]) -> None:
+    def _record_placements(self, spec: RequestSpec, selections: Selections, servers: tuple[str, ...]) -> None:
         rows, guest = dict(self._rows), requested_hardware(spec)
-        for server, (winner, *_rest) in zip(servers, found, strict=True):
+        for server, (winner, *_rest) in zip(servers, selections, strict=True):
             rows[winner.provider_uuid] = _with_server(rows[winner.provider_uuid], spec)
             if guest:
                 known = self._guests.get(winner.provider_uuid, UnreportedClaims(self._at))
@@ -143,10 +143,10 @@ class _Replay:
             result.fullest = max(fills)
 
 
-def _initial_row(row: HostRow, terms: ReplayOptions) -> HostRow:
-    ratios = {f"{name}_allocation_ratio": ratio for name, ratio in terms.ratios.items()}
+def _initial_row(row: HostRow, options: ReplayOptions) -> HostRow:
+    ratios = {f"{name}_allocation_ratio": ratio for name, ratio in options.ratios.items()}
     row = changed(row, agent=None, **ratios)
-    if not terms.empty:
+    if not options.empty:
         return row
     stats = {name: value for name, value in row.stats.items() if name not in ("num_instances", "io_workload")}
     return changed(
@@ -187,6 +187,6 @@ def _failure_reason(trace: Trace) -> str:
     return next((row.name for row in trace.filters if row.before and not row.after), "no room for all of a request")
 
 
-def moved(one: Result, other: Result) -> int:
-    """Return the number of servers that were placed in both runs, but on different hosts."""
-    return sum(other.placements[key] != host for key, host in one.placements.items() if key in other.placements)
+def moved(first: Result, second: Result) -> int:
+    """Count the servers that both replays placed, but on different hosts."""
+    return sum(second.placements[key] != host for key, host in first.placements.items() if key in second.placements)

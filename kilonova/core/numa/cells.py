@@ -50,19 +50,19 @@ def _evenly(cpus: int, memory_mb: int, count: int) -> tuple[tuple[int, ...], tup
     return tuple(((1 << share) - 1) << (share * number) for number in range(count)), (memory_mb // count,) * count
 
 
-def _check(all_cpus: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
-    assigned = 0
+def _check(full_mask: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
+    seen = 0
     for number, mask in enumerate(masks):
-        if assigned & mask:
-            raise CellsInvalid(why=f"CPUs {text(assigned & mask)} are in two NUMA cells.")
+        if seen & mask:
+            raise CellsInvalid(why=f"CPUs {text(seen & mask)} are in two NUMA cells.")
         if not mask:
             raise CellsInvalid(why=f"NUMA cell {number} has no CPU.")
-        assigned |= mask
-    if assigned & ~all_cpus:
+        seen |= mask
+    if seen & ~full_mask:
         raise CellsInvalid(
-            why=f"CPUs {text(assigned & ~all_cpus)} of the NUMA cells are not among the flavor's {all_cpus.bit_count()}."
+            why=f"CPUs {text(seen & ~full_mask)} of the NUMA cells are not among the flavor's {full_mask.bit_count()}."
         )
-    if assigned != all_cpus:
-        raise CellsInvalid(why=f"CPUs {text(all_cpus & ~assigned)} are in no NUMA cell.")
+    if seen != full_mask:
+        raise CellsInvalid(why=f"CPUs {text(full_mask & ~seen)} are in no NUMA cell.")
     if sum(sizes) != memory_mb:
         raise CellsInvalid(why=f"The NUMA cells have {sum(sizes)} MiB of memory, the flavor {memory_mb}.")

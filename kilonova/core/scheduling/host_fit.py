@@ -1,6 +1,6 @@
-"""Fits a guest's NUMA topology and PCI devices to the free hardware of a host, and computes the rest.
+"""Fits a guest's NUMA topology and PCI devices to a host's free hardware, and computes what remains free.
 
-Both the scheduler's filters and the agent's claim use it, so that they decide alike.
+Both the scheduler's filters and the agent's claim use it, so that they reach the same result.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ NO_TOPOLOGY = Misfit("it reports no NUMA topology, and the guest has one of {} c
 
 @dataclass(frozen=True, slots=True)
 class HardwareRequest:
-    """Hardware that a guest requests for itself: NUMA cells, PCI devices, and networks whose cards are near its cells.
+    """The dedicated hardware that a guest needs: NUMA cells, PCI devices, and NUMA affinity to its networks.
 
     physnets: names of physical networks. tunneled: whether it also has a port on a tunneled network.
     """
@@ -64,7 +64,10 @@ class Fitted:
 def hardware_request(
     flavor: FlavorSpec, properties: Mapping[str, object], requests: tuple[PciRequest, ...] = ()
 ) -> HardwareRequest:
-    """Return the hardware request of a flavor and image, with these PCI requests. TopologyInvalid."""
+    """Build the hardware request from a flavor, image properties and PCI requests.
+
+    Raises TopologyInvalid if the NUMA settings of flavor and image are invalid.
+    """
     return HardwareRequest(guest_topology(flavor.vcpus, flavor.memory_mb, flavor.extra_specs, properties), requests)
 
 
@@ -89,39 +92,39 @@ def fit(
     host = room.topology
     if host is None:
         return Misfit(NO_TOPOLOGY.reason, (len(guest.topology.cells),))
-    refusals: list[NoDevice] = []
+    pci_failures: list[NoDevice] = []
 
     def accepts(cells: Sequence[HostCell]) -> bool:
         if not _near_networks(host, cells, guest):
             return False
         taken = pci.take(room.pools, guest.requests, near(host, [cell.id for cell in cells]), providers)
         if isinstance(taken, NoDevice):
-            refusals.append(taken)
+            pci_failures.append(taken)
         return not isinstance(taken, NoDevice)
 
     needs_check = bool(guest.requests or guest.physnets or guest.tunneled)
     with_devices = (pool.numa_node for pool in room.pools if pool.numa_node is not None)
     avoid = frozenset() if guest.requests else frozenset(with_devices)
-    found = numa.fit(host, guest.topology, limits, accepts=accepts if needs_check else None, avoid=avoid, pack=pack)
-    if isinstance(found, Misfit):
-        return refusals[0] if refusals else found
-    taken = pci.take(room.pools, guest.requests, near(host, [cell.host_cell for cell in found.cells]), providers)
+    fitted = numa.fit(host, guest.topology, limits, accepts=accepts if needs_check else None, avoid=avoid, pack=pack)
+    if isinstance(fitted, Misfit):
+        return pci_failures[0] if pci_failures else fitted
+    taken = pci.take(room.pools, guest.requests, near(host, [cell.host_cell for cell in fitted.cells]), providers)
     if isinstance(taken, NoDevice):
         return taken
-    return Fitted(found, taken[1], Room(numa.take(host, found), taken[0]))
+    return Fitted(fitted, taken[1], Room(numa.take(host, fitted), taken[0]))
 
 
 def near(host: HostTopology, cells: Sequence[int | None]) -> NumaLocality:
-    """The locality of devices for a guest in these cells: the cells, and all that share a socket with one of them."""
+    """Return the NUMA nodes that count as local for a guest's PCI devices: its cells and all on the same sockets."""
     chosen = frozenset(number for number in cells if number is not None)
     sockets = {cell.socket for cell in host.cells if cell.id in chosen} - {None}
     return NumaLocality(chosen, frozenset(cell.id for cell in host.cells if cell.socket in sockets))
 
 
 def _near_networks(host: HostTopology, chosen: Sequence[HostCell], guest: HardwareRequest) -> bool:
-    """Return whether the cards of the guest's networks are at the chosen cells.
+    """Return whether the NICs of the guest's networks are attached to the chosen NUMA cells.
 
-    Networks without a known cell are ignored.
+    Networks without a configured cell are ignored.
     """
     for network in guest.physnets:
         has_cell = any(network in cell.physnets for cell in host.cells)

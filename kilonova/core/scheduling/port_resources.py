@@ -1,7 +1,7 @@
-"""Resources that ports need of the host of their server, and what a host gives them.
+"""Resource requests of Neutron ports, such as minimum bandwidth, and the providers that satisfy them.
 
 An interface is a dictionary (`compute.servers.boot_networks`). Its `resource_request` is as Neutron shows it. Its
-`allocation` names the resource provider that gives the resources, or one for each request group.
+`allocation` names the resource provider that supplies the resources, or one provider per request group.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ Resources = dict[str, dict[str, int]]
 
 
 def groups_of(entry: Mapping[str, Any]) -> list[ResourceGroup]:
-    """Return the request groups of an interface's port.
+    """Return the Placement request groups of an interface's port.
 
-    Neutron's `resource_request` holds a list of groups or, in its older form, a single one, whose suffix is the port's
+    Neutron's `resource_request` holds a list of groups or, in its older form, a single group whose suffix is the port
     id.
     """
     requested = entry.get("resource_request") or {}
@@ -29,28 +29,30 @@ def groups_of(entry: Mapping[str, Any]) -> list[ResourceGroup]:
 
 
 def with_allocation(entry: dict[str, Any], mappings: Mapping[str, Sequence[str]]) -> dict[str, Any]:
-    """Return the interface with its `allocation`, if its port has a resource request.
+    """Return the interface with `allocation` set to the chosen providers; unchanged if it requests no resources.
 
-    mappings: from the claimed allocation request, the providers by the suffix of a request group.
+    mappings: the providers by request group suffix, from the claimed allocation request.
     """
     names = [group.requester for group in groups_of(entry)]
-    given = {name: mappings[name][0] for name in names if mappings.get(name)}
-    if not given:
+    providers = {name: mappings[name][0] for name in names if mappings.get(name)}
+    if not providers:
         return entry
-    return entry | {"allocation": given if "request_groups" in entry["resource_request"] else given[entry["port"]]}
+    return entry | {
+        "allocation": providers if "request_groups" in entry["resource_request"] else providers[entry["port"]]
+    }
 
 
 def held_by(entry: Mapping[str, Any]) -> Resources:
-    """Return the resources that an interface with an `allocation` holds."""
+    """Return the resources allocated to an interface's port, by resource provider and resource class."""
     allocation = entry.get("allocation") or {}
-    found: Resources = {}
+    resources: Resources = {}
     for group in groups_of(entry):
         provider = allocation if isinstance(allocation, str) else allocation.get(group.requester)
         if provider is not None:
-            found[provider] = add(found.get(provider, {}), group.resources)
-    return found
+            resources[provider] = add(resources.get(provider, {}), group.resources)
+    return resources
 
 
 def add(left: Mapping[str, int], right: Mapping[str, int]) -> dict[str, int]:
-    """Return the sums of amounts by resource class."""
+    """Add two mappings of resource class to amount."""
     return {name: left.get(name, 0) + right.get(name, 0) for name in {**left, **right}}

@@ -1,4 +1,4 @@
-"""The request spec, with which hosts for servers are requested from the scheduler, and the `Selection` it returns.
+"""The scheduler's input, `RequestSpec`, and its output, `Selection`.
 
 The same structs are used in the database, on the bus and in the code. New fields must be optional, so that specs and
 messages of the previous release stay readable.
@@ -14,7 +14,7 @@ from kilonova.core.pci.requests import PciRequest
 
 
 class FlavorSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A copy of the flavor. Memory and swap are in MiB, disks in GiB."""
+    """A copy of a flavor, embedded in a server or request spec. Memory and swap are in MiB, disks in GiB."""
 
     id: int
     flavorid: str
@@ -48,7 +48,10 @@ class ImageSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Destination(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Restrictions on the host. aggregates: the host must be in at least one aggregate (uuid) of each inner tuple."""
+    """Restrictions on the destination host of a scheduling request.
+
+    aggregates: the host must be in at least one aggregate (UUID) of each inner tuple.
+    """
 
     host: str | None = None
     node: str | None = None
@@ -82,7 +85,7 @@ class ResourceGroup(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class RequestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A request for `num_instances` equal servers. is_bfv: whether they boot from volume."""
+    """A scheduling request for `num_instances` identical servers. is_bfv: whether they boot from volume."""
 
     project_id: str
     user_id: str
@@ -104,7 +107,10 @@ class RequestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Selection(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A host for a server. allocation_request: JSON from Placement's allocation candidate, with which it is claimed."""
+    """A host that the scheduler selected for a server.
+
+    allocation_request: the JSON of Placement's allocation candidate, used to claim the host's resources.
+    """
 
     host: str
     node: str

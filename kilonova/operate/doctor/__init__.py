@@ -1,1 +1,1 @@
-"""The checks of `kilonova doctor`, a module for each subject. They change nothing, except those of `trial_server`."""
+"""The checks of `kilonova doctor`, one module per subject. All are read-only except `boot_test`."""

@@ -1,4 +1,4 @@
-"""Checks of the message brokers, and of the conductors and schedulers that answer through them."""
+"""Checks that the message brokers are reachable, and that conductors and schedulers respond through them."""
 
 from __future__ import annotations
 
@@ -21,21 +21,24 @@ _OPTION = "[DEFAULT] transport_url"
 
 
 def check(report: Report, closing: ExitStack, conf: Any, region: Region | None) -> None:
-    """Check the broker of the configuration and those of other cells. region: None on a compute host."""
-    own = conf.transport_url or ""
-    brokers = {place(own): ("", own, _OPTION)}
+    """Check the configured message broker and the brokers of other cells.
+
+    region: None on a compute host.
+    """
+    configured_url = conf.transport_url or ""
+    brokers = {place(configured_url): ("", configured_url, _OPTION)}
     for cell in region.cells if region else ():
         if cell.transport_url.startswith("rabbit:"):
             fix = f"kilonova cell update_cell --cell_uuid {cell.uuid} --transport-url"
             brokers.setdefault(place(cell.transport_url), (f" of {name_of(cell)}", cell.transport_url, fix))
-    for where, (suffix, url, fix) in brokers.items():
+    for address, (suffix, url, fix) in brokers.items():
         opened: list[Bus] = []
         if not report.check(f"broker{suffix}", fix, partial(_connect, closing, conf, url, opened)):
             continue
-        asked: list[Call[Any, Any]] = [calls.list_reconcilers]
-        if region and where == place(region.transport_url or own):
-            asked.append(calls.list_filters)
-        for call in asked:
+        probes: list[Call[Any, Any]] = [calls.list_reconcilers]
+        if region and address == place(region.transport_url or configured_url):
+            probes.append(calls.list_filters)
+        for call in probes:
             start = f"Start `kilonova {call.topic}` with this broker and virtual host, or correct them: {fix}"
             report.check(f"{call.topic}{suffix}", start, partial(_ask, opened[0], call))
 
@@ -58,7 +61,7 @@ def _ask(bus: Bus, call: Call[Any, Any]) -> str:
     try:
         bus.call(call, call.request(), ctx=service_context(overwrite=False))
     except (NoAnswer, NobodyServes) as error:
-        # The conductors of a cell with its own broker run no reconcilers, and say so.
+        # The conductors of a cell with its own broker run no reconcilers, and respond with this error.
         if not (isinstance(error, NobodyServes) and error.is_response):
             raise Problem(f"No {call.topic} answers.") from error
     return "answers"

@@ -1,4 +1,4 @@
-"""Checks of one database: its connection, its revision, its clock, and what stands between it and Kilonova."""
+"""Checks of one database: connection, schema revision, clock, and any proxy or pooler in front of it."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from kilonova.sql.urls import mask_password
 def check(
     report: Report, closing: ExitStack, name: str, setting: str, revisions: str, opener: Callable[[], Database]
 ) -> Database | None:
-    """Return the open database if it can be used.
+    """Check a database and return it opened; None if it is unusable.
 
-    setting: where its URL is. revisions: the package of its migrations.
+    setting: the option or command that sets its URL. revisions: the package of its migrations.
     """
     opened: list[Database] = []
 
-    def look() -> str:
+    def probe() -> str:
         database = opener()
         closing.callback(database.dispose)
         _connect(database, revisions)
@@ -35,7 +35,7 @@ def check(
         _check_proxies(database)
         return f"{mask_password(database.url)} at revision {migrate.get_revision(database)}"
 
-    if not report.check(f"database {name}", setting, look):
+    if not report.check(f"database {name}", setting, probe):
         return None
     if opened[0].dialect != "sqlite":
         report.check(f"clock of {name}", "NTP on this host and on the database server", lambda: _clock(opened[0]))
@@ -43,7 +43,7 @@ def check(
 
 
 def of_group(conf: Any, group: str) -> Callable[[], Database]:
-    """Return the opener for a group's database. Unlike a service, it creates no directory."""
+    """Return a function that opens the database of an option group, without creating any directory."""
     return lambda: databases.opener(conf, group)(databases.address(conf, group))
 
 
@@ -51,10 +51,10 @@ def check_placement(report: Report, closing: ExitStack, conf: Any) -> None:
     """Check Placement's database, and report what `kilonova placement status` finds wrong in it."""
     opener = of_group(conf, "placement_database")
     if database := check(report, closing, "placement", "[placement_database] connection", REVISIONS, opener):
-        for found in status.checks(database, conf.placement.incomplete_consumer_project_id):
-            if found.result:
-                name = f"placement {found.name.lower()}"
-                report.add(Finding(name, found.result, found.details, "See `kilonova placement status`"))
+        for status_check in status.checks(database, conf.placement.incomplete_consumer_project_id):
+            if status_check.result:
+                name = f"placement {status_check.name.lower()}"
+                report.add(Finding(name, status_check.result, status_check.details, "See `kilonova placement status`"))
 
 
 def _connect(database: Database, revisions: str) -> None:
@@ -78,8 +78,8 @@ def _check_proxies(database: Database) -> None:
 
 def _clock(database: Database) -> str:
     before = clock.utcnow()
-    there = read_database_time(database)
-    skew = max(before - there, there - clock.utcnow())
+    database_time = read_database_time(database)
+    skew = max(before - database_time, database_time - clock.utcnow())
     if skew > clock_skew.TOLERATED:
         raise Caution(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")
     return "agrees with this host"

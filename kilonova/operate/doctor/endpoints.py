@@ -24,9 +24,11 @@ _VERSION_IN_PATH: Final = re.compile(r"/v\d[\d.]*(/[^/]*)?/?$")
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """name: also that of its option group. least: the oldest usable version. probe: a cheap path that needs a token.
+    """An OpenStack service whose endpoint is checked, with the API version that Kilonova needs.
 
-    if_absent: the result if the catalogue lacks it; None leaves it out. wanted: a later version, and what needs it.
+    name: also the name of its option group. least: the minimum API version. probe: a cheap path that needs a token.
+    if_absent: the result if the service is not in the catalog; None reports nothing. wanted: a recommended later
+    version, and the feature that needs it.
     """
 
     name: str
@@ -52,7 +54,11 @@ SERVICES: Final = (
 
 @dataclass(frozen=True, slots=True)
 class _Access:
-    """group: has the TLS options. owner: has the credentials. address: the options that choose the URL."""
+    """The client for one service, and the option groups that configure it.
+
+    group: the group with the TLS options. owner: the group with the credentials. address: the options that select the
+    URL.
+    """
 
     service: Service
     rest: RestClient
@@ -64,10 +70,10 @@ class _Access:
 def check(
     report: Report, conf: Any, users: ServiceUsers, logged_in: set[str], used: Collection[str]
 ) -> dict[str, RestClient]:
-    """Check the used services whose users can log in. Returns the clients of those that work, by name."""
+    """Check the endpoint of each used service whose user can log in; return the working clients by service name."""
     working: dict[str, RestClient] = {}
     embedded: list[str] = []
-    for service in (one for one in SERVICES if one.name in used):
+    for service in (candidate for candidate in SERVICES if candidate.name in used):
         group = CREDENTIALS[0] if service is COMPUTE else service.name
         owner = users.credentials_of(group) or ""
         if {owner, users.credentials_of(CREDENTIALS[0]) or owner} - logged_in:
@@ -94,7 +100,7 @@ def _of_group(conf: Any, users: ServiceUsers, service: Service, owner: str) -> _
 
 
 def _of_compute(conf: Any, users: ServiceUsers, owner: str) -> _Access:
-    """Kilonova's own API, to which Neutron and Cinder send their events."""
+    """Build the client for Kilonova's own compute API, to which Neutron and Cinder send their events."""
     tokens = users.tokens(owner)
     endpoint = build_endpoint_lookup(tokens, ("compute",), region=conf.placement.region_name)
     rest = RestClient("compute", endpoint, users.transport(owner), tokens, service_tokens=tokens)
@@ -121,20 +127,20 @@ def _look(conf: Any, users: ServiceUsers, access: _Access, embedded: list[str]) 
         raise tls.no_answer(url, str(error), access.group, access.address) from error
     if embedded_process.HEADER.lower() in response.headers:
         embedded.append(service.name)
-    least = _parse(service.least)
-    newest = max((one for one in _versions(response.json()) if one[0] == least[0]), default=None)
+    minimum = _parse(service.least)
+    newest = max((version for version in _versions(response.json()) if version[0] == minimum[0]), default=None)
     if newest is None:
-        raise Problem(f"{root} answers with status {response.status}, and offers no version {least[0]}.")
-    shown, upgrade = ".".join(map(str, newest)), f"Upgrade {service.name}"
-    if newest < least:
-        raise Problem(f"{url} has version {shown}, and Kilonova needs {service.least}.", upgrade)
+        raise Problem(f"{root} answers with status {response.status}, and offers no version {minimum[0]}.")
+    version_text, upgrade = ".".join(map(str, newest)), f"Upgrade {service.name}"
+    if newest < minimum:
+        raise Problem(f"{url} has version {version_text}, and Kilonova needs {service.least}.", upgrade)
     if service.wanted and newest < _parse(service.wanted[0]):
-        raise Caution(f"{url} has version {shown}, and {service.wanted[1]} needs {service.wanted[0]}.", upgrade)
-    return f"{url} {tls.describe(conf, access.group, url)}, version {shown}"
+        raise Caution(f"{url} has version {version_text}, and {service.wanted[1]} needs {service.wanted[0]}.", upgrade)
+    return f"{url} {tls.describe(conf, access.group, url)}, version {version_text}"
 
 
 def _versions(document: Any) -> list[Version]:
-    """Return the newest version of each entry in a list of versions. Keystone nests the list."""
+    """Return the maximum version of each entry in a version discovery document. Keystone nests the entries."""
     entries = document.get("versions", ()) if isinstance(document, dict) else ()
     entries = entries.get("values", ()) if isinstance(entries, dict) else entries
     return [_parse(entry.get("max_version") or entry.get("version") or entry["id"]) for entry in entries]
@@ -145,18 +151,21 @@ def _parse(text: str) -> Version:
 
 
 def _tokens(users: ServiceUsers, access: _Access) -> str:
-    """Ask first without the service token, to tell which of the two tokens is refused."""
+    """Check that a service accepts the user token and the service token.
+
+    The first request is sent without the service token, to find out which of the two is rejected.
+    """
     name, url, path = access.service.name, access.rest.url(""), access.service.probe
     path = path.removeprefix("/v3") if url.endswith("/v3") else path
     own_file = "Kilonova's configuration" if name == "compute" else f"the configuration of {name}"
-    alone = RestClient(name, url, users.transport(access.group), users.tokens(access.owner))
-    response = alone.request("GET", path)
+    user_only = RestClient(name, url, users.transport(access.group), users.tokens(access.owner))
+    response = user_only.request("GET", path)
     if response.status == 401 or response.status >= 500:
         details = f"It answers a valid token with status {response.status}."
         raise Problem(details, f"[keystone_authtoken] in {own_file}; see its log")
     if response.status == 403:
         raise Problem("It does not allow the user to read.", f"[{access.owner}] username, or that user's roles")
-    alone.expect(response)
+    user_only.expect(response)
     response = access.rest.request("GET", path)
     if response.status == 401:
         user = f"the roles of the user in [{users.credentials_of(CREDENTIALS[0])}]"
@@ -166,5 +175,5 @@ def _tokens(users: ServiceUsers, access: _Access) -> str:
 
 
 def service_token_roles(name: str) -> str:
-    """Return the setting by which a service recognises service tokens."""
+    """Return a hint that names the option by which a service recognizes service tokens."""
     return f"[keystone_authtoken] service_token_roles in the configuration of {name}"

@@ -1,4 +1,4 @@
-"""All checks of a configuration, in their order."""
+"""Runs all checks of `kilonova doctor` in order, for a controller or a compute host."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _USED_BY_AGENTS = ("placement", "glance")
 
 
 def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes | None) -> None:
-    """Check a controller or a compute host.
+    """Run all checks that apply to the configuration of a controller or a compute host.
 
     placement: Placement's configuration, if any. boot: the options of `--boot`; None creates no server.
     """
@@ -47,12 +47,15 @@ def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes
 
 
 def _is_of_agent(conf: Any) -> bool:
-    """Return whether the configuration describes hypervisors, and names no API database."""
+    """Return whether this is a compute host's configuration: it has a driver and no API database."""
     simulates = any(conf.get_location(name, "simulated").location.is_user_controlled for name in conf.simulated)
     return bool(conf.compute_driver or simulates) and not conf.api_database.connection
 
 
 def _as_one_user(service_users: ServiceUsers, clients: dict[str, RestClient]) -> dict[str, RestClient]:
-    """The server, its port and its volume must belong to one project, although groups may have different users."""
+    """Return copies of the clients that all use the Neutron user's token.
+
+    The test server, its port and its volume must belong to one project, but the option groups may have different users.
+    """
     token = service_users.tokens("neutron").headers()["X-Auth-Token"]
     return {name: rest.as_user(Context(auth_token=token, overwrite=False)) for name, rest in clients.items()}

@@ -19,11 +19,14 @@ _EXTENSIONS: Final = (
     ("binding-extended", Caution, "live migration", _CORE_PLUGIN),
     ("security-group", Caution, "filtering traffic", "[securitygroup] enable_security_group in ml2_conf.ini"),
 )
-"""Alias, how bad its absence is, what needs it, and the setting that provides it. The worst come first."""
+"""Extension alias, severity if missing, the feature that needs it, and the setting that enables it. Severest first."""
 
 
 def check(report: Report, conf: Any, rest: RestClient, hosts: Collection[str]) -> None:
-    """Run the checks. hosts: the compute hosts that must be able to bind ports."""
+    """Check that Neutron has the required extensions and a live agent on each compute host.
+
+    hosts: the compute hosts that must be able to bind ports.
+    """
     present: set[str] = set()
     report.check("extensions of neutron", _CORE_PLUGIN, partial(_extensions, rest, present))
     if "agent" in present and hosts:
@@ -40,11 +43,11 @@ def _extensions(rest: RestClient, present: set[str]) -> str:
 
 
 def _agents(conf: Any, rest: RestClient, hosts: Collection[str]) -> str:
-    agents = [one for one in pagination.read_all(rest.get, "/v2.0/agents", "agents") if one["alive"]]
-    if missing := sorted(set(hosts) - {one["host"] for one in agents}):
+    agents = [agent for agent in pagination.read_all(rest.get, "/v2.0/agents", "agents") if agent["alive"]]
+    if missing := sorted(set(hosts) - {agent["host"] for agent in agents}):
         raise Caution(f"Neutron has no living agent on {listed(missing)}, so it may not bind ports there.")
     with_metadata = any(
-        "metadata" in one["agent_type"].lower() or "Neutron agent" in one["agent_type"] for one in agents
+        "metadata" in agent["agent_type"].lower() or "Neutron agent" in agent["agent_type"] for agent in agents
     )
     if with_metadata and not conf.neutron.service_metadata_proxy:
         details = "Neutron has metadata agents, but the metadata service would not identify guests by their headers."

@@ -1,4 +1,4 @@
-"""Checks of the configuration alone: options without effect, the sealing key, and the secret for metadata."""
+"""Checks of the configuration files: ineffective options, the password encryption key and the metadata secret."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from kilonova.operate.doctor.report import Caution, Report
 
 
 def check_files(report: Report, conf: Any) -> None:
-    """Warn of options that have no effect."""
+    """Warn about options in the configuration files that have no effect."""
 
-    def look() -> str:
+    def probe() -> str:
         if lines := load.without_effect(conf.config_file, load.COMPUTE):
             raise Caution(" ".join(lines))
         return ", ".join(conf.config_file)
 
-    report.check("configuration", "Correct or remove these options", look)
+    report.check("configuration", "Correct or remove these options", probe)
 
 
 def check_secrets(report: Report, conf: Any) -> None:
-    """Check the secrets that a controller needs."""
+    """Check that a controller has a password encryption key and, if needed, a metadata proxy secret."""
     report.check("sealing key", "[DEFAULT] password_keys", lambda: _sealing_key(conf))
     if conf.neutron.service_metadata_proxy:
         report.check("metadata secret", "[neutron] metadata_proxy_shared_secret", lambda: _metadata_secret(conf))

@@ -24,7 +24,7 @@ class Finding:
 
 
 class Problem(Exception):
-    """Raised by a check that fails. fix: takes the place of the check's usual one."""
+    """Raised by a check that fails. fix: overrides the check's default hint on how to fix the problem."""
 
     def __init__(self, details: str, fix: str | None = None) -> None:
         super().__init__(details)
@@ -32,12 +32,15 @@ class Problem(Exception):
 
 
 class Caution(Problem):
-    """Raised by a check that finds something wrong with which servers can still be created."""
+    """Raised by a check to report a warning: something is wrong, but servers can still be created."""
 
 
 @dataclass
 class Report:
-    """seconds: the time limit of a check. on_finding: called with each finding at once."""
+    """Runs the checks of `kilonova doctor` and collects their findings.
+
+    seconds: the timeout of each check. on_finding: called with each finding as soon as it is recorded.
+    """
 
     seconds: float
     on_finding: Callable[[Finding], None]
@@ -49,28 +52,29 @@ class Report:
         return max((finding.result for finding in self.findings), default=Result.SUCCESS)
 
     def add(self, finding: Finding) -> bool:
-        """Record a finding. Returns False for a failure, after which the checks that depend on it are left out."""
+        """Record a finding. Return False if it is a failure, so that the caller can skip dependent checks."""
         self.findings.append(finding)
         self.on_finding(finding)
         return finding.result != Result.FAILURE
 
-    def check(self, name: str, fix: str, look: Callable[[], str]) -> bool:
-        """Run a check, which returns what it has seen or raises an exception. Returns as `add` does.
+    def check(self, name: str, fix: str, probe: Callable[[], str]) -> bool:
+        """Run a check with a timeout and record its finding. Return False if it failed.
 
-        It runs in a thread that is abandoned after the time limit, because some libraries wait for ever.
+        probe: returns a description on success, or raises. It runs in a thread that is abandoned after the timeout,
+        because some libraries block forever.
         """
         done: queue.SimpleQueue[Finding] = queue.SimpleQueue()
-        threads.start("doctor", lambda: done.put(finding_of(name, fix, look)))
+        threads.start("doctor", lambda: done.put(finding_of(name, fix, probe)))
         try:
             return self.add(done.get(timeout=self.seconds))
         except queue.Empty:
             return self.add(Finding(name, Result.FAILURE, f"No answer within {self.seconds:g} seconds.", fix))
 
 
-def finding_of(name: str, fix: str, look: Callable[[], str]) -> Finding:
-    """Run a check in this thread."""
+def finding_of(name: str, fix: str, probe: Callable[[], str]) -> Finding:
+    """Run a check in the current thread, and convert its result or exception into a finding."""
     try:
-        return Finding(name, Result.SUCCESS, look())
+        return Finding(name, Result.SUCCESS, probe())
     except Problem as problem:
         result = Result.WARNING if isinstance(problem, Caution) else Result.FAILURE
         return Finding(name, result, problem.details, problem.fix or fix)
@@ -79,7 +83,7 @@ def finding_of(name: str, fix: str, look: Callable[[], str]) -> Finding:
 
 
 def describe(error: Exception) -> str:
-    """Return an error as the details of a finding."""
+    """Format an exception as the details of a finding."""
     if isinstance(error, KilonovaError):
         return error.text
     if connectivity.is_database_error(error):

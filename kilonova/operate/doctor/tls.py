@@ -1,4 +1,4 @@
-"""Tells a fault of TLS from other reasons why a service does not answer, and names the option that corrects it."""
+"""Diagnoses TLS errors in connections to other services, and names the option that fixes each."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _WITHOUT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 
 
 def check_files(conf: Any, group: str) -> None:
-    """Raise Problem if a file in the TLS options of a group cannot be read."""
+    """Raise CheckFailed if a CA, certificate or key file of an option group cannot be read."""
     options = connection_options(conf, group)
     for name in ("cafile", "certfile", "keyfile"):
         try:
@@ -25,7 +25,10 @@ def check_files(conf: Any, group: str) -> None:
 
 
 def no_answer(url: str, reason: str, group: str, address_option: str) -> Problem:
-    """Return the problem for a request that got no response. reason: the text of the transport's error."""
+    """Build the CheckFailed for a request that got no response, naming the TLS or address option to fix.
+
+    reason: the text of the transport error.
+    """
     cause = _CAUSE.search(reason)
     details = f"{url} does not answer: {(cause[1] if cause else reason).rstrip('.')}."
     if "CERTIFICATE_REQUIRED" in reason:
@@ -36,7 +39,7 @@ def no_answer(url: str, reason: str, group: str, address_option: str) -> Problem
 
 
 def describe(conf: Any, group: str, url: str) -> str:
-    """How the connection to a URL that has answered is protected. Raises Caution if TLS is not verified."""
+    """Return "with verified TLS" or "without TLS" for a URL. Raises CheckWarning if TLS is not verified."""
     if not url.startswith("https:"):
         return "without TLS"
     if connection_options(conf, group).insecure:

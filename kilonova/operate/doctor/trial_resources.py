@@ -1,4 +1,4 @@
-"""The resources of `kilonova doctor --boot`: chooses or creates them, waits for them, and removes them."""
+"""Creates, polls and deletes the temporary server, port, volume and network of `kilonova doctor --boot`."""
 
 from __future__ import annotations
 
@@ -28,53 +28,56 @@ _GIB: Final = 1 << 30
 
 @dataclass
 class Resources:
-    """clients: by the name of their service. seconds: for each wait. created: kinds and ids, oldest first."""
+    """Creates and tracks the temporary cloud resources of `kilonova doctor --boot`.
+
+    clients: REST clients by service name. seconds: the timeout of each wait. created: (kind, id) pairs, oldest first.
+    """
 
     clients: Mapping[str, RestClient]
     seconds: float
     created: list[tuple[str, str]] = field(default_factory=list)
 
     def at(self, kind: str, key: str | None = None) -> tuple[RestClient, str]:
-        """Return the client and the path of a collection, or of one resource."""
+        """Return the REST client and URL path for a kind of resource, or for the resource with the id `key`."""
         service, path = _COLLECTIONS[kind]
         return self.clients[service], path if key is None else f"{path}/{key}"
 
     def create(self, kind: str, **fields: object) -> str:
-        """Create a resource, and return its id."""
+        """Create a server, volume, port, subnet or network, record it for cleanup, and return its id."""
         rest, path = self.at(kind)
         key: str = rest.call("POST", path, json={kind: {"name": NAME, **fields}})[kind]["id"]
         self.created.append((kind, key))
         return key
 
     def show(self, kind: str, key: str) -> Doc:
-        """Return a resource."""
+        """Fetch a resource from its service by kind and id."""
         rest, path = self.at(kind, key)
         return dict(rest.get(path)[kind])
 
-    def until(self, look: Callable[[], T], seconds: float | None = None) -> T | None:
-        """Return the first true value; None if there is none in time."""
+    def until(self, probe: Callable[[], T], seconds: float | None = None) -> T | None:
+        """Poll `probe` until it returns a true value, and return that value; None on timeout."""
         deadline = clock.monotonic() + min(seconds or self.seconds, self.seconds)
-        while not (found := look()):
+        while not (value := probe()):
             if clock.monotonic() >= deadline:
                 return None
             clock.sleep(_POLL_SECONDS)
-        return found
+        return value
 
-    def settled(self, kind: str, key: str, *passing: str) -> Doc:
-        """Return a resource, once it has left these statuses or the time is over."""
-        self.until(lambda: self.show(kind, key)["status"] not in passing)
+    def settled(self, kind: str, key: str, *pending: str) -> Doc:
+        """Wait until a resource is in none of the `pending` statuses, or the timeout expires; return the resource."""
+        self.until(lambda: self.show(kind, key)["status"] not in pending)
         return self.show(kind, key)
 
     def remove_all(self) -> str:
-        """Delete what was created, newest first. Raises Problem, which names all that is left."""
-        left = []
+        """Delete all created resources, newest first. Raises CheckFailed naming any that could not be deleted."""
+        failures = []
         for kind, key in reversed(self.created):
             try:
                 self._remove(kind, key)
             except Exception as error:
-                left.append(f"The {kind} {key} is left: {error}")
-        if left:
-            raise Problem(" ".join(left))
+                failures.append(f"The {kind} {key} is left: {error}")
+        if failures:
+            raise Problem(" ".join(failures))
         return ", ".join(kind for kind, _ in reversed(self.created)) or "nothing was created"
 
     def _remove(self, kind: str, key: str) -> None:
@@ -86,36 +89,42 @@ class Resources:
         if not self.until(lambda: rest.request("GET", path).status == 404):
             raise Problem(f"it is still {self.show(kind, key)['status']}.")
 
-    def image(self, wanted: str | None) -> Doc:
-        """Return the image with this name or id; without one, the smallest public image."""
-        filters = {"status": "active", "visibility": None if wanted else "public"}
+    def image(self, name_or_id: str | None) -> Doc:
+        """Return the image with this name or id; by default, the smallest public image."""
+        filters = {"status": "active", "visibility": None if name_or_id else "public"}
         images = pagination.read_all(self.clients["glance"].get, "/v2/images", "images", filters)
-        usable = [one for one in _named(images, wanted) if one["disk_format"] not in _NOT_BOOTABLE]
+        usable = [image for image in _named(images, name_or_id) if image["disk_format"] not in _NOT_BOOTABLE]
         if not usable:
-            raise Problem(f"There is no active image {wanted or 'that is public'}.", "--image")
-        return min(usable, key=lambda one: one["size"] or 0)
+            raise Problem(f"There is no active image {name_or_id or 'that is public'}.", "--image")
+        return min(usable, key=lambda image: image["size"] or 0)
 
-    def flavor(self, wanted: str | None, image: Doc) -> Doc:
-        """Return the flavor with this name or id; without one, the smallest that the image fits."""
-        flavors = _named(pagination.read_all(self.clients["compute"].get, "/flavors/detail", "flavors"), wanted)
+    def flavor(self, name_or_id: str | None, image: Doc) -> Doc:
+        """Return the flavor with this name or id; by default, the smallest flavor that fits the image."""
+        flavors = _named(pagination.read_all(self.clients["compute"].get, "/flavors/detail", "flavors"), name_or_id)
         disk = max((image.get("min_disk") or 0) * _GIB, image.get("virtual_size") or 0, image["size"] or 1)
-        fitting = [one for one in flavors if one["ram"] >= (image.get("min_ram") or 0) and one["disk"] * _GIB >= disk]
-        if not (usable := flavors if wanted else fitting):
-            raise Problem(f"There is no flavor {wanted or 'that the image fits'}.", "--flavor")
-        return min(usable, key=lambda one: (one["ram"], one["vcpus"], one["disk"]))
+        fitting = [
+            flavor
+            for flavor in flavors
+            if flavor["ram"] >= (image.get("min_ram") or 0) and flavor["disk"] * _GIB >= disk
+        ]
+        if not (usable := flavors if name_or_id else fitting):
+            raise Problem(f"There is no flavor {name_or_id or 'that the image fits'}.", "--flavor")
+        return min(usable, key=lambda flavor: (flavor["ram"], flavor["vcpus"], flavor["disk"]))
 
-    def network(self, wanted: str | None) -> str:
-        """Return the id of the network with this name or id; without one, that of a new, isolated network."""
-        if wanted is None:
-            made = self.create("network")
-            self.create("subnet", network_id=made, cidr="192.0.2.0/24", ip_version=4)
-            return made
+    def network(self, name_or_id: str | None) -> str:
+        """Return the id of the network with this name or id; by default, create an isolated network."""
+        if name_or_id is None:
+            network_id = self.create("network")
+            self.create("subnet", network_id=network_id, cidr="192.0.2.0/24", ip_version=4)
+            return network_id
         rest, path = self.at("network")
-        found = _named(pagination.read_all(rest.get, path, "networks", {"fields": ["id", "name"]}), wanted)
-        if len(found) != 1:
-            raise Problem(f"There are {len(found)} networks {wanted}.", "--network")
-        return str(found[0]["id"])
+        networks = _named(pagination.read_all(rest.get, path, "networks", {"fields": ["id", "name"]}), name_or_id)
+        if len(networks) != 1:
+            raise Problem(f"There are {len(networks)} networks {name_or_id}.", "--network")
+        return str(networks[0]["id"])
 
 
-def _named(resources: list[Doc], wanted: str | None) -> list[Doc]:
-    return [one for one in resources if wanted is None or wanted in (one["id"], one["name"])]
+def _named(resources: list[Doc], name_or_id: str | None) -> list[Doc]:
+    return [
+        resource for resource in resources if name_or_id is None or name_or_id in (resource["id"], resource["name"])
+    ]

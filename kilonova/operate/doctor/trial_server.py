@@ -1,4 +1,4 @@
-"""`kilonova doctor --boot`: creates a server with a port and a volume, awaits Neutron's events, and removes all."""
+"""`kilonova doctor --boot`: boots a test server with a port and a volume, checks Neutron's events, cleans up."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ _EVENT_SECONDS: Final = 30.0  # Neutron sends events in batches, by default ever
 
 @dataclass(frozen=True, slots=True)
 class Wishes:
-    """Names or ids; None lets the check choose. seconds: how long to wait for each resource."""
+    """The options of `kilonova doctor --boot`.
+
+    image, flavor, network: names or ids; None selects a default. seconds: the timeout for each resource.
+    """
 
     image: str | None
     flavor: str | None
@@ -34,28 +37,28 @@ class Wishes:
 
 
 def check(
-    report: Report, conf: Any, clients: Mapping[str, RestClient], cells: Sequence[Database], wishes: Wishes
+    report: Report, conf: Any, clients: Mapping[str, RestClient], cells: Sequence[Database], options: Wishes
 ) -> None:
-    """Run the checks until one fails. What was created is removed, also after an interruption."""
-    trial = _Trial(conf, Resources(clients, wishes.seconds), cells, wishes)
-    steps: list[tuple[str, str, Callable[[], str]]] = [("boot: port", "--network", trial.create_port)]
+    """Run the steps of the boot test until one fails. Always deletes the created resources, even if interrupted."""
+    test = _Trial(conf, Resources(clients, options.seconds), cells, options)
+    steps: list[tuple[str, str, Callable[[], str]]] = [("boot: port", "--network", test.create_port)]
     if "cinder" in clients:
         steps.append(
-            ("boot: volume", "[DEFAULT] enabled_backends, default_volume_type in cinder.conf", trial.add_volume)
+            ("boot: volume", "[DEFAULT] enabled_backends, default_volume_type in cinder.conf", test.add_volume)
         )
-    steps.append(("boot: server", "The logs of the conductor and of the agent", trial.boot))
-    steps.append(("boot: events of neutron", _EVENTS.format("data"), trial.events))
+    steps.append(("boot: server", "The logs of the conductor and of the agent", test.boot))
+    steps.append(("boot: events of neutron", _EVENTS.format("data"), test.events))
     try:
         for step in steps:
             if not report.add(finding_of(*step)):
                 break
     finally:
-        report.add(finding_of("boot: removal", "Delete what is left by hand", trial.resources.remove_all))
+        report.add(finding_of("boot: removal", "Delete what is left by hand", test.resources.remove_all))
 
 
 class _Trial:
-    def __init__(self, conf: Any, resources: Resources, cells: Sequence[Database], wishes: Wishes) -> None:
-        self._conf, self.resources, self._cells, self._wishes = conf, resources, cells, wishes
+    def __init__(self, conf: Any, resources: Resources, cells: Sequence[Database], options: Wishes) -> None:
+        self._conf, self.resources, self._cells, self._wishes = conf, resources, cells, options
         self._port = self._volume = self._server = ""
 
     def create_port(self) -> str:
@@ -66,7 +69,7 @@ class _Trial:
         self._volume = self.resources.create("volume", size=1)
         if (status := self.resources.settled("volume", self._volume, "creating")["status"]) != "available":
             raise Problem(f"The new volume is in status {status}.")
-        # Only services may detach. Asking for an attachment that does not exist shows that, and changes nothing.
+        # Only services may detach. Detaching a nonexistent attachment tests this permission and changes nothing.
         rest, path = self.resources.at("volume", self._volume)
         if rest.request("POST", f"{path}/action", json={"os-detach": {"attachment_id": ids.new_uuid()}}).status == 409:
             details = "Cinder does not take Kilonova for a service, and would refuse to detach volumes."
@@ -104,7 +107,11 @@ class _Trial:
         return "libvirt's secret for Ceph on the host" if "ecret not found" in reason else None
 
     def events(self) -> str:
-        """Only an event makes Kilonova show a port's new address at once, or end the wait for a port before it asks."""
+        """Check that Neutron's network-changed and network-vif-plugged events reach Kilonova.
+
+        Only an event makes Kilonova show a port's new address at once, or stop waiting for a port before it polls
+        Neutron.
+        """
         if not self._new_address_is_shown():
             raise Problem("Kilonova has not learnt of a port's new address: Neutron's events do not arrive.")
         if not self._conf.vif_plugging_timeout:
@@ -118,18 +125,19 @@ class _Trial:
         before = self.resources.show("port", self._port)["fixed_ips"]
         rest, path = self.resources.at("port", self._port)
         more = [*before, {"subnet_id": before[0]["subnet_id"]}]
-        wanted = {
-            one["ip_address"] for one in rest.call("PUT", path, json={"port": {"fixed_ips": more}})["port"]["fixed_ips"]
+        expected = {
+            fixed_ip["ip_address"]
+            for fixed_ip in rest.call("PUT", path, json={"port": {"fixed_ips": more}})["port"]["fixed_ips"]
         }
 
-        def shown() -> bool:
+        def is_shown() -> bool:
             networks = self.resources.show("server", self._server)["addresses"].values()
-            return wanted <= {address["addr"] for addresses in networks for address in addresses}
+            return expected <= {address["addr"] for addresses in networks for address in addresses}
 
-        return bool(self.resources.until(shown, _EVENT_SECONDS))
+        return bool(self.resources.until(is_shown, _EVENT_SECONDS))
 
     def _waits_for_plugging(self) -> Iterator[float]:
-        """Yield the seconds of each wait, from the timelines of the server's workflows."""
+        """Yield the seconds of each wait for network-vif-plugged, from the timelines of the server's workflows."""
         for cell in self._cells:
             for row in journal_history.list_latest(cell, journal.get_tables(cell_schema.metadata), self._server, 5):
                 log = state_machine.decode(row.log)

@@ -19,7 +19,7 @@ AUTHTOKEN: Final = "keystone_authtoken"
 
 
 def check(report: Report, conf: Any, users: ServiceUsers, used: Collection[str]) -> set[str]:
-    """Check the credentials for the used services. Returns the groups whose user can log in."""
+    """Check the service users of the used services. Return the option groups whose user can log in."""
     clients = [group for group in SERVICES if group in used]
     groups = [group for group in (*CREDENTIALS, *clients) if has_credentials(conf, group)]
     callers = {users.credentials_of(group) for group in clients}
@@ -38,7 +38,7 @@ def check(report: Report, conf: Any, users: ServiceUsers, used: Collection[str])
 def check_one(
     report: Report, conf: Any, users: ServiceUsers, group: str, roles: Collection[str], suffix: str = ""
 ) -> bool:
-    """Check the user of one group, who needs these roles. Returns whether the user can log in."""
+    """Check that an option group's user can log in and has the given roles. Return whether the login works."""
     if not report.check(f"login [{group}]{suffix}", f"[{group}] auth_type", partial(_login, conf, users, group)):
         return False
     report.check(f"roles [{group}]{suffix}", f"[{group}] username", partial(_roles, users, group, roles))
@@ -73,19 +73,19 @@ def _roles(users: ServiceUsers, group: str, needed: Collection[str]) -> str:
     user, project, _ = users.tokens(group).get_role_assignment()
     if project is None:
         raise Problem("The token is not scoped to a project.", f"[{group}] project_name")
-    if lack := service_roles.lack(users.tokens(group), needed):
-        raise Problem(lack.details, f"[{group}] username, or: {lack.commands}")
+    if missing := service_roles.lack(users.tokens(group), needed):
+        raise Problem(missing.details, f"[{group}] username, or: {missing.commands}")
     return f"{user} has {' and '.join(needed)} in the project {project}"
 
 
 def _clock(identity: RestClient) -> str:
-    """Tokens are renewed by their time of expiry, which is that of the identity service."""
+    """Check the clock skew to Keystone. It matters because tokens are renewed by Keystone's expiry times."""
     before = clock.utcnow().replace(microsecond=0)
-    stated = identity.request("GET", "/").headers.get("date")
-    if stated is None:
+    date_header = identity.request("GET", "/").headers.get("date")
+    if date_header is None:
         return "not known: its responses have no Date"
-    there = parsedate_to_datetime(stated).replace(tzinfo=None)
-    skew = max(before - there, there - clock.utcnow())
+    keystone_time = parsedate_to_datetime(date_header).replace(tzinfo=None)
+    skew = max(before - keystone_time, keystone_time - clock.utcnow())
     if skew > clock_skew.TOLERATED:
         raise Caution(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")
     return "agrees with this host"

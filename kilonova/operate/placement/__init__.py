@@ -1,0 +1,1 @@
+"""Maintenance of the Placement database: import from OpenStack Placement, status and integrity checks."""

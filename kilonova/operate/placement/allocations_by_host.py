@@ -48,18 +48,18 @@ class ConsumerAllocations:
     amounts: tuple[Amount, ...]
 
     def by_class(self) -> dict[str, int]:
-        """Return the amounts by class, summed over all providers."""
+        """Return the consumer's allocated amounts by resource class, summed over all providers."""
         sums: dict[str, int] = {}
         for amount in self.amounts:
             sums[amount.resource_class] = sums.get(amount.resource_class, 0) + amount.used
         return sums
 
     def by_provider(self) -> dict[str, dict[str, int]]:
-        """Return the amounts by provider uuid and class, as in the API."""
-        found: dict[str, dict[str, int]] = {}
+        """Return the consumer's allocated amounts by provider UUID and resource class, as in the API."""
+        amounts: dict[str, dict[str, int]] = {}
         for amount in self.amounts:
-            found.setdefault(amount.provider, {})[amount.resource_class] = amount.used
-        return found
+            amounts.setdefault(amount.provider, {})[amount.resource_class] = amount.used
+        return amounts
 
 
 _root = resource_providers.alias("root")
@@ -94,7 +94,7 @@ _ZERO: Final = timedelta()
 
 
 def pages(database: Database) -> Iterator[list[ConsumerAllocations]]:
-    """Read all consumers with allocations, in pages."""
+    """Yield all consumers that have allocations, in pages."""
     after, now = 0, _now(database)
     while True:
         with database.read() as connection:
@@ -103,14 +103,14 @@ def pages(database: Database) -> Iterator[list[ConsumerAllocations]]:
             if not rows:
                 return
             after = rows[-1].id
-            amounts_of: dict[int, list[Amount]] = {}
+            by_consumer: dict[int, list[Amount]] = {}
             for row in connection.execute(_AMOUNTS, {"ids": [row.id for row in rows]}):
                 amount = Amount(row.uuid, row.root or "", row.id in sharing, row.resource_class, row.used)
-                amounts_of.setdefault(row.consumer_id, []).append(amount)
+                by_consumer.setdefault(row.consumer_id, []).append(amount)
         yield [
-            _consumer_allocations(row, amounts_of[row.id], max(now - row.updated_at, _ZERO))
+            _consumer_allocations(row, by_consumer[row.id], max(now - row.updated_at, _ZERO))
             for row in rows
-            if row.id in amounts_of
+            if row.id in by_consumer
         ]
 
 

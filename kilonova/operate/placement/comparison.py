@@ -1,4 +1,4 @@
-"""Verifies an import: compares row counts and sums by resource class between the source and this database."""
+"""Verifies a Placement import by comparing row counts and sums between the source and the local database."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kilonova.sql.connection import Connection
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """A count or sum in both databases."""
+    """One count or sum, with its value in the source database (`source`) and the local database (`here`)."""
 
     what: str
     source: int
@@ -115,15 +115,18 @@ _USED = (
 def compare(
     source: Source, connection: Connection, providers: Collection[int], consumers: Collection[int]
 ) -> list[Comparison]:
-    """Compare all counts and sums. providers, consumers: ids of local ones to exclude, as the source lacks them."""
+    """Compare all row counts and sums between the source and the local database.
+
+    providers, consumers: ids of local rows to exclude, because the source does not have them.
+    """
     excluded: dict[str, Any] = {"providers": list(providers), "consumers": list(consumers)}
     rows = [
         Comparison(
-            what,
+            label,
             _one(source.all(statement)),
-            _one(connection.execute(_LOCAL_COUNTS[what], _parameters(what, excluded)).all()),
+            _one(connection.execute(_LOCAL_COUNTS[label], _parameters(label, excluded)).all()),
         )
-        for what, statement in _SOURCE_COUNTS.items()
+        for label, statement in _SOURCE_COUNTS.items()
     ]
     totals = {"providers": excluded["providers"]}
     rows += _by_class("total", source.all(_SOURCE_TOTALS), connection.execute(_TOTALS, totals).all())
@@ -132,7 +135,7 @@ def compare(
 
 
 def left_out(source: Source) -> list[str]:
-    """Return a sentence for each kind of rows that are not imported, or not unchanged."""
+    """Describe the source rows that the import skips or alters, one sentence per kind."""
     broken = _one(source.all(_ALL_ALLOCATIONS)) - _one(source.all(_IMPORTABLE_ALLOCATIONS))
     idle, unrecorded = _one(source.all(_IDLE)), _one(source.all(_UNRECORDED))
     sentences = (
@@ -148,8 +151,8 @@ def allocations(source: Source) -> int:
     return _one(source.all(_SOURCE_COUNTS["allocations"]))
 
 
-def _parameters(what: str, excluded: dict[str, Any]) -> dict[str, Any]:
-    name = "consumers" if what in ("consumers", "allocations") else "providers"
+def _parameters(label: str, excluded: dict[str, Any]) -> dict[str, Any]:
+    name = "consumers" if label in ("consumers", "allocations") else "providers"
     return {name: excluded[name]}
 
 
@@ -157,7 +160,10 @@ def _one(rows: Any) -> int:
     return int(rows[0][0] or 0)
 
 
-def _by_class(word: str, there: Any, here: Any) -> list[Comparison]:
-    left = {name: int(amount) for name, amount in there}
-    right = {name: int(amount) for name, amount in here}
-    return [Comparison(f"{name} {word}", left.get(name, 0), right.get(name, 0)) for name in sorted(left.keys() | right)]
+def _by_class(label: str, source_rows: Any, local_rows: Any) -> list[Comparison]:
+    source_sums = {name: int(amount) for name, amount in source_rows}
+    local_sums = {name: int(amount) for name, amount in local_rows}
+    return [
+        Comparison(f"{name} {label}", source_sums.get(name, 0), local_sums.get(name, 0))
+        for name in sorted(source_sums.keys() | local_sums)
+    ]

@@ -1,4 +1,4 @@
-"""Records what was imported, so that the next import can delete what the source no longer has.
+"""Records the objects of the last Placement import, so that the next can delete those gone from the source.
 
 The table is created by the first import. It has no alembic revision, because the service does not use it.
 """
@@ -33,7 +33,7 @@ _DROP = sa.delete(_import_marks).where(
 
 @dataclass(frozen=True)
 class ImportRecord:
-    """The result of the last import.
+    """The objects that the last Placement import created, and the position of the change log after it.
 
     names: the imported names by kind (`class`, `trait`; `provider` has uuids). transactions: the number of transactions
     in the change log afterwards; a higher number shows later changes by others.
@@ -44,18 +44,18 @@ class ImportRecord:
 
 
 def prepare(database: Database) -> None:
-    """Create the table if it is missing."""
+    """Create the table `import_marks` if it does not exist."""
     migrate.create_missing(database, _metadata)
 
 
 def exists(database: Database) -> bool:
-    """Return whether the table is there."""
+    """Return whether the table `import_marks` exists."""
     with database.connect_for_inspection() as connection:
         return sa.inspect(connection).has_table(_import_marks.name)
 
 
 def load(connection: Connection) -> ImportRecord:
-    """Read the record."""
+    """Load the record of the last import."""
     names: dict[str, set[str]] = {}
     for kind, name in connection.execute(_ALL):
         names.setdefault(kind, set()).add(name)
@@ -64,7 +64,7 @@ def load(connection: Connection) -> ImportRecord:
 
 
 def save(connection: Connection, old: ImportRecord, names: dict[str, Iterable[str]], transactions: int) -> None:
-    """Update the record; only differences are written."""
+    """Store the record of this import, writing only the differences from the `old` record."""
     before = {(kind, name) for kind, known in old.names.items() for name in known}
     if old.transactions is not None:
         before.add((_TRANSACTIONS, str(old.transactions)))

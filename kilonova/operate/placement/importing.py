@@ -1,9 +1,9 @@
-"""Implements `kilonova placement import`: makes this database equal to one of OpenStack's Placement.
+"""Implements `kilonova placement import`, which copies an OpenStack Placement database into Kilonova's.
 
 The source is read in one snapshot, and everything is written in one transaction. If an import is interrupted, or if its
-result differs from the source, this database stays as it was. A repeated import writes only differences. It deletes
-what the source no longer has if a previous import created it (see `import_record`). Objects that were created or
-changed here by others are only touched on request.
+result differs from the source, the local database is left unchanged. A repeated import writes only differences. It
+deletes objects that a previous import created and that the source no longer has (see `import_record`). Objects that
+others created or changed locally are only touched with --overwrite or --merge.
 """
 
 from __future__ import annotations
@@ -42,6 +42,8 @@ Progress = Callable[[str, int, int], None]
 
 
 class MadeHere(Conflict):
+    """The local database has resource providers that did not come from the source."""
+
     code = "providers_made_here"
     message = (
         "This database has {count} providers that did not come from the source ({names}):"
@@ -50,6 +52,8 @@ class MadeHere(Conflict):
 
 
 class ChangedHere(Conflict):
+    """The local database has changed since the last import."""
+
     code = "changed_since_import"
     message = (
         "This database has changed since the last import ({count} transactions), so it may be in service:"
@@ -59,10 +63,10 @@ class ChangedHere(Conflict):
 
 @dataclass(frozen=True, slots=True)
 class ImportOptions:
-    """Options of an import.
+    """Options of a Placement import.
 
-    merge: keep providers that were created here. overwrite: keep nothing. dry_run: roll back at the end. incomplete:
-    the owner of consumers without a record.
+    merge: keep providers that were created locally. overwrite: discard all local changes. dry_run: roll back at the
+    end. incomplete: the project and user for consumers that have no record.
     """
 
     merge: bool = False
@@ -73,7 +77,11 @@ class ImportOptions:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """done: number of rows by (table, action). notes: sentences about rows that are not imported unchanged."""
+    """The result of a Placement import.
+
+    compared: counts and sums in both databases. done: number of rows by (table, action). notes: sentences about rows
+    that were skipped or altered. written: whether the import was committed.
+    """
 
     compared: list[Comparison]
     done: Mapping[tuple[str, str], int]
@@ -94,10 +102,11 @@ class _RolledBack(Exception):
 
 
 def run(database: Database, address: str, options: ImportOptions, progress: Progress) -> Outcome:
-    """Import from the database at `address`. Nothing has changed if the outcome is not `written`.
+    """Import the OpenStack Placement database at `address`. Nothing changes unless the result is `written`.
 
-    Raises MadeHere, ChangedHere, SourceUnusable and NameTakenHere; AddressUnusable, DatabaseUnreachable and
-    DatabaseRejected; and the errors of `migrate.require` if the local tables are not up to date.
+    Raises LocalProvidersExist, LocalChangesExist, SourceUnusable or ProviderNameConflict if the data cannot be
+    imported; AddressUnusable, DatabaseUnreachable or DatabaseRejected on database errors; and the errors of
+    `migrate.require` if the local schema is not up to date.
     """
     with connectivity.translate_errors(database):
         migrate.require(database, REVISIONS)
@@ -124,18 +133,18 @@ def _import(
     target = ImportTarget(transaction)
     total = change_log.read_total(transaction.connection)
     source_providers = source.read_providers(origin)
-    kept = _providers_to_keep(target, source_providers, record, total, options)
+    local_only = _providers_to_keep(target, source_providers, record, total, options)
     mirror_names(target, origin)
-    kept_ids = [row.id for uuid, row in mirror_providers.local_providers(target).items() if uuid in kept]
-    kept_consumers = mirror_consumers.find_local_only(target, origin, kept_ids)
-    ids = mirror_providers.mirror(target, source_providers, kept)
+    local_only_ids = [row.id for uuid, row in mirror_providers.local_providers(target).items() if uuid in local_only]
+    local_consumers = mirror_consumers.find_local_only(target, origin, local_only_ids)
+    ids = mirror_providers.mirror(target, source_providers, local_only)
     _import_provider_details(target, origin, ids, progress)
     _import_consumers(target, origin, ids, options, progress)
-    mirror_consumers.remove_missing(target, origin, kept_consumers)
+    mirror_consumers.remove_missing(target, origin, local_consumers)
     remove_names(target, origin, record.names)
     integrity_check.recompute_used(transaction)
     outcome = Outcome(
-        comparison.compare(origin, transaction.connection, kept_ids, kept_consumers),
+        comparison.compare(origin, transaction.connection, local_only_ids, local_consumers),
         Counter({key: count for key, count in target.done.items() if count}),
         comparison.left_out(origin),
         not options.dry_run,
@@ -143,7 +152,7 @@ def _import(
     if options.dry_run or not outcome.equal:
         raise _RolledBack(Outcome(outcome.compared, outcome.done, outcome.notes, written=False))
     names: dict[str, Any] = {
-        "provider": [one.uuid for one in source_providers],
+        "provider": [provider.uuid for provider in source_providers],
         **{kind: [name for name, _ in source.read_names(origin, kind)] for kind in ("class", "trait")},
     }
     import_record.save(transaction.connection, record, names, total + bool(transaction.touched))
@@ -153,15 +162,18 @@ def _import(
 def _providers_to_keep(
     target: ImportTarget, source_providers: list[Provider], record: ImportRecord, total: int, options: ImportOptions
 ) -> set[str]:
-    """Return the uuids of local providers to keep although the source lacks them. Raises MadeHere and ChangedHere."""
+    """Return the UUIDs of the local providers to keep although the source lacks them.
+
+    Raises LocalProvidersExist or LocalChangesExist if there is local data and neither --merge nor --overwrite is given.
+    """
     if options.overwrite:
         return set()
-    known = {one.uuid for one in source_providers} | record.names.get("provider", set())
-    made_here = {uuid: row.name for uuid, row in mirror_providers.local_providers(target).items() if uuid not in known}
+    known = {provider.uuid for provider in source_providers} | record.names.get("provider", set())
+    local_only = {uuid: row.name for uuid, row in mirror_providers.local_providers(target).items() if uuid not in known}
     if options.merge:
-        return set(made_here)
-    if made_here:
-        names = sorted(made_here.values())
+        return set(local_only)
+    if local_only:
+        names = sorted(local_only.values())
         listed = ", ".join(names[:_MAX_NAMES]) + (", …" if len(names) > _MAX_NAMES else "")
         raise MadeHere(count=len(names), names=listed)
     if record.transactions is not None and record.transactions != total:
@@ -179,8 +191,8 @@ def _import_provider_details(target: ImportTarget, origin: Source, ids: Mapping[
 def _import_consumers(
     target: ImportTarget, origin: Source, ids: Mapping[int, int], options: ImportOptions, progress: Progress
 ) -> None:
-    nobody = (options.incomplete.project_id, options.incomplete.user_id)
+    default_owner = (options.incomplete.project_id, options.incomplete.user_id)
     total, done = comparison.allocations(origin), 0
-    for page in source.consumer_pages(origin, nobody):
+    for page in source.consumer_pages(origin, default_owner):
         done += mirror_consumers.mirror(target, origin, ids, page)
         progress("allocations", done, total)

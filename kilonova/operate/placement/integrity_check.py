@@ -25,9 +25,10 @@ from kilonova.sql.engine import Database
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem. warning: it can be legitimate and is only reported.
+    """An inconsistency in the Placement database.
 
-    check: the kind of the problem. key: the id of the provider or consumer to repair, 0 if it cannot be repaired here.
+    check: the kind of problem. warning: it may be legitimate, and is only reported. key: id of the provider or consumer
+    to repair; 0 if it cannot be repaired automatically.
     """
 
     check: str
@@ -95,7 +96,7 @@ _DELETE_CONSUMER = sa.delete(consumers).where(consumers.c.id == sa.bindparam("i"
 
 
 def audit(database: Database) -> Iterator[Finding]:
-    """Run all checks."""
+    """Run all integrity checks on the Placement database and yield their findings."""
     with database.read() as connection:
         providers = {row.id: row for row in connection.execute(_PROVIDERS)}
         classes = {row.id: row.name for row in connection.execute(_CLASSES)}
@@ -128,7 +129,7 @@ def audit(database: Database) -> Iterator[Finding]:
 
 
 def repair(writer: Writer, finding: Finding) -> bool:
-    """Repair a finding, and all others of the same provider. False if it cannot be repaired here."""
+    """Repair a finding and all others of the same provider. Return False if it cannot be repaired automatically."""
     if not finding.key:
         return False
     others = {IDLE: _delete_idle_consumer, TREE: _repair_root, PROJECT: _recompute_project_usages}
@@ -138,7 +139,10 @@ def repair(writer: Writer, finding: Finding) -> bool:
 
 
 def recompute_used(transaction: Transaction) -> None:
-    """Set every `used`, and the usages of projects, to the sums of the allocations. Must be the last change."""
+    """Recompute the usage of all inventories and projects from the allocations.
+
+    Must be the last change in the transaction.
+    """
     project_usages.recompute(transaction.connection)
     rows = [
         {"p": row.provider_id, "c": row.class_id, "n": int(row.total)}
@@ -159,38 +163,38 @@ def _capacity(row: Any) -> int:
 
 
 def _trees(providers: dict[int, Any]) -> Iterator[Finding]:
-    tops = roots({row.id: row.parent_id for row in providers.values()})
+    root_ids = roots({row.id: row.parent_id for row in providers.values()})
     for row in providers.values():
         subject = f"{row.name} ({row.uuid})"
-        if row.id not in tops:
+        if row.id not in root_ids:
             yield Finding(TREE, subject, "it is its own ancestor: give it another parent through the API")
-        elif row.root_id != tops[row.id]:
-            known = providers.get(row.root_id)
-            text = f"its root is {known.name if known else 'none'}, its topmost ancestor {providers[tops[row.id]].name}"
+        elif row.root_id != root_ids[row.id]:
+            stored_root = providers.get(row.root_id)
+            text = f"its root is {stored_root.name if stored_root else 'none'}, its topmost ancestor {providers[root_ids[row.id]].name}"
             yield Finding(TREE, subject, text, key=row.id)
 
 
 def _repair_provider(transaction: Transaction, provider_id: int) -> None:
     """Repair a provider's `used` values, capacities and missing inventories, under the lock that claims take."""
-    connection, of = transaction.connection, {"p": provider_id}
-    if connection.execute(_LOCK, of).first() is None:
+    connection, parameters = transaction.connection, {"p": provider_id}
+    if connection.execute(_LOCK, parameters).first() is None:
         return
-    for row in connection.execute(_INVENTORIES_OF, of).all():
+    for row in connection.execute(_INVENTORIES_OF, parameters).all():
         if row.capacity != _capacity(row):
-            connection.execute(_SET_CAPACITY, {**of, "c": row.class_id, "n": _capacity(row)})
+            connection.execute(_SET_CAPACITY, {**parameters, "c": row.class_id, "n": _capacity(row)})
             transaction.touch(provider_id)
-    missing = connection.execute(_MISSING_OF, of).all()
+    missing = connection.execute(_MISSING_OF, parameters).all()
     if missing:
         connection.execute(_INSERT_INVENTORY, [_inventory_without_capacity(row) for row in missing])
-        execute_and_count(_INCREMENT_GENERATION, connection, of)
+        execute_and_count(_INCREMENT_GENERATION, connection, parameters)
         transaction.touch(provider_id)
-    for row in connection.execute(_DRIFTED_OF, of).all():
-        connection.execute(_SET_USED, {**of, "c": row.class_id, "n": int(row.total)})
+    for row in connection.execute(_DRIFTED_OF, parameters).all():
+        connection.execute(_SET_USED, {**parameters, "c": row.class_id, "n": int(row.total)})
         transaction.touch(provider_id)
 
 
 def _inventory_without_capacity(row: Any) -> dict[str, Any]:
-    """Return an inventory without free capacity. It must exist for allocations to be deleted."""
+    """Build a fully reserved inventory row for allocations that have none, so that they can be deleted."""
     now, total = clock.utcnow(), min(int(row.total), MAX_INT)
     return {
         "provider_id": row.provider_id,
@@ -210,25 +214,25 @@ def _inventory_without_capacity(row: Any) -> dict[str, Any]:
 
 def _delete_idle_consumer(transaction: Transaction, consumer_id: int) -> None:
     """Delete a consumer if it still has no allocations."""
-    of = {"i": consumer_id}
-    if transaction.connection.execute(_LOCK_CONSUMER, of).first() is None:
+    parameters = {"i": consumer_id}
+    if transaction.connection.execute(_LOCK_CONSUMER, parameters).first() is None:
         return
-    if transaction.connection.execute(_ANY_ALLOCATION, of).first() is None:
-        transaction.connection.execute(_DELETE_CONSUMER, of)
+    if transaction.connection.execute(_ANY_ALLOCATION, parameters).first() is None:
+        transaction.connection.execute(_DELETE_CONSUMER, parameters)
 
 
 def _repair_root(transaction: Transaction, provider_id: int) -> None:
     """Set a provider's root to its topmost ancestor, under a lock on the tree's shape."""
     connection = transaction.connection
-    top = _top(connection, provider_id)
-    if top is None:
+    root_id = _top(connection, provider_id)
+    if root_id is None:
         return
-    for one in sorted({top, provider_id}):
-        connection.execute(_LOCK, {"p": one})
-    if _top(connection, provider_id) == top:
-        connection.execute(_SET_ROOT, {"p": provider_id, "r": top})
+    for lock_id in sorted({root_id, provider_id}):
+        connection.execute(_LOCK, {"p": lock_id})
+    if _top(connection, provider_id) == root_id:
+        connection.execute(_SET_ROOT, {"p": provider_id, "r": root_id})
         transaction.touch(provider_id)
-        transaction.touch(top)
+        transaction.touch(root_id)
 
 
 def _top(connection: Connection, provider_id: int) -> int | None:

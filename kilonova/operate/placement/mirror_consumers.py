@@ -1,4 +1,4 @@
-"""Makes consumers and their allocations equal to the source's, in pages of consumers."""
+"""Imports consumers and their allocations from the source Placement database, page by page."""
 
 from __future__ import annotations
 
@@ -44,42 +44,42 @@ Key = tuple[int, int, int]
 
 
 def mirror(target: ImportTarget, source: Source, ids: Mapping[int, int], page: Sequence[Consumer]) -> int:
-    """Import a page of consumers with their allocations. Returns the number of allocations.
+    """Import a page of consumers with their allocations, and return the number of allocations.
 
-    ids: local provider ids by the source's.
+    ids: maps the source's provider ids to local ids.
     """
-    here = _mirror_consumers(target, page)
-    wanted = _source_allocations(target, source, ids, here)
+    local = _mirror_consumers(target, page)
+    desired = _source_allocations(target, source, ids, local)
     current = {
         (row.consumer_id, row.provider_id, row.class_id): row
-        for row in target.connection.execute(_ALLOCATIONS, {"ids": [row.id for row in here.values()]})
+        for row in target.connection.execute(_ALLOCATIONS, {"ids": [row.id for row in local.values()]})
     }
-    removed = [key for key in current if key not in wanted]
-    created = [key for key in wanted if key not in current]
+    removed = [key for key in current if key not in desired]
+    created = [key for key in desired if key not in current]
     changed = [
         key
-        for key in wanted
-        if key in current and wanted[key] != (current[key].used, current[key].created_at, current[key].updated_at)
+        for key in desired
+        if key in current and desired[key] != (current[key].used, current[key].created_at, current[key].updated_at)
     ]
     target.write(_DELETE_ALLOCATION, [{"i": current[key].id} for key in removed], "allocations", "removed")
     fields = ("consumer_id", "provider_id", "class_id", "used", "created_at", "updated_at")
     target.write(
         _INSERT_ALLOCATION,
-        [dict(zip(fields, (*key, *wanted[key]), strict=True)) for key in created],
+        [dict(zip(fields, (*key, *desired[key]), strict=True)) for key in created],
         "allocations",
         "made",
     )
-    rows = [{"i": current[key].id, **dict(zip(("n", "made", "at"), wanted[key], strict=True))} for key in changed]
+    rows = [{"i": current[key].id, **dict(zip(("n", "made", "at"), desired[key], strict=True))} for key in changed]
     target.write(_UPDATE_ALLOCATION, rows, "allocations", "changed")
     target.touch({key[1] for key in removed + created + changed}, ChangeKind.USAGE)
-    return len(wanted)
+    return len(desired)
 
 
-def remove_missing(target: ImportTarget, source: Source, kept: Collection[int]) -> None:
-    """Delete the consumers that have no allocations at the source. kept: ids of consumers to keep anyway."""
+def remove_missing(target: ImportTarget, source: Source, keep: Collection[int]) -> None:
+    """Delete the local consumers that have no allocations in the source, except those whose id is in `keep`."""
     for page in _pages(target):
         allocating = foreign.with_allocations(source, [row.uuid for row in page])
-        removed = [row.id for row in page if row.uuid not in allocating and row.id not in kept]
+        removed = [row.id for row in page if row.uuid not in allocating and row.id not in keep]
         if not removed:
             continue
         rows = target.connection.execute(_ALLOCATIONS, {"ids": removed}).all()
@@ -93,12 +93,16 @@ def find_local_only(target: ImportTarget, source: Source, providers: Collection[
     """Return the ids of consumers that have allocations from these local providers, but none at the source."""
     if not providers:
         return set()
-    on = set(target.connection.execute(_CONSUMERS_OF, {"ids": list(providers)}).scalars())
-    found: set[int] = set()
+    allocated = set(target.connection.execute(_CONSUMERS_OF, {"ids": list(providers)}).scalars())
+    local_only: set[int] = set()
     for page in _pages(target):
-        ours = {row.uuid: row.id for row in page if row.id in on}
-        found |= {ours[uuid] for uuid in ours.keys() - foreign.with_allocations(source, list(ours))} if ours else set()
-    return found
+        candidates = {row.uuid: row.id for row in page if row.id in allocated}
+        local_only |= (
+            {candidates[uuid] for uuid in candidates.keys() - foreign.with_allocations(source, list(candidates))}
+            if candidates
+            else set()
+        )
+    return local_only
 
 
 def _pages(target: ImportTarget) -> Iterator[Sequence[Any]]:
@@ -109,31 +113,31 @@ def _pages(target: ImportTarget) -> Iterator[Sequence[Any]]:
 
 
 def _mirror_consumers(target: ImportTarget, page: Sequence[Consumer]) -> dict[str, Any]:
-    """Create or update the rows of consumers. Returns them by uuid."""
-    uuids = {"ids": [one.uuid for one in page]}
-    here = {row.uuid: row for row in target.connection.execute(_LOCAL_CONSUMERS, uuids)}
+    """Create or update the local rows of consumers, and return the rows by UUID."""
+    uuids = {"ids": [consumer.uuid for consumer in page]}
+    local = {row.uuid: row for row in target.connection.execute(_LOCAL_CONSUMERS, uuids)}
     added, rows = [], []
-    for one in page:
-        kind = None if one.type_name is None else target.ids["type"][one.type_name]
-        now = (one.project_id, one.user_id, one.generation, kind, *one.timestamps)
-        row = here.get(one.uuid)
+    for consumer in page:
+        kind = None if consumer.type_name is None else target.ids["type"][consumer.type_name]
+        values = (consumer.project_id, consumer.user_id, consumer.generation, kind, *consumer.timestamps)
+        row = local.get(consumer.uuid)
         if row is None:
-            added.append({"uuid": one.uuid, **dict(zip(_VALUES, now, strict=True))})
-        elif now != tuple(getattr(row, name) for name in _VALUES):
-            rows.append({"i": row.id, **{f"v_{name}": value for name, value in zip(_VALUES, now, strict=True)}})
+            added.append({"uuid": consumer.uuid, **dict(zip(_VALUES, values, strict=True))})
+        elif values != tuple(getattr(row, name) for name in _VALUES):
+            rows.append({"i": row.id, **{f"v_{name}": value for name, value in zip(_VALUES, values, strict=True)}})
     target.write(_INSERT, added, "consumers", "made")
     target.write(_UPDATE, rows, "consumers", "changed")
-    return {row.uuid: row for row in target.connection.execute(_LOCAL_CONSUMERS, uuids)} if added else here
+    return {row.uuid: row for row in target.connection.execute(_LOCAL_CONSUMERS, uuids)} if added else local
 
 
 def _source_allocations(
-    target: ImportTarget, source: Source, ids: Mapping[int, int], here: Mapping[str, Any]
+    target: ImportTarget, source: Source, ids: Mapping[int, int], local: Mapping[str, Any]
 ) -> dict[Key, tuple[Any, ...]]:
-    """(amount, created_at, updated_at) by key. If the source has a key twice, the amounts are added."""
-    wanted: dict[Key, tuple[Any, ...]] = {}
-    for consumer, provider_id, name, used, timestamps in foreign.read_allocations(source, list(here)):
+    """Read the source's allocations as (amount, created_at, updated_at) by local key; duplicates are summed."""
+    desired: dict[Key, tuple[Any, ...]] = {}
+    for consumer, provider_id, name, used, timestamps in foreign.read_allocations(source, list(local)):
         if provider_id in ids:
-            key = (here[consumer].id, ids[provider_id], target.ids["class"][name])
-            before = wanted.get(key, (0,))[0]
-            wanted[key] = (before + used, *timestamps)
-    return wanted
+            key = (local[consumer].id, ids[provider_id], target.ids["class"][name])
+            before = desired.get(key, (0,))[0]
+            desired[key] = (before + used, *timestamps)
+    return desired

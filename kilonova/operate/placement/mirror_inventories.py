@@ -1,4 +1,4 @@
-"""Makes the inventories, traits and aggregates of providers equal to the source's.
+"""Imports the inventories, traits and aggregates of providers from the source Placement database.
 
 `used` is set at the end of the import. `capacity` is computed here, as the source does not store it.
 """
@@ -46,43 +46,53 @@ Ids = Mapping[int, int]
 
 
 def mirror(target: ImportTarget, source: Source, ids: Ids, batch: Sequence[int]) -> None:
-    """Import the inventories, traits and aggregates of a batch of providers. ids: local ids by the source's."""
-    local_ids = [ids[one] for one in batch]
+    """Import the inventories, traits and aggregates of a batch of providers.
+
+    ids: maps the source's provider ids to local ids.
+    """
+    local_ids = [ids[source_id] for source_id in batch]
     _mirror_inventories(target, source, ids, batch, local_ids)
-    wanted = {(ids[one], target.ids["trait"][name]) for one, name in foreign.read_traits(source, batch)}
+    desired = {(ids[source_id], target.ids["trait"][name]) for source_id, name in foreign.read_traits(source, batch)}
     current = {(row[0], row[1]) for row in target.connection.execute(_TRAITS, {"ids": local_ids})}
-    _mirror_pairs(target, current, wanted, (_ADD_TRAIT, _DROP_TRAIT), "provider traits", "trait_id")
-    joined = {(ids[one], uuid) for one, uuid in foreign.read_aggregates(source, batch)}
-    member = {(row[0], row[1]) for row in target.connection.execute(_AGGREGATES, {"ids": local_ids})}
-    _mirror_pairs(target, member, joined, (_ADD_AGGREGATE, _DROP_AGGREGATE), "provider aggregates", "aggregate")
+    _mirror_pairs(target, current, desired, (_ADD_TRAIT, _DROP_TRAIT), "provider traits", "trait_id")
+    desired_aggregates = {(ids[source_id], uuid) for source_id, uuid in foreign.read_aggregates(source, batch)}
+    current_aggregates = {(row[0], row[1]) for row in target.connection.execute(_AGGREGATES, {"ids": local_ids})}
+    _mirror_pairs(
+        target,
+        current_aggregates,
+        desired_aggregates,
+        (_ADD_AGGREGATE, _DROP_AGGREGATE),
+        "provider aggregates",
+        "aggregate",
+    )
 
 
 def _mirror_inventories(
     target: ImportTarget, source: Source, ids: Ids, batch: Sequence[int], local_ids: Sequence[int]
 ) -> None:
     classes = target.ids["class"]
-    wanted = {
-        (ids[one], classes[name]): _values(row, timestamps)
-        for one, name, row, timestamps in foreign.read_inventories(source, batch)
+    desired = {
+        (ids[source_id], classes[name]): _values(row, timestamps)
+        for source_id, name, row, timestamps in foreign.read_inventories(source, batch)
     }
     current = {
         (row.provider_id, row.class_id): tuple(getattr(row, name) for name in _VALUES)
         for row in target.connection.execute(_LOCAL_INVENTORIES, {"ids": local_ids})
     }
-    created = [key for key in wanted if key not in current]
-    changed = [key for key in wanted if key in current and wanted[key] != current[key]]
-    removed = [key for key in current if key not in wanted]
+    created = [key for key in desired if key not in current]
+    changed = [key for key in desired if key in current and desired[key] != current[key]]
+    removed = [key for key in current if key not in desired]
     target.write(
         _INSERT,
         [
-            {"provider_id": p, "class_id": c, "used": 0, **dict(zip(_VALUES, wanted[p, c], strict=True))}
+            {"provider_id": p, "class_id": c, "used": 0, **dict(zip(_VALUES, desired[p, c], strict=True))}
             for p, c in created
         ],
         "inventories",
         "made",
     )
     rows = [
-        {"p": p, "c": c, **{f"v_{name}": value for name, value in zip(_VALUES, wanted[p, c], strict=True)}}
+        {"p": p, "c": c, **{f"v_{name}": value for name, value in zip(_VALUES, desired[p, c], strict=True)}}
         for p, c in changed
     ]
     target.write(_UPDATE, rows, "inventories", "changed")
@@ -91,21 +101,23 @@ def _mirror_inventories(
 
 
 def _values(row: Any, timestamps: foreign.Timestamps) -> tuple[Any, ...]:
-    found = Inventory(row.total, row.reserved, row.min_unit, row.max_unit, row.step_size, float(row.allocation_ratio))
-    return tuple(getattr(found, name) for name in _VALUES[:-2]) + tuple(timestamps)
+    inventory = Inventory(
+        row.total, row.reserved, row.min_unit, row.max_unit, row.step_size, float(row.allocation_ratio)
+    )
+    return tuple(getattr(inventory, name) for name in _VALUES[:-2]) + tuple(timestamps)
 
 
 def _mirror_pairs(
     target: ImportTarget,
     current: set[tuple[int, Any]],
-    wanted: set[tuple[int, Any]],
+    desired: set[tuple[int, Any]],
     statements: tuple[sa.Insert, sa.Delete],
     table: str,
     column: str,
 ) -> None:
-    """Write the difference between the current and the wanted pairs of (provider id, trait or aggregate)."""
+    """Insert and delete (provider id, trait or aggregate) rows to turn the `current` set into the `desired` set."""
     add, drop = statements
-    new, removed = sorted(wanted - current), sorted(current - wanted)
+    new, removed = sorted(desired - current), sorted(current - desired)
     target.write(add, [{"provider_id": p, column: x} for p, x in new], table, "made")
     target.write(drop, [{"p": p, "x": x} for p, x in removed], table, "removed")
     target.touch(p for p, _ in new + removed)

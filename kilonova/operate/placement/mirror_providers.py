@@ -1,4 +1,4 @@
-"""Makes resource providers and their trees equal to the source's."""
+"""Imports resource providers and their trees from the source Placement database."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ from kilonova.placement.store.schema import (
 
 
 class NameTakenHere(Conflict):
+    """A provider that exists only locally has the same name as a provider of the source."""
+
     code = "provider_name_taken"
     message = "This database and the source have different providers named {name}: rename or delete one of them."
 
@@ -48,33 +50,39 @@ _BATCH = 500
 
 
 def local_providers(target: ImportTarget) -> dict[str, Any]:
-    """Return the providers of this database by uuid."""
+    """Return the rows of all local resource providers by UUID."""
     return {row.uuid: row for row in target.connection.execute(_LOCAL_PROVIDERS)}
 
 
-def mirror(target: ImportTarget, source_providers: Sequence[Provider], kept: Iterable[str]) -> dict[int, int]:
-    """Create, update and delete providers. Returns the local ids by the source's.
+def mirror(target: ImportTarget, source_providers: Sequence[Provider], keep: Iterable[str]) -> dict[int, int]:
+    """Create, update and delete local providers to match the source. Return a map of source ids to local ids.
 
-    Providers that the source lacks are deleted with all their data, except those whose uuid is in `kept`. Raises
-    NameTakenHere and SourceUnusable.
+    Providers that the source lacks are deleted with all their data, unless their UUID is in `keep`. Raises
+    ProviderNameConflict if a kept provider has the name of a source provider, and SourceUnusable if the source has a
+    cycle.
     """
-    kept = set(kept)
-    here = local_providers(target)
-    wanted = {one.uuid for one in source_providers}
-    _remove(target, [row.id for uuid, row in here.items() if uuid not in wanted and uuid not in kept])
-    _check_names(source_providers, [row.name for uuid, row in here.items() if uuid in kept])
-    _free_names(target, source_providers, here)
+    keep = set(keep)
+    local = local_providers(target)
+    source_uuids = {provider.uuid for provider in source_providers}
+    _remove(target, [row.id for uuid, row in local.items() if uuid not in source_uuids and uuid not in keep])
+    _check_names(source_providers, [row.name for uuid, row in local.items() if uuid in keep])
+    _free_names(target, source_providers, local)
     added = [
-        {"uuid": one.uuid, "name": one.name, "generation": one.generation, **one.timestamps._asdict()}
-        for one in source_providers
-        if one.uuid not in here
+        {
+            "uuid": provider.uuid,
+            "name": provider.name,
+            "generation": provider.generation,
+            **provider.timestamps._asdict(),
+        }
+        for provider in source_providers
+        if provider.uuid not in local
     ]
     target.write(_INSERT, added, "providers", "made")
-    here = local_providers(target)
-    ids = {one.id: here[one.uuid].id for one in source_providers}
-    _update(target, source_providers, here, ids)
-    _update_roots(target, [row for uuid, row in here.items() if uuid in kept], here)
-    target.touch(here[row["uuid"]].id for row in added)
+    local = local_providers(target)
+    ids = {provider.id: local[provider.uuid].id for provider in source_providers}
+    _update(target, source_providers, local, ids)
+    _update_roots(target, [row for uuid, row in local.items() if uuid in keep], local)
+    target.touch(local[row["uuid"]].id for row in added)
     return ids
 
 
@@ -87,41 +95,41 @@ def _remove(target: ImportTarget, removed: list[int]) -> None:
     target.touch(removed)
 
 
-def _check_names(source_providers: Sequence[Provider], kept: Iterable[str]) -> None:
-    names = {one.name for one in source_providers}
-    for name in kept:
+def _check_names(source_providers: Sequence[Provider], keep: Iterable[str]) -> None:
+    names = {provider.name for provider in source_providers}
+    for name in keep:
         if name in names:
             raise NameTakenHere(name=name)
 
 
-def _free_names(target: ImportTarget, source_providers: Sequence[Provider], here: Mapping[str, Any]) -> None:
-    """Give providers whose name changes a temporary one, because names are unique and may have been exchanged."""
+def _free_names(target: ImportTarget, source_providers: Sequence[Provider], local: Mapping[str, Any]) -> None:
+    """Give temporary names to providers that will be renamed, because names are unique and may have been swapped."""
     rows = [
-        {"i": here[one.uuid].id, "n": f"~{one.uuid}"}
-        for one in source_providers
-        if one.uuid in here and here[one.uuid].name != one.name
+        {"i": local[provider.uuid].id, "n": f"~{provider.uuid}"}
+        for provider in source_providers
+        if provider.uuid in local and local[provider.uuid].name != provider.name
     ]
     if rows:
         target.connection.execute(_NAME, rows)
 
 
 def _update(
-    target: ImportTarget, source_providers: Sequence[Provider], here: Mapping[str, Any], ids: Mapping[int, int]
+    target: ImportTarget, source_providers: Sequence[Provider], local: Mapping[str, Any], ids: Mapping[int, int]
 ) -> None:
     """Update parents, roots and all other columns that differ."""
-    tops = roots({one.id: one.parent_id for one in source_providers})
-    looped = [one.name for one in source_providers if one.id not in tops]
+    root_ids = roots({provider.id: provider.parent_id for provider in source_providers})
+    looped = [provider.name for provider in source_providers if provider.id not in root_ids]
     if looped:
         reason = f"provider {looped[0]} is its own ancestor"
         raise SourceUnusable(database="of the source", reason=reason)
     rows: list[dict[str, Any]] = []
     added: list[dict[str, Any]] = []
-    for one in source_providers:
-        row = here[one.uuid]
-        parent = None if one.parent_id is None else ids.get(one.parent_id)
-        now = (one.name, one.generation, parent, ids[tops[one.id]], *one.timestamps)
-        if now != tuple(getattr(row, name) for name in _COMPARED):
-            values = {f"v_{name}": value for name, value in zip(_COMPARED, now, strict=True)}
+    for provider in source_providers:
+        row = local[provider.uuid]
+        parent = None if provider.parent_id is None else ids.get(provider.parent_id)
+        desired = (provider.name, provider.generation, parent, ids[root_ids[provider.id]], *provider.timestamps)
+        if desired != tuple(getattr(row, name) for name in _COMPARED):
+            values = {f"v_{name}": value for name, value in zip(_COMPARED, desired, strict=True)}
             (added if row.root_id is None else rows).append({"i": row.id, **values})
     if added:
         target.connection.execute(_UPDATE, added)
@@ -129,13 +137,13 @@ def _update(
     target.touch(row["i"] for row in rows + added)
 
 
-def _update_roots(target: ImportTarget, kept: Sequence[Any], here: Mapping[str, Any]) -> None:
+def _update_roots(target: ImportTarget, keep: Sequence[Any], local: Mapping[str, Any]) -> None:
     """Correct the roots of kept providers, whose parent may have been deleted or moved to another tree."""
-    tops = roots({row.id: row.parent_id for row in here.values()})
+    root_ids = roots({row.id: row.parent_id for row in local.values()})
     rows = [
-        {"i": row.id, **{f"v_{name}": getattr(row, name) for name in _COMPARED}, "v_root_id": tops[row.id]}
-        for row in kept
-        if row.root_id != tops[row.id]
+        {"i": row.id, **{f"v_{name}": getattr(row, name) for name in _COMPARED}, "v_root_id": root_ids[row.id]}
+        for row in keep
+        if row.root_id != root_ids[row.id]
     ]
     if rows:
         target.connection.execute(_UPDATE, rows)

@@ -26,14 +26,14 @@ class SourceUnusable(Invalid):
 
 
 class Timestamps(NamedTuple):
-    """The times of a row. 1970 replaces missing ones, so that repeated imports write the same."""
+    """A row's creation and update times. Missing times become 1970, so that repeated imports write equal values."""
 
     created_at: datetime
     updated_at: datetime
 
 
 class Provider(NamedTuple):
-    """A provider, with ids of the source."""
+    """A resource provider in the source database. `id` and `parent_id` are the source's ids."""
 
     id: int
     uuid: str
@@ -44,7 +44,7 @@ class Provider(NamedTuple):
 
 
 class Consumer(NamedTuple):
-    """A consumer that has allocations."""
+    """A consumer that has allocations in the source database."""
 
     uuid: str
     project_id: str
@@ -56,13 +56,16 @@ class Consumer(NamedTuple):
 
 @dataclass(frozen=True)
 class Source:
-    """A connection to the source's snapshot. has_types: its schema has consumer types (since microversion 1.38)."""
+    """A connection to a snapshot of the source Placement database.
+
+    has_types: its schema has consumer types (since microversion 1.38).
+    """
 
     connection: Connection
     has_types: bool
 
     def all(self, statement: sa.Executable, **parameters: Any) -> Sequence[Any]:
-        """Execute a statement and return all rows. Raises DatabaseUnreachable and DatabaseRejected."""
+        """Execute a statement and return all rows. Raises DatabaseUnreachable or DatabaseRejected if that fails."""
         with translate_errors(self.connection.engine.url):
             return self.connection.execute(statement, parameters).all()
 
@@ -180,17 +183,17 @@ _WITH_ALLOCATIONS = (
 
 
 def open_source(connection: Connection) -> Source:
-    """Check that the database has Placement's tables. Raises SourceUnusable."""
+    """Wrap a connection as an import source. Raises SourceUnusable unless it has OpenStack Placement's schema."""
     inspector = sa.inspect(connection)
-    there = {
+    existing = {
         name: {column["name"] for column in inspector.get_columns(name)} if inspector.has_table(name) else set()
         for name in _COLUMNS
     }
-    has_types = bool(there["consumer_types"])
-    for table, wanted in _COLUMNS.items():
-        for column in (*wanted, *_TIMESTAMP_COLUMNS):
+    has_types = bool(existing["consumer_types"])
+    for table, required in _COLUMNS.items():
+        for column in (*required, *_TIMESTAMP_COLUMNS):
             old = not has_types and (table == "consumer_types" or column in _SINCE_TYPES.get(table, ()))
-            if column not in there[table] and not old:
+            if column not in existing[table] and not old:
                 reason = f"it has no column {column} in a table {table}, so it is not OpenStack Placement's"
                 raise SourceUnusable(database=mask_password(connection.engine.url), reason=reason)
     return Source(connection, has_types)
@@ -213,9 +216,9 @@ def read_providers(source: Source) -> list[Provider]:
 
 
 def read_inventories(source: Source, ids: Sequence[int]) -> list[tuple[int, str, Any, Timestamps]]:
-    """Read inventories as (provider id, class, row, times)."""
-    found = source.all(_INVENTORIES, ids=ids)
-    return [(row.resource_provider_id, row.name, row, _timestamps(row)) for row in found]
+    """Read the inventories of the given providers as (provider id, resource class, row, timestamps)."""
+    rows = source.all(_INVENTORIES, ids=ids)
+    return [(row.resource_provider_id, row.name, row, _timestamps(row)) for row in rows]
 
 
 def read_traits(source: Source, ids: Sequence[int]) -> set[tuple[int, str]]:
@@ -228,11 +231,13 @@ def read_aggregates(source: Source, ids: Sequence[int]) -> set[tuple[int, str]]:
     return {(row[0], row[1]) for row in source.all(_AGGREGATES, ids=ids)}
 
 
-def consumer_pages(source: Source, nobody: tuple[str, str]) -> Iterator[list[Consumer]]:
-    """Read all consumers with allocations, in pages. nobody: (project, user) of consumers without a record.
+def consumer_pages(source: Source, default_owner: tuple[str, str]) -> Iterator[list[Consumer]]:
+    """Yield the source's consumers that have allocations, in pages.
 
-    A separate query per page finds the consumers that have allocations. As a condition of the main query, MariaDB would
-    scan all allocations each time.
+    default_owner: (project, user) for consumers without a record.
+
+    A separate query per page finds the consumers that have allocations. If that were a condition of the main query,
+    MariaDB would scan all allocations each time.
     """
     statement, after = (_CONSUMERS_WITH_TYPE if source.has_types else _CONSUMERS), 0
     while page := source.all(statement, after=after):
@@ -240,8 +245,8 @@ def consumer_pages(source: Source, nobody: tuple[str, str]) -> Iterator[list[Con
         yield [
             Consumer(
                 row.uuid,
-                row.project or nobody[0],
-                row.user or nobody[1],
+                row.project or default_owner[0],
+                row.user or default_owner[1],
                 row.generation,
                 row.type if source.has_types else None,
                 _timestamps(row),
@@ -252,17 +257,17 @@ def consumer_pages(source: Source, nobody: tuple[str, str]) -> Iterator[list[Con
     last = ""
     while page := source.all(_UNRECORDED_CONSUMERS, after=last):
         last = page[-1].consumer_id
-        yield [Consumer(row.consumer_id, *nobody, 1, None, _timestamps(row)) for row in page]
+        yield [Consumer(row.consumer_id, *default_owner, 1, None, _timestamps(row)) for row in page]
 
 
 def read_allocations(source: Source, consumers_: Sequence[str]) -> list[tuple[str, int, str, int, Timestamps]]:
-    """Read the allocations of consumers as (consumer, provider id, class, amount, times)."""
-    found = source.all(_ALLOCATIONS, ids=consumers_)
-    return [(row.consumer_id, row.resource_provider_id, row.name, row.used, _timestamps(row)) for row in found]
+    """Read the allocations of consumers as (consumer, provider id, resource class, amount, timestamps)."""
+    rows = source.all(_ALLOCATIONS, ids=consumers_)
+    return [(row.consumer_id, row.resource_provider_id, row.name, row.used, _timestamps(row)) for row in rows]
 
 
 def with_allocations(source: Source, consumers_: Sequence[str]) -> set[str]:
-    """Return the given consumers that have allocations."""
+    """Return the subset of the given consumer UUIDs that have allocations in the source."""
     return {row[0] for row in source.all(_WITH_ALLOCATIONS, ids=consumers_)}
 
 

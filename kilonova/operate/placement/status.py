@@ -37,7 +37,7 @@ class Result(enum.IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A line of the report."""
+    """The result of one check of `kilonova placement status`."""
 
     name: str
     result: Result
@@ -57,23 +57,26 @@ _LOG = sa.select(_count()).select_from(change_rows)
 _SLOTS = sa.select(_count(), sa.func.sum(change_heads.c.revision)).select_from(change_heads)
 
 
-def checks(database: Database, nobody: str) -> list[Check]:
-    """Run all checks, or as many as possible. nobody: the project of incomplete consumers."""
-    found: list[Check] = []
+def checks(database: Database, incomplete_project: str) -> list[Check]:
+    """Run the status checks on the Placement database, stopping if it is unusable, and return their results.
+
+    incomplete_project: the project id of incomplete consumers.
+    """
+    results: list[Check] = []
     for name, check in (("Database", _database), ("Revision", _revision)):
         try:
             with connectivity.translate_errors(database):
-                found.append(Check(name, Result.SUCCESS, check(database)))
+                results.append(Check(name, Result.SUCCESS, check(database)))
         except KilonovaError as error:
-            return [*found, Check(name, Result.FAILURE, error.text)]
+            return [*results, Check(name, Result.FAILURE, error.text)]
     steps: Sequence[Callable[[Connection, str], list[Check]]] = (_names, _counts, _trees, _incomplete, _log)
     try:
         with connectivity.translate_errors(database), database.read() as connection:
             for step in steps:
-                found += step(connection, nobody)
+                results += step(connection, incomplete_project)
     except KilonovaError as error:
-        found.append(Check("Database", Result.FAILURE, error.text))
-    return found
+        results.append(Check("Database", Result.FAILURE, error.text))
+    return results
 
 
 def _database(database: Database) -> str:
@@ -86,41 +89,43 @@ def _revision(database: Database) -> str:
     return f"{migrate.get_revision(database)}, the newest"
 
 
-def _names(connection: Connection, _nobody: str) -> list[Check]:
+def _names(connection: Connection, _project: str) -> list[Check]:
     missing = []
-    for table, wanted in (
+    for table, standard in (
         (resource_classes, name_tables.list_standard_classes()),
         (traits, name_tables.list_standard_traits()),
     ):
         present = set(connection.execute(sa.select(table.c.name)).scalars())
-        missing += [name for name in wanted if name not in present]
+        missing += [name for name in standard if name not in present]
     if not missing:
         return [Check("Standard names", Result.SUCCESS, "complete")]
     text = f"{len(missing)} are missing ({missing[0]} and so on): run `kilonova placement db sync`"
     return [Check("Standard names", Result.WARNING, text)]
 
 
-def _counts(connection: Connection, _nobody: str) -> list[Check]:
+def _counts(connection: Connection, _project: str) -> list[Check]:
     providers, roots = connection.execute(_PROVIDERS).one()
-    found = [Check("Providers", Result.SUCCESS, f"{providers} in {roots} trees")]
+    results = [Check("Providers", Result.SUCCESS, f"{providers} in {roots} trees")]
     for name, statement in _ROWS.items():
-        found.append(Check(name, Result.SUCCESS, str(connection.execute(statement).scalar_one())))
-    return found
+        results.append(Check(name, Result.SUCCESS, str(connection.execute(statement).scalar_one())))
+    return results
 
 
-def _trees(connection: Connection, _nobody: str) -> list[Check]:
+def _trees(connection: Connection, _project: str) -> list[Check]:
     count = connection.execute(_WITHOUT_ROOT).scalar_one()
     text = f"{count} providers have none: run `kilonova placement heal`" if count else "every provider has one"
     return [Check("Roots", Result.FAILURE if count else Result.SUCCESS, text)]
 
 
-def _incomplete(connection: Connection, nobody: str) -> list[Check]:
-    count = connection.execute(_INCOMPLETE, {"project": nobody}).scalar_one()
-    text = f"{count} have no project but {nobody}: usage of projects does not count them" if count else "none"
+def _incomplete(connection: Connection, incomplete_project: str) -> list[Check]:
+    count = connection.execute(_INCOMPLETE, {"project": incomplete_project}).scalar_one()
+    text = (
+        f"{count} have no project but {incomplete_project}: usage of projects does not count them" if count else "none"
+    )
     return [Check("Incomplete consumers", Result.WARNING if count else Result.SUCCESS, text)]
 
 
-def _log(connection: Connection, _nobody: str) -> list[Check]:
+def _log(connection: Connection, _project: str) -> list[Check]:
     rows = connection.execute(_LOG).scalar_one()
     slots, transactions = connection.execute(_SLOTS).one()
     text = f"{int(transactions or 0)} transactions so far, {rows} changes kept, {slots} heads"

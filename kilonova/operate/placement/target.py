@@ -1,4 +1,4 @@
-"""The target of an import: its transaction, the local ids of names, and counts for the report."""
+"""Writes a Placement import to the local database, and imports resource classes, traits and consumer types."""
 
 from __future__ import annotations
 
@@ -41,7 +41,10 @@ _DELETE: Final = {kind: sa.delete(TABLES[kind]).where(TABLES[kind].c.id == sa.bi
 
 @dataclass
 class ImportTarget:
-    """ids: local ids by kind and name. done: number of rows by (table, action)."""
+    """The local side of a Placement import: its transaction, and counts of the written rows.
+
+    ids: local ids by kind (class, trait, type) and name. done: number of rows by (table, action).
+    """
 
     transaction: Transaction
     ids: dict[str, dict[str, int]] = field(default_factory=dict)
@@ -52,14 +55,14 @@ class ImportTarget:
         """The transaction's connection."""
         return self.transaction.connection
 
-    def write(self, statement: sa.Executable, rows: Sequence[Mapping[str, Any]], what: str, how: str) -> None:
-        """Execute a statement for each row, and count the rows."""
+    def write(self, statement: sa.Executable, rows: Sequence[Mapping[str, Any]], table: str, action: str) -> None:
+        """Execute a statement once per row, and count the rows under (`table`, `action`) for the report."""
         if rows:
             self.connection.execute(statement, rows)
-            self.done[what, how] += len(rows)
+            self.done[table, action] += len(rows)
 
     def touch(self, provider_ids: Iterable[int], kind: ChangeKind = ChangeKind.PROVIDER) -> None:
-        """Log changes of these providers, so that readers reload them."""
+        """Add these providers to the change log, so that cached copies are reloaded."""
         for provider_id in provider_ids:
             self.transaction.touch(provider_id, kind)
 

@@ -6,19 +6,19 @@ from collections.abc import Mapping
 
 
 def roots(parents: Mapping[int, int | None]) -> dict[int, int]:
-    """Return the topmost ancestor of each provider, from the parents by id. Providers in a cycle are left out."""
-    found: dict[int, int] = {}
+    """Map each provider id to the id of its tree's root, given each provider's parent. Cycles are left out."""
+    root_ids: dict[int, int] = {}
     for start in parents:
         chain: list[int] = []
-        at, seen = start, set()
-        while at not in found and at not in seen:
-            seen.add(at)
-            chain.append(at)
-            above = parents.get(at)
-            if above is None or above not in parents:
-                found[at] = at
+        current, seen = start, set()
+        while current not in root_ids and current not in seen:
+            seen.add(current)
+            chain.append(current)
+            parent = parents.get(current)
+            if parent is None or parent not in parents:
+                root_ids[current] = current
                 break
-            at = above
-        if at in found:
-            found.update(dict.fromkeys(chain, found[at]))
-    return found
+            current = parent
+        if current in root_ids:
+            root_ids.update(dict.fromkeys(chain, root_ids[current]))
+    return root_ids
