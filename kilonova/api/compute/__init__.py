@@ -1,0 +1,1 @@
+"""The Compute API (Nova's REST API), with one module for each resource."""

@@ -46,31 +46,31 @@ NO_QUERY = Query(strict="2.102")
 
 AGGREGATE = View(
     "aggregate",
-    Out("id", lambda found, req: found.id, type=NUMBER),
-    Out("uuid", lambda found, req: found.uuid, since="2.41"),
-    Out("name", lambda found, req: found.name),
-    Out("availability_zone", lambda found, req: found.zone, type=TEXT_OR_NONE),
-    Out("hosts", lambda found, req: list(found.hosts), at={"show": "2.1"}, type=TEXTS),
-    Out("metadata", lambda found, req: dict(found.metadata), at={"show": "2.1"}, type=LABELS),
-    Out("created_at", lambda found, req: clock.raw(found.created_at)),
-    Out("updated_at", lambda found, req: clock.raw(found.updated_at), type=TEXT_OR_NONE),
-    Out("deleted_at", lambda found, req: None, type=TEXT_OR_NONE),
-    Out("deleted", lambda found, req: False, type=FLAG),
+    Out("id", lambda aggregate, req: aggregate.id, type=NUMBER),
+    Out("uuid", lambda aggregate, req: aggregate.uuid, since="2.41"),
+    Out("name", lambda aggregate, req: aggregate.name),
+    Out("availability_zone", lambda aggregate, req: aggregate.zone, type=TEXT_OR_NONE),
+    Out("hosts", lambda aggregate, req: list(aggregate.hosts), at={"show": "2.1"}, type=TEXTS),
+    Out("metadata", lambda aggregate, req: dict(aggregate.metadata), at={"show": "2.1"}, type=LABELS),
+    Out("created_at", lambda aggregate, req: clock.raw(aggregate.created_at)),
+    Out("updated_at", lambda aggregate, req: clock.raw(aggregate.updated_at), type=TEXT_OR_NONE),
+    Out("deleted_at", lambda aggregate, req: None, type=TEXT_OR_NONE),
+    Out("deleted", lambda aggregate, req: False, type=FLAG),
 )
 
 
 def number_of(req: ComputeRequest) -> int:
-    """The number in the path."""
+    """Return the integer aggregate id from the URL path."""
     return aggregates.parse_id(req.path["id"])
 
 
 def aggregate_of(req: ComputeRequest) -> Aggregate:
-    """The aggregate in the path."""
+    """Return the aggregate that the URL path identifies."""
     return aggregates.find(req.api, number_of(req))
 
 
-def _shown(found: Aggregate, req: ComputeRequest, shape: str = "show") -> dict[str, Any]:
-    return {"aggregate": AGGREGATE.one(found, req, shape)}
+def _shown(aggregate: Aggregate, req: ComputeRequest, shape: str = "show") -> dict[str, Any]:
+    return {"aggregate": AGGREGATE.one(aggregate, req, shape)}
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
@@ -92,9 +92,9 @@ def show(req: AggregateRequest) -> dict[str, Any]:
 
 def update(req: AggregateRequest) -> dict[str, Any]:
     """Change an aggregate's name or availability zone."""
-    given = {key: value and value.strip() for key, value in req.body["aggregate"].items()}
-    name = given.pop("name", None)
-    return _shown(aggregates.update(req.api, req.target, name, given), req)
+    changes = {key: value and value.strip() for key, value in req.body["aggregate"].items()}
+    name = changes.pop("name", None)
+    return _shown(aggregates.update(req.api, req.target, name, changes), req)
 
 
 def delete(req: AggregateRequest) -> None:
@@ -113,12 +113,12 @@ def remove_host(req: NumberRequest) -> dict[str, Any]:
 
 
 def set_metadata(req: AggregateRequest) -> dict[str, Any]:
-    """Set metadata of an aggregate; null removes a key."""
+    """Set the metadata of an aggregate. A null value removes its key."""
     return _shown(aggregates.update(req.api, req.target, None, req.body["metadata"]), req)
 
 
 def cache_images(req: AggregateRequest) -> None:
-    """Have the hosts of an aggregate load images, for servers that come later."""
+    """Pre-cache images on the hosts of an aggregate."""
     cached_images.cache(req.api, req.ctx, req.target, [image["id"] for image in req.body["cache"]])
 
 

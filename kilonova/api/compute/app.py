@@ -26,13 +26,13 @@ def make_app(
     behind: Callable[[WsgiApp], WsgiApp],
     link_prefix: str | None = None,
 ) -> WsgiApp:
-    """Make the application. `/` needs no token.
+    """Create the WSGI application of the Compute API. The root path `/` needs no token.
 
-    behind: wraps the versioned applications in the middleware. link_prefix: stands in links instead of the request's
-    scheme and host.
+    behind: wraps the versioned applications in the middleware. link_prefix: replaces the request's scheme and host in
+    links.
     """
 
-    def served(*, relaxed: bool) -> WsgiApp:
+    def build_versioned_app(*, relaxed: bool) -> WsgiApp:
         service = HttpService(
             name="compute",
             ops=OPS,
@@ -46,7 +46,7 @@ def make_app(
         )
         return behind(App(service))
 
-    current, legacy = served(relaxed=False), served(relaxed=True)
+    current, legacy = build_versioned_app(relaxed=False), build_versioned_app(relaxed=True)
 
     def dispatch(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path = environ.get("PATH_INFO", "")
@@ -76,6 +76,8 @@ def _outside(environ: dict[str, Any], path: str, start_response: Callable[..., A
 
 @cache
 def openapi_document() -> bytes:
-    """Return the OpenAPI 3.1 document of the newest version. It is the same for everybody, so it is made once."""
-    found = versions.VERSIONS
-    return json.dumps(openapi.document("Kilonova Compute", "v2.1", OPS, found, found.maximum, fault=COMPUTE_FAULT))
+    """Return the OpenAPI 3.1 document of the latest microversion. It is built once and cached."""
+    microversions = versions.VERSIONS
+    return json.dumps(
+        openapi.document("Kilonova Compute", "v2.1", OPS, microversions, microversions.maximum, fault=COMPUTE_FAULT)
+    )

@@ -1,4 +1,4 @@
-"""/os-assisted-volume-snapshots: hypervisors take snapshots of attached volumes for the volume service."""
+"""/os-assisted-volume-snapshots: snapshots of attached volumes, taken by the hypervisor for Cinder."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ CREATE = wrap(
 
 
 class DeleteInfoInvalid(Invalid):
-    """The query does not say which volume the snapshot is of."""
+    """The `delete_info` query parameter is missing, or is not a JSON object with a `volume_id`."""
 
     code = "delete_info_invalid"
     message = "The query needs delete_info, a JSON object with the volume_id of the snapshot."
@@ -43,8 +43,8 @@ class DeleteInfoInvalid(Invalid):
 
 def create(req: ComputeRequest) -> dict[str, Any]:
     """Take a snapshot of an attached volume for the volume service."""
-    asked = req.body["snapshot"]
-    volume, info = asked["volume_id"], asked["create_info"]
+    body = req.body["snapshot"]
+    volume, info = body["volume_id"], body["create_info"]
     assisted_snapshots.start_snapshot(
         req.api, req.ctx, AssistedSnapshot(info["snapshot_id"], volume, take=info["new_file"])
     )
@@ -52,20 +52,20 @@ def create(req: ComputeRequest) -> dict[str, Any]:
 
 
 def delete(req: ComputeRequest) -> None:
-    """Merge a snapshot of an attached volume for the volume service."""
+    """Delete a snapshot of an attached volume for the volume service, by merging its file."""
     info = _delete_info(req.query.get("delete_info"))
     merge, into = info.get("file_to_merge"), info.get("merge_target_file")
-    wanted = AssistedSnapshot(req.path["id"], info["volume_id"], merge=merge, into=into)
-    assisted_snapshots.start_snapshot(req.api, req.ctx, wanted)
+    snapshot = AssistedSnapshot(req.path["id"], info["volume_id"], merge=merge, into=into)
+    assisted_snapshots.start_snapshot(req.api, req.ctx, snapshot)
 
 
 def _delete_info(text: str | None) -> dict[str, Any]:
-    """Return the query's `delete_info`. Raises DeleteInfoInvalid."""
+    """Parse the `delete_info` query parameter. Raises DeleteInfoInvalid if it is malformed."""
     try:
-        found: dict[str, Any] = _DELETE_INFO.read(json.loads(text or ""))
+        info: dict[str, Any] = _DELETE_INFO.read(json.loads(text or ""))
     except (ValueError, BodyInvalid):
         raise DeleteInfoInvalid from None
-    return found
+    return info
 
 
 _FILE = Str(1, null=True)

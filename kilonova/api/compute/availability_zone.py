@@ -28,9 +28,9 @@ def _hosts(zone: Zone, req: ComputeRequest) -> dict[str, Any] | None:
                 "active": True,
                 "updated_at": clock.raw(service.updated_at),
             }
-            for service in found
+            for service in services
         }
-        for host, found in zone.hosts.items()
+        for host, services in zone.hosts.items()
     }
 
 
@@ -44,10 +44,10 @@ ZONE = View(
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List the availability zones that servers can be in."""
+    """List the availability zones that can hold servers."""
     internal = req.api.settings.internal_service_availability_zone
-    found = [zone for zone in availability_zones.list_zones(req.api, req.ctx) if zone.name != internal]
-    return {"availabilityZoneInfo": ZONE.many(found, req, "index")}
+    zones = [zone for zone in availability_zones.list_zones(req.api, req.ctx) if zone.name != internal]
+    return {"availabilityZoneInfo": ZONE.many(zones, req, "index")}
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""/os-console-auth-tokens: where the console of a token is, for console proxies."""
+"""/os-console-auth-tokens: the connection details behind a console token, for console proxies."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kilonova.http.views import ABSENT, Out, View, attr
 
 
 class OnlyForRdp(Invalid):
-    """Until 2.30 the operation shows tokens of RDP consoles, which there are no more."""
+    """Before microversion 2.31 only RDP console tokens can be shown, and RDP consoles no longer exist."""
 
     code, message = "only_for_rdp", "The requested console type details are not accessible"
 
@@ -35,7 +35,7 @@ CONSOLE = View(
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
-    """Show where the console of a token is."""
+    """Show the connection details (host and port) for a console token."""
     if not req.flag("every_type"):
         raise OnlyForRdp
     return {"console": CONSOLE.one(remote_consoles.find_token(req.api, req.path["id"]), req)}

@@ -1,4 +1,4 @@
-"""/extensions: names of API extensions, which old clients look up before they use an operation. The list is fixed."""
+"""/extensions: the fixed list of API extensions, which old clients check before they use an operation."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def _names(req: ComputeRequest) -> dict[str, str]:
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List the extensions by alias."""
+    """List the extensions, sorted by alias."""
     return {"extensions": [_extension(alias, name) for alias, name in sorted(_names(req).items())]}
 
 

@@ -1,4 +1,4 @@
-"""/flavors/{id}/os-extra_specs: key-value pairs by which a flavor asks for more than CPUs, memory and disk."""
+"""/flavors/{id}/os-extra_specs: key-value pairs for a flavor's requirements beyond CPUs, memory and disk."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ class KeyMismatch(Invalid):
 
 
 def flavor_of(req: ComputeRequest) -> FlavorSpec:
-    """The flavor in the path. Values are checked first: clients get that error also for an unknown flavor."""
+    """Validate the extra specs in the body, then return the flavor that the URL path identifies.
+
+    Validation comes first because clients get its error even for an unknown flavor.
+    """
     if req.op.method in ("POST", "PUT") and req.flag("validated"):
         extra_spec_rules.validate(req.body["extra_specs"] if req.op.method == "POST" else req.body)
     return flavors.find(req.api, req.ctx, req.path["flavor_id"])
@@ -41,7 +44,7 @@ def index(req: FlavorRequest) -> dict[str, Any]:
 
 
 def create(req: FlavorRequest) -> dict[str, Any]:
-    """Set extra specs of a flavor; others stay."""
+    """Create or update extra specs of a flavor, leaving the other keys unchanged."""
     flavors.set_specs(req.api, req.target, req.body["extra_specs"])
     return {"extra_specs": req.body["extra_specs"]}
 

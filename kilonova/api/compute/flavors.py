@@ -125,13 +125,13 @@ FLAVOR = View(
 
 
 class FlavorQueryInvalid(Invalid):
-    """A filter of the list has a value that it does not accept."""
+    """A filter in the flavor list query has an invalid value."""
 
     code, message = "flavor_query_invalid", "Invalid {name} filter {value!r}."
 
 
 def flavor_of(req: ComputeRequest) -> FlavorSpec:
-    """The flavor in the path."""
+    """Return the flavor that the URL path identifies."""
     return flavors.find(req.api, req.ctx, req.path["id"])
 
 
@@ -162,19 +162,19 @@ def _number(query: dict[str, Any], name: str) -> int | None:
         number = int(query[name])
     except ValueError:
         raise FlavorQueryInvalid(name=name, value=query[name]) from None
-    return max(0, min(number, 2**31))  # no flavor has less or more, and some databases cannot compare larger numbers
+    return max(0, min(number, 2**31))  # all flavors are in this range; some databases cannot compare beyond it
 
 
 def _list(req: ComputeRequest, path: str, shape: str) -> dict[str, Any]:
     size = paging.page_size(req, req.api.settings.max_limit)
-    found = flavors.list_page(req.api, req.ctx, _filter(req), size, req.query.get("marker"))
-    document = {"flavors": FLAVOR.many(found, req, shape)}
-    link = paging.next_link(req, path, len(found), size, found[-1].flavorid if found else "")
+    records = flavors.list_page(req.api, req.ctx, _filter(req), size, req.query.get("marker"))
+    document = {"flavors": FLAVOR.many(records, req, shape)}
+    link = paging.next_link(req, path, len(records), size, records[-1].flavorid if records else "")
     return paging.with_links(document, "flavors_links", link)
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List flavors by id and name."""
+    """List the ids and names of flavors."""
     return _list(req, "flavors", "basic")
 
 
@@ -190,12 +190,12 @@ def show(req: FlavorRequest) -> dict[str, Any]:
 
 def create(req: ComputeRequest) -> dict[str, Any]:
     """Create a flavor."""
-    made = flavors.create(req.api, _values(req.body["flavor"]))
-    return {"flavor": FLAVOR.one(made, req, "show")}
+    flavor = flavors.create(req.api, _values(req.body["flavor"]))
+    return {"flavor": FLAVOR.one(flavor, req, "show")}
 
 
 def _values(body: dict[str, Any]) -> dict[str, Any]:
-    """Return the values of a new flavor, by column."""
+    """Convert the body of a create request to the column values of the new flavor."""
     return {
         "name": body["name"].strip(),
         "flavorid": None if body.get("id") is None else str(body["id"]),
@@ -211,9 +211,9 @@ def _values(body: dict[str, Any]) -> dict[str, Any]:
 
 
 def update(req: FlavorRequest) -> dict[str, Any]:
-    """Change the description."""
-    changed = flavors.set_description(req.api, req.ctx, req.target, req.body["flavor"]["description"])
-    return {"flavor": FLAVOR.one(changed, req, "show")}
+    """Update the description of a flavor."""
+    flavor = flavors.set_description(req.api, req.ctx, req.target, req.body["flavor"]["description"])
+    return {"flavor": FLAVOR.one(flavor, req, "show")}
 
 
 def delete(req: FlavorRequest) -> None:
@@ -232,8 +232,8 @@ def list_access(req: FlavorRequest) -> dict[str, Any]:
 
 def add_access(req: FlavorRequest) -> dict[str, Any]:
     """Give a project access to a private flavor."""
-    granted = flavors.grant(req.api, req.target, req.body["tenant"], refuse_public=req.flag("refuse_public"))
-    return _grants(req.target, granted)
+    projects = flavors.grant(req.api, req.target, req.body["tenant"], refuse_public=req.flag("refuse_public"))
+    return _grants(req.target, projects)
 
 
 def remove_access(req: FlavorRequest) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""/os-hosts: the hosts of services, until 2.42. Administrators see their resources, and enable or disable them."""
+"""/os-hosts, until 2.42: lets administrators list hosts, show their resources, and enable or disable them."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ RESOURCE = View(
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the services by host."""
     zone = req.query.get("zone", "")
-    found = [one for one in services.list_all(req.api) if one.service is not None and zone in ("", one.zone)]
-    return {"hosts": HOST.many(found, req)}
+    entries = [entry for entry in services.list_all(req.api) if entry.service is not None and zone in ("", entry.zone)]
+    return {"hosts": HOST.many(entries, req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
-    """Show the resources of a compute host, and the use that each project makes of them."""
-    found = RESOURCE.many(legacy_hosts.list_resources(req.api, req.path["id"]), req)
-    return {"host": [{"resource": resource} for resource in found]}
+    """Show the resources of a compute host and each project's usage of them."""
+    resources = RESOURCE.many(legacy_hosts.list_resources(req.api, req.path["id"]), req)
+    return {"host": [{"resource": resource} for resource in resources]}
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
-    """Enable or disable a compute host. No driver has a maintenance mode."""
+    """Enable or disable a compute host. No driver supports maintenance mode."""
     host, body = req.path["id"], req.body
     if "maintenance_mode" in body:
         legacy_hosts.reject_action(req.api, host, "maintain")
@@ -56,7 +56,7 @@ def _power(action: str) -> Callable[[ComputeRequest], None]:
     def handler(req: ComputeRequest) -> None:
         legacy_hosts.reject_action(req.api, req.path["id"], action)
 
-    handler.__doc__ = f"{action.capitalize()} a compute host. No driver can do this."
+    handler.__doc__ = f"{action.capitalize()} a compute host. No driver supports this."
     return handler
 
 

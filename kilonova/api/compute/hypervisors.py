@@ -36,25 +36,25 @@ ONE = Query((_WITH_SERVERS,), strict="2.53")
 
 def of(name: str) -> Getter:
     """Return a getter for a column of the compute node."""
-    return lambda found, req: getattr(found.node, name)
+    return lambda hypervisor, req: getattr(hypervisor.node, name)
 
 
-def _service(id_of: str) -> Getter:
-    def get(found: Hypervisor, req: ComputeRequest) -> dict[str, Any]:
-        node = found.node
-        return {"id": getattr(node, id_of), "host": node.host, "disabled_reason": node.disabled_reason}
+def _service(id_column: str) -> Getter:
+    def get(hypervisor: Hypervisor, req: ComputeRequest) -> dict[str, Any]:
+        node = hypervisor.node
+        return {"id": getattr(node, id_column), "host": node.host, "disabled_reason": node.disabled_reason}
 
     return get
 
 
-def _servers(found: Hypervisor, req: ComputeRequest) -> Any:
-    if found.servers is None:
+def _servers(hypervisor: Hypervisor, req: ComputeRequest) -> Any:
+    if hypervisor.servers is None:
         return ABSENT
-    return [{"name": server.name, "uuid": server.uuid} for server in found.servers]
+    return [{"name": server.name, "uuid": server.uuid} for server in hypervisor.servers]
 
 
-def _servers_if_any(found: Hypervisor, req: ComputeRequest) -> Any:
-    return _servers(found, req) or ABSENT
+def _servers_if_any(hypervisor: Hypervisor, req: ComputeRequest) -> Any:
+    return _servers(hypervisor, req) or ABSENT
 
 
 _OLD_FULL = {"full": "-2.87"}
@@ -71,8 +71,8 @@ HYPERVISOR = View(
     Out("id", of("id"), until="2.52", type=NUMBER),
     Out("id", of("uuid"), since="2.53"),
     Out("hypervisor_hostname", of("hypervisor_hostname")),
-    Out("state", lambda found, req: "up" if found.up else "down"),
-    Out("status", lambda found, req: "disabled" if found.node.disabled else "enabled"),
+    Out("state", lambda hypervisor, req: "up" if hypervisor.up else "down"),
+    Out("status", lambda hypervisor, req: "disabled" if hypervisor.node.disabled else "enabled"),
     Out("hypervisor_type", of("hypervisor_type"), at={"full": "2.1"}),
     Out("hypervisor_version", of("hypervisor_version"), at={"full": "2.1"}, type=NUMBER),
     Out("host_ip", of("host_ip"), at={"full": "2.1"}),
@@ -94,9 +94,9 @@ HYPERVISOR = View(
             "disk_available_least",
         )
     ),
-    Out("cpu_info", lambda found, req: json.dump_str(found.node.cpu_info), at={"full": "-2.27"}),
+    Out("cpu_info", lambda hypervisor, req: json.dump_str(hypervisor.node.cpu_info), at={"full": "-2.27"}),
     Out("cpu_info", of("cpu_info"), at={"full": "2.28-2.87"}, type=OBJECT),
-    Out("uptime", lambda found, req: found.uptime, at={"full": "2.88"}, type=TEXT_OR_NONE),
+    Out("uptime", lambda hypervisor, req: hypervisor.uptime, at={"full": "2.88"}, type=TEXT_OR_NONE),
     Out(
         "servers",
         _servers_if_any,
@@ -109,12 +109,12 @@ HYPERVISOR = View(
 
 
 def _marker(req: ComputeRequest) -> str | int | None:
-    given = req.query.get("marker")
-    if given is None or req.flag("by_uuid"):
-        return None if given is None else str(given)
-    if not (given.isascii() and given.isdigit() and len(given) < 10):
-        raise MarkerNotFound(marker=given)
-    return int(given)
+    marker = req.query.get("marker")
+    if marker is None or req.flag("by_uuid"):
+        return None if marker is None else str(marker)
+    if not (marker.isascii() and marker.isdigit() and len(marker) < 10):
+        raise MarkerNotFound(marker=marker)
+    return int(marker)
 
 
 def _list(req: ComputeRequest, path: str, shape: str) -> dict[str, Any]:
@@ -123,23 +123,25 @@ def _list(req: ComputeRequest, path: str, shape: str) -> dict[str, Any]:
     if "hypervisor_hostname_pattern" in query:
         if "limit" in query or "marker" in query:
             raise PatternPagingInvalid
-        found = hypervisors.search_by_hostname(req.api, query["hypervisor_hostname_pattern"], with_servers=with_servers)
-        return {"hypervisors": HYPERVISOR.many(found, req, shape)}
+        records = hypervisors.search_by_hostname(
+            req.api, query["hypervisor_hostname_pattern"], with_servers=with_servers
+        )
+        return {"hypervisors": HYPERVISOR.many(records, req, shape)}
     size = paging.page_size(req, req.api.settings.max_limit) if req.flag("paged") else None
-    found = hypervisors.list_page(req.api, size, _marker(req), with_servers=with_servers)
-    document = {"hypervisors": HYPERVISOR.many(found, req, shape)}
+    records = hypervisors.list_page(req.api, size, _marker(req), with_servers=with_servers)
+    document = {"hypervisors": HYPERVISOR.many(records, req, shape)}
     if size is None:
         return document
-    link = paging.next_link(req, path, len(found), size, _identifier(found[-1], req) if found else "")
+    link = paging.next_link(req, path, len(records), size, _identifier(records[-1], req) if records else "")
     return paging.with_links(document, "hypervisors_links", link)
 
 
-def _identifier(found: Hypervisor, req: ComputeRequest) -> str:
-    return found.node.uuid if req.flag("by_uuid") else str(found.node.id)
+def _identifier(hypervisor: Hypervisor, req: ComputeRequest) -> str:
+    return hypervisor.node.uuid if req.flag("by_uuid") else str(hypervisor.node.id)
 
 
 def hypervisor_of(req: ComputeRequest) -> Hypervisor:
-    """The hypervisor in the path."""
+    """Return the hypervisor that the URL path identifies."""
     if not req.flag("by_uuid"):
         return hypervisors.get_by_id(req.api, req.path["id"])
     with_servers = req.query.get("with_servers", False)
@@ -147,7 +149,7 @@ def hypervisor_of(req: ComputeRequest) -> Hypervisor:
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List hypervisors by name and state."""
+    """List hypervisors with their names and states."""
     return _list(req, "os-hypervisors", "basic")
 
 
@@ -162,25 +164,25 @@ def show(req: HypervisorRequest) -> dict[str, Any]:
 
 
 def statistics(req: ComputeRequest) -> dict[str, Any]:
-    """Show sums of capacity and use over all enabled hypervisors."""
+    """Show the total capacity and usage of all enabled hypervisors."""
     return {"hypervisor_statistics": hypervisors.get_statistics(req.api)}
 
 
 def search(req: ComputeRequest) -> dict[str, Any]:
-    """List hypervisors whose host name contains a text."""
+    """List the hypervisors whose host name contains a given string."""
     return {"hypervisors": HYPERVISOR.many(hypervisors.search_by_hostname(req.api, req.path["id"]), req, "basic")}
 
 
 def servers(req: ComputeRequest) -> dict[str, Any]:
-    """List hypervisors whose host name contains a text, with their servers."""
-    found = hypervisors.search_by_hostname(req.api, req.path["id"], with_servers=True)
-    return {"hypervisors": HYPERVISOR.many(found, req, "servers")}
+    """List the hypervisors whose host name contains a given string, with their servers."""
+    records = hypervisors.search_by_hostname(req.api, req.path["id"], with_servers=True)
+    return {"hypervisors": HYPERVISOR.many(records, req, "servers")}
 
 
 def uptime(req: HypervisorRequest) -> dict[str, Any]:
     """Show the uptime of a hypervisor."""
-    told = hypervisors.get_uptime(req.target)
-    return {"hypervisor": HYPERVISOR.one(req.target, req, "basic") | {"uptime": told}}
+    text = hypervisors.get_uptime(req.target)
+    return {"hypervisor": HYPERVISOR.one(req.target, req, "basic") | {"uptime": text}}
 
 
 _LIST_ERRORS = Since[tuple[int, ...]]((), ("2.33", (400,)), ("2.53", (400, 404)))

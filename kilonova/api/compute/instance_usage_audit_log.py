@@ -1,4 +1,4 @@
-"""/os-instance_usage_audit_log: for which hosts the notifications `instance.exists` of a period were sent."""
+"""/os-instance_usage_audit_log: which hosts have sent their `instance.exists` notifications for a period."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def index(req: ComputeRequest) -> dict[str, Any]:
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
-    """Show the log of the last audit period before a time."""
+    """Show the log of the last audit period before a given time."""
     return {"instance_usage_audit_log": LOG.one(usage_audit_log.get_log_before(req.api, req.path["id"]), req)}
 
 

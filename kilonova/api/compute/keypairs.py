@@ -1,4 +1,4 @@
-"""/os-keypairs: the SSH keys and certificates of users. Administrators can manage those of others."""
+"""/os-keypairs: the SSH keys and certificates of users. Administrators can manage any user's key pairs."""
 
 from __future__ import annotations
 
@@ -65,20 +65,20 @@ KEYPAIR = View(
 
 
 def whose(req: ComputeRequest) -> dict[str, Any]:
-    """The owner of the key pairs: the user that the query or the body names, or else the caller."""
+    """Return the owner of the key pairs as policy target: the `user_id` of the request, or else the caller."""
     body = req.body.get("keypair", {}) if isinstance(req.body, dict) else {}
     user = req.query.get("user_id") or body.get("user_id") or req.ctx.user_id
     return {"user_id": user, "project_id": req.ctx.project_id}
 
 
 def index(req: OwnerRequest) -> dict[str, Any]:
-    """List a user's key pairs by name."""
+    """List a user's key pairs, sorted by name."""
     size = paging.page_size(req, req.api.settings.max_limit)
-    found = keypairs.list_page(req.api, req.target["user_id"], size, req.query.get("marker"))
-    document = {"keypairs": [{"keypair": one} for one in KEYPAIR.many(found, req, "list")]}
+    rows = keypairs.list_page(req.api, req.target["user_id"], size, req.query.get("marker"))
+    document = {"keypairs": [{"keypair": keypair} for keypair in KEYPAIR.many(rows, req, "list")]}
     if not req.flag("paged"):
         return document
-    link = paging.next_link(req, "os-keypairs", len(found), size, found[-1].name if found else "")
+    link = paging.next_link(req, "os-keypairs", len(rows), size, rows[-1].name if rows else "")
     return paging.with_links(document, "keypairs_links", link)
 
 

@@ -1,4 +1,4 @@
-"""/limits: a project's quota limits and usage, under names that are older than the quota API's."""
+"""/limits: a project's quota limits and usage, under legacy names such as `maxTotalCores`."""
 
 from __future__ import annotations
 

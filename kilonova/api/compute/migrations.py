@@ -36,12 +36,12 @@ HOSTS: Final = ("source_compute", "source_node", "dest_compute", "dest_node", "d
 
 
 def host_of(name: str, rule: str) -> Getter:
-    """Return a getter for the name of a host, which is None for callers without the rule."""
+    """Return a getter for a migration's host field, which yields None unless the policy rule allows the caller."""
     return lambda migration, req: getattr(migration, name) if req.allowed(rule) else None
 
 
 def stamp(name: str) -> Getter:
-    """Return a getter for a time."""
+    """Return a getter that formats a timestamp field of a migration."""
     return lambda migration, req: clock.raw(getattr(migration, name))
 
 
@@ -78,16 +78,16 @@ def _filters(query: dict[str, Any]) -> dict[str, Any]:
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List migrations, newest first. Managers have to name their project, which they can from 2.80 on."""
+    """List migrations, newest first. Project managers must filter by their `project_id`, available from 2.80."""
     if req.query.get("project_id") != req.ctx.project_id:
         req.authorize(_ALL)
     size = paging.page_size(req, req.api.settings.max_limit)
     only_hidden = "hidden" in req.query and parse_boolean(
         "hidden", req.query["hidden"]
-    )  # hidden ones appear in no list
-    found = [] if only_hidden else migrations.list_page(req.api, _filters(req.query), req.query.get("marker"), size)
-    document = {"migrations": MIGRATION.many(found, req)}
-    link = paging.next_link(req, "os-migrations", len(found), size, found[-1].uuid if found else "")
+    )  # hidden migrations are never listed
+    rows = [] if only_hidden else migrations.list_page(req.api, _filters(req.query), req.query.get("marker"), size)
+    document = {"migrations": MIGRATION.many(rows, req)}
+    link = paging.next_link(req, "os-migrations", len(rows), size, rows[-1].uuid if rows else "")
     return paging.with_links(document, "migrations_links", link if req.flag("paged") else None)
 
 

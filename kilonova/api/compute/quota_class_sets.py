@@ -1,4 +1,4 @@
-"""/os-quota-class-sets: default limits. Class `default` holds for every project without limits of its own."""
+"""/os-quota-class-sets: default quota limits. The class `default` applies to projects without their own limits."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ QUOTA_CLASS_SET = View(
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the limits of a quota class."""
-    found = quota_sets.get_class_limits(req.api, req.path["id"])
-    return {"quota_class_set": {"id": req.path["id"]} | QUOTA_CLASS_SET.one(found, req)}
+    limits = quota_sets.get_class_limits(req.api, req.path["id"])
+    return {"quota_class_set": {"id": req.path["id"]} | QUOTA_CLASS_SET.one(limits, req)}
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
     """Change limits of a quota class."""
-    found = quota_sets.set_class_limits(req.api, req.path["id"], req.body["quota_class_set"])
-    return {"quota_class_set": QUOTA_CLASS_SET.one(found, req)}
+    limits = quota_sets.set_class_limits(req.api, req.path["id"], req.body["quota_class_set"])
+    return {"quota_class_set": QUOTA_CLASS_SET.one(limits, req)}
 
 
 _SHOWN = wrap("quota_class_set", QUOTA_CLASS_SET.type("show", Field("id", TEXT)))

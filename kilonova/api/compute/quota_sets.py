@@ -41,12 +41,12 @@ QUOTA_SET = View(
 
 
 def project_of(req: ComputeRequest) -> dict[str, Any]:
-    """The project in the path, for the policy. It need not exist."""
+    """Return the project id from the URL path as the policy target. The project need not exist."""
     return {"project_id": req.path["id"], "user_id": None}
 
 
-def _answer(found: dict[str, Any], req: ComputeRequest) -> dict[str, Any]:
-    return {"quota_set": {"id": req.path["id"]} | QUOTA_SET.one(found, req)}
+def _answer(limits: dict[str, Any], req: ComputeRequest) -> dict[str, Any]:
+    return {"quota_set": {"id": req.path["id"]} | QUOTA_SET.one(limits, req)}
 
 
 def _detailed(usage: Usage) -> dict[str, int]:
@@ -54,27 +54,27 @@ def _detailed(usage: Usage) -> dict[str, int]:
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
-    """Show the limits of a project or user."""
+    """Show the quota limits of a project or user."""
     return _answer(quota_sets.get_limits(req.api, req.path["id"], req.query.get("user_id")), req)
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
-    """Show limits and usage of a project or user."""
-    found = quota_sets.get_usage(req.api, req.path["id"], req.query.get("user_id"))
-    return _answer({name: _detailed(usage) for name, usage in found.items()}, req)
+    """Show the quota limits and usage of a project or user."""
+    usages = quota_sets.get_usage(req.api, req.path["id"], req.query.get("user_id"))
+    return _answer({name: _detailed(usage) for name, usage in usages.items()}, req)
 
 
 def defaults(req: ComputeRequest) -> dict[str, Any]:
-    """Show the default limits."""
+    """Show the default quota limits."""
     return _answer(quota_sets.get_defaults(req.api, req.path["id"]), req)
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
-    """Change limits of a project or user."""
-    wanted = dict(req.body["quota_set"])
-    force = wanted.pop("force", False)
-    found = quota_sets.set_limits(req.api, req.path["id"], req.query.get("user_id"), wanted, force=force)
-    return {"quota_set": QUOTA_SET.one(found, req)}
+    """Update the quota limits of a project or user."""
+    requested = dict(req.body["quota_set"])
+    force = requested.pop("force", False)
+    limits = quota_sets.set_limits(req.api, req.path["id"], req.query.get("user_id"), requested, force=force)
+    return {"quota_set": QUOTA_SET.one(limits, req)}
 
 
 def delete(req: ComputeRequest) -> None:

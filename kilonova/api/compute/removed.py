@@ -1,4 +1,4 @@
-"""Operations of old releases that Nova has removed. Their paths still exist, and answer 410 at every microversion."""
+"""Operations that Nova has removed. Their paths still exist and return 410 Gone at every microversion."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kilonova.http.op import Op
 
 
 class OperationRemoved(Gone):
-    """The operation existed in an old release. The message says what replaces it."""
+    """The operation existed only in old releases. The message names its replacement."""
 
     code, message = "operation_removed", "{operation} has been removed from the Compute API. {instead}"
 
@@ -60,7 +60,7 @@ _REMOVED: Final = {
         "GET /servers/{server_id}/consoles/{id}", "DELETE /servers/{server_id}/consoles/{id}",
     ),
 }  # fmt: skip
-"""What to use instead, and the operations: method, path and action."""
+"""The removed operations (method, path, action), keyed by the sentence that names their replacement."""
 
 
 def _refusing(operation: str, instead: str) -> Callable[[ComputeRequest], NoReturn]:
@@ -76,5 +76,5 @@ def _row(operation: str, instead: str) -> Op[ApiContext, Any]:
     return Op(method, path, _refusing(operation, instead), ok=410, errors=(410,), action=action[0] if action else None)
 
 
-# `ok` is the only status they answer to those who may ask at all.
+# `ok` is 410 because that is the only status that an authenticated caller gets.
 OPS: Final = tuple(_row(operation, instead) for instead, operations in _REMOVED.items() for operation in operations)

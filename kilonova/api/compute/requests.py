@@ -1,6 +1,7 @@
-"""The types of the requests that handlers of the Compute API take.
+"""Type aliases for the requests that Compute API handlers receive.
 
-A handler that acts on an object takes a request whose `target` is that object; its row's `target=` finds it.
+If a handler acts on an object, the request's `target` is that object. The `target=` function of the handler's `Op`
+looks it up.
 """
 
 from __future__ import annotations
@@ -10,6 +11,6 @@ from kilonova.compute.servers.lookup import FoundServer
 from kilonova.http.op import Op, Request
 
 ComputeRequest = Request[ApiContext, object]
-"""A request of which the function does not read the target."""
+"""A request for a function that does not read `target`."""
 ServerRequest = Request[ApiContext, FoundServer]
 ServerOp = Op[ApiContext, FoundServer]

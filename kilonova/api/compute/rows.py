@@ -1,4 +1,4 @@
-"""Every operation of the Compute API: a module of this package that has rows in `OPS` is served."""
+"""All operations of the Compute API, collected from the `OPS` tuples of this package's modules."""
 
 from __future__ import annotations
 

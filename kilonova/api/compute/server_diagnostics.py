@@ -1,4 +1,4 @@
-"""/servers/{id}/diagnostics: counters of a running guest, for administrators."""
+"""/servers/{id}/diagnostics: CPU, memory, disk and NIC counters of a running guest, for administrators."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from kilonova.http.views import Getter, Out, View, attr
 
 
 def _count(name: str) -> Getter:
-    return lambda found, req: len(getattr(found, name))
+    return lambda report, req: len(getattr(report, name))
 
 
 def _details(name: str) -> Getter:
-    return lambda found, req: msgspec.to_builtins(getattr(found, name))
+    return lambda report, req: msgspec.to_builtins(getattr(report, name))
 
 
 _COUNTERS = Arr(OBJECT)
 
 DIAGNOSTICS = View(
     "diagnostics",
-    Out("state", lambda found, req: states.POWER_NAMES[found.power_state]),
+    Out("state", lambda report, req: states.POWER_NAMES[report.power_state]),
     Out("driver", attr("driver")),
     Out("hypervisor", attr("hypervisor"), type=TEXT_OR_NONE),
     Out("hypervisor_os", attr("hypervisor_os"), type=TEXT_OR_NONE),
@@ -42,7 +42,7 @@ DIAGNOSTICS = View(
     Out("num_disks", _count("disks"), type=NUMBER),
     Out("cpu_details", _details("cpus"), type=_COUNTERS),
     Out("nic_details", _details("nics"), type=_COUNTERS),
-    Out("disk_details", lambda found, req: [_counters(disk) for disk in found.disks], type=_COUNTERS),
+    Out("disk_details", lambda report, req: [_counters(disk) for disk in report.disks], type=_COUNTERS),
     Out("memory_details", _details("memory"), type=OBJECT),
 )
 
@@ -51,9 +51,9 @@ _DISK = {
     "errors": "errors_count",
 }  # fmt: skip
 _NIC = {
-    f"{way}{end}": f"{way}_{name}"
-    for way in ("rx", "tx")
-    for end, name in {"": "octets", "_errors": "errors", "_drop": "drop", "_packets": "packets"}.items()
+    f"{direction}{suffix}": f"{direction}_{name}"
+    for direction in ("rx", "tx")
+    for suffix, name in {"": "octets", "_errors": "errors", "_drop": "drop", "_packets": "packets"}.items()
 }
 
 
@@ -61,23 +61,23 @@ def _counters(disk: Any) -> dict[str, int | None]:
     return {name: getattr(disk, name) for name in _DISK.values()}
 
 
-def _flat(found: Any) -> Iterator[tuple[str, int | None]]:
+def _flat(report: Any) -> Iterator[tuple[str, int | None]]:
     """Yield the counters under the names that the libvirt driver of Nova gave them before 2.48. Memory is in KiB."""
-    for number, cpu in enumerate(found.cpus):
+    for number, cpu in enumerate(report.cpus):
         yield f"cpu{number}_time", cpu.time
-    yield "memory", found.memory.maximum and found.memory.maximum * 1024
-    for letter, disk in zip(string.ascii_lowercase, found.disks, strict=False):
+    yield "memory", report.memory.maximum and report.memory.maximum * 1024
+    for letter, disk in zip(string.ascii_lowercase, report.disks, strict=False):
         yield from ((f"vd{letter}_{key}", getattr(disk, name)) for key, name in _DISK.items())
-    for number, nic in enumerate(found.nics):
+    for number, nic in enumerate(report.nics):
         yield from ((f"vnet{number}_{key}", getattr(nic, name)) for key, name in _NIC.items())
 
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """Show the counters of a running guest. From 2.48 on, their names are the same for all drivers."""
-    found = diagnostics.get_diagnostics(req.api, req.ctx, req.target)
+    report = diagnostics.get_diagnostics(req.api, req.ctx, req.target)
     if req.flag("same_names"):
-        return DIAGNOSTICS.one(found, req)
-    return {name: value for name, value in _flat(found) if value is not None}
+        return DIAGNOSTICS.one(report, req)
+    return {name: value for name, value in _flat(report) if value is not None}
 
 
 OPS: Final = (

@@ -42,21 +42,27 @@ _TOLD = whole(name=TEXT, server_uuid=TEXT, status=TEXT, code=NUMBER).plus(Field(
 
 
 def post(req: ComputeRequest) -> Answer:
-    """Accept events about servers. Each has a status of its own; the response is 207 unless all were accepted."""
-    told = [
+    """Deliver external events to servers. Each event gets its own status; the response is 207 if any is rejected."""
+    events = [
         (event["name"], event["server_uuid"], event.get("status", "completed"), event.get("tag"))
         for event in req.body["events"]
     ]
-    answers = external_events.deliver(req.api, req.ctx, told)
+    results = external_events.deliver(req.api, req.ctx, events)
     return Answer(
-        {"events": [_shown(one) for one in answers]}, status=200 if all(one.accepted for one in answers) else 207
+        {"events": [_shown(result) for result in results]},
+        status=200 if all(result.accepted for result in results) else 207,
     )
 
 
-def _shown(one: external_events.EventResult) -> dict[str, Any]:
-    document: dict[str, Any] = {"name": one.name, "server_uuid": one.server, "status": one.status, "code": one.code}
-    if one.tag is not None:
-        document["tag"] = one.tag
+def _shown(result: external_events.EventResult) -> dict[str, Any]:
+    document: dict[str, Any] = {
+        "name": result.name,
+        "server_uuid": result.server,
+        "status": result.status,
+        "code": result.code,
+    }
+    if result.tag is not None:
+        document["tag"] = result.tag
     return document
 
 

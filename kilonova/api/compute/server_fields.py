@@ -1,4 +1,4 @@
-"""Bodies and queries of the operations on servers."""
+"""Schemas of the request bodies and query strings of the /servers operations."""
 
 from __future__ import annotations
 
@@ -172,7 +172,7 @@ _IGNORED_SORT_KEYS: Final = (
 )  # fmt: skip
 
 SORTED_BY: Final = NamesSince(dict.fromkeys(_SORT_KEYS, "2.1") | {"locked": "2.73"})
-"""The keys by which lists are sorted. SORT_KEY accepts more for old clients; those have no effect."""
+"""The sort keys that take effect. SORT_KEY accepts further keys from old clients, which are ignored."""
 
 SORT_KEY: Final = Enum(
     *_SORT_KEYS,
@@ -200,7 +200,7 @@ ADMIN_FILTERS: Final = NamesSince(
     | dict.fromkeys(("tags", "tags-any", "not-tags", "not-tags-any"), "2.26")
     | {"changes-before": "2.66", "locked": "2.73"}
 )
-"""Filters for callers whom the policy allows all. Several of them became available to every user later."""
+"""Filters for callers who pass the `allow_all_filters` rule. Later microversions opened several to every user."""
 REFUSED_TO_ADMIN: Final = (
     "block_device_mapping", "services", "metadata", "system_metadata", "info_cache", "security_groups", "pci_devices",
 )  # fmt: skip

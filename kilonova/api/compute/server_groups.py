@@ -1,4 +1,4 @@
-"""/os-server-groups: servers that the scheduler places on one host, or on different hosts."""
+"""/os-server-groups: groups of servers with an affinity or anti-affinity scheduling policy."""
 
 from __future__ import annotations
 
@@ -45,27 +45,27 @@ GROUP = View(
 
 
 def group_of(req: ComputeRequest) -> ServerGroup:
-    """The group in the path."""
+    """Return the server group that the URL path identifies."""
     return server_groups.find(req.api, req.path["id"])
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the server groups of a project, or of all projects for administrators."""
-    everybody = "all_projects" in req.query and bool(req.ctx.is_admin)
-    if everybody:
+    all_projects = "all_projects" in req.query and bool(req.ctx.is_admin)
+    if all_projects:
         req.authorize(_RULE + "index:all_projects")
-    most = req.api.settings.max_limit
-    start, size = req.query.get("offset", 0), min(req.query.get("limit") or most, most)
-    found = server_groups.list_page(req.api, None if everybody else req.ctx.project_id, start, size)
-    return {"server_groups": GROUP.many(found, req)}
+    max_limit = req.api.settings.max_limit
+    start, size = req.query.get("offset", 0), min(req.query.get("limit") or max_limit, max_limit)
+    groups = server_groups.list_page(req.api, None if all_projects else req.ctx.project_id, start, size)
+    return {"server_groups": GROUP.many(groups, req)}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
     """Create a server group."""
     body = req.body["server_group"]
     policy = body["policy"] if "policy" in body else body["policies"][0]
-    made = server_groups.create(req.api, req.ctx, body["name"].strip(), policy, body.get("rules", {}))
-    return {"server_group": GROUP.one(made, req)}
+    group = server_groups.create(req.api, req.ctx, body["name"].strip(), policy, body.get("rules", {}))
+    return {"server_group": GROUP.one(group, req)}
 
 
 def show(req: GroupRequest) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def show(req: GroupRequest) -> dict[str, Any]:
 
 
 def delete(req: GroupRequest) -> None:
-    """Delete a server group. Its servers stay."""
+    """Delete a server group. Its member servers are not deleted."""
     server_groups.delete(req.api, req.target)
 
 

@@ -72,13 +72,13 @@ EVENT = View(
 
 
 class TimesReversed(Invalid):
-    """changes-since is later than changes-before."""
+    """The query's `changes-since` is later than its `changes-before`."""
 
     code, message = "times_reversed", "The value of changes-since must be less than or equal to changes-before."
 
 
 def server_of(req: ComputeRequest) -> FoundServer:
-    """The server in the path. Deleted servers are found too, from 2.21 on."""
+    """Return the server that the URL path identifies. From microversion 2.21 it may be a deleted server."""
     return lookup.find(req.api, req.ctx, req.path["server_id"], deleted=req.flag("of_deleted"))
 
 
@@ -98,7 +98,7 @@ def index(req: ServerRequest) -> dict[str, Any]:
 
 
 def changed_between(query: dict[str, Any]) -> tuple[datetime | None, datetime | None]:
-    """Return the times between which the actions changed. Raises TimesReversed."""
+    """Parse the `changes-since` and `changes-before` filters. Raises TimeRangeInvalid if they are reversed."""
     names = ("changes-since", "changes-before")
     since, before = (parse_time(name, query[name]) if name in query else None for name in names)
     if since and before and since > before:

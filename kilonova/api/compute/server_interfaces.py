@@ -43,7 +43,7 @@ def _of(name: str) -> Any:
 
 def _fixed_ips(interface: Interface, req: ServerRequest) -> Any:
     fixed = interface.port.get("fixed_ips") or ()
-    return [{"subnet_id": one["subnet_id"], "ip_address": one["ip_address"]} for one in fixed] or None
+    return [{"subnet_id": entry["subnet_id"], "ip_address": entry["ip_address"]} for entry in fixed] or None
 
 
 INTERFACE = View(
@@ -68,13 +68,13 @@ def show(req: ServerRequest) -> dict[str, Any]:
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
-    """Attach a port to a server, or create one on a network."""
+    """Attach an interface to a server: an existing port, or a new port on a network."""
     body = req.body.get("interfaceAttachment") or {}
     fixed_ip = body["fixed_ips"][0]["ip_address"] if "fixed_ips" in body else None
-    wanted = InterfaceRequest(body.get("net_id"), body.get("port_id"), fixed_ip, body.get("tag"))
+    requested = InterfaceRequest(body.get("net_id"), body.get("port_id"), fixed_ip, body.get("tag"))
     external = req.allowed(EXTERNAL_RULE)
-    made = interfaces.attach(req.api, req.ctx, req.target, wanted, may_attach_external=external)
-    return {"interfaceAttachment": INTERFACE.one(made, req)}
+    interface = interfaces.attach(req.api, req.ctx, req.target, requested, may_attach_external=external)
+    return {"interfaceAttachment": INTERFACE.one(interface, req)}
 
 
 def delete(req: ServerRequest) -> None:

@@ -1,4 +1,4 @@
-"""/servers/{id}/ips: a server's addresses by network. Unlike in the server itself, they show during the build."""
+"""/servers/{id}/ips: a server's addresses by network. Unlike /servers/{id}, it shows them during the build."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ def index(req: ServerRequest) -> dict[str, Any]:
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """List a server's addresses on one network."""
-    found = addresses_of(req.target.server, lean=True)
-    if req.path["id"] not in found:
+    addresses = addresses_of(req.target.server, lean=True)
+    if req.path["id"] not in addresses:
         raise NotOnNetwork
-    return {req.path["id"]: found[req.path["id"]]}
+    return {req.path["id"]: addresses[req.path["id"]]}
 
 
 OPS: Final = (

@@ -26,7 +26,7 @@ class KeyMismatch(Invalid):
 
 
 def server_of(req: ComputeRequest) -> FoundServer:
-    """The server in the path."""
+    """Return the server that `server_id` in the URL path identifies."""
     return lookup.find(req.api, req.ctx, req.path["server_id"])
 
 
@@ -36,14 +36,14 @@ def index(req: ServerRequest) -> dict[str, Any]:
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
-    """Set metadata of a server; other keys stay."""
+    """Create or update metadata items of a server, leaving the other keys unchanged."""
     return {"metadata": labels.change_metadata(req.api, req.ctx, req.target, add=req.body["metadata"])}
 
 
 def update_all(req: ServerRequest) -> dict[str, Any]:
     """Replace all metadata of a server."""
-    changed = labels.change_metadata(req.api, req.ctx, req.target, replace=True, add=req.body["metadata"])
-    return {"metadata": changed}
+    metadata = labels.change_metadata(req.api, req.ctx, req.target, replace=True, add=req.body["metadata"])
+    return {"metadata": metadata}
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
@@ -67,9 +67,9 @@ def delete(req: ServerRequest) -> None:
     labels.change_metadata(req.api, req.ctx, req.target, remove=req.path["id"])
 
 
-def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **more: Any) -> ServerOp:
+def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
     path = "/servers/{server_id}/metadata" + ("/{id}" if item else "")
-    return Op(method, path, handler, policy=_RULE + rule, target=server_of, **more)
+    return Op(method, path, handler, policy=_RULE + rule, target=server_of, **options)
 
 
 _METADATA, _ITEM = wrap("metadata", LABELS), wrap("meta", LABELS)

@@ -1,4 +1,4 @@
-"""/servers/{id}/migrations: the live migrations in progress of a server."""
+"""/servers/{id}/migrations: a server's in-progress live migrations."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ MIGRATION = View(
 
 
 def index(req: ServerRequest) -> dict[str, Any]:
-    """List the live migrations in progress of a server."""
+    """List a server's in-progress live migrations."""
     return {"migrations": MIGRATION.many(migrations.list_in_progress(req.api, req.target), req, "list")}
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show a live migration in progress, with its hosts."""
-    found = migrations.get_in_progress(req.api, req.target, req.path["id"])
-    return {"migration": MIGRATION.one(found, req, "show")}
+    migration = migrations.get_in_progress(req.api, req.target, req.path["id"])
+    return {"migration": MIGRATION.one(migration, req, "show")}
 
 
 def abort(req: ServerRequest) -> None:

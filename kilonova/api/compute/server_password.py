@@ -1,4 +1,4 @@
-"""/servers/{id}/os-server-password: the administrator's password that the server's guest has set, usually encrypted."""
+"""/servers/{id}/os-server-password: the admin password that a server's guest has set, usually encrypted."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def index(req: ServerRequest) -> dict[str, Any]:
 
 
 def clear(req: ServerRequest) -> None:
-    """Delete the stored password of a server. The guest keeps its own."""
+    """Delete the stored password of a server. The password inside the guest does not change."""
     instance_metadata.clear_password(req.api, req.target)
 
 

@@ -19,10 +19,10 @@ CREATE = wrap("remote_console", Obj(Field("protocol", _PROTOCOL, required=True),
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
-    """Open a console of a server. The address in the response works for some minutes."""
-    asked = req.body["remote_console"]
-    url = remote_consoles.open_console(req.api, req.ctx, req.target, asked["protocol"], asked["type"])
-    return {"remote_console": {**asked, "url": url}}
+    """Open a remote console of a server. The URL in the response is valid for a few minutes."""
+    body = req.body["remote_console"]
+    url = remote_consoles.open_console(req.api, req.ctx, req.target, body["protocol"], body["type"])
+    return {"remote_console": {**body, "url": url}}
 
 
 OPS: Final = (

@@ -1,4 +1,4 @@
-"""/servers/{id}/os-security-groups: the security groups of a server's ports, in the form of the former nova-network."""
+"""/servers/{id}/os-security-groups: the security groups of a server's ports, in nova-network's format."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ GROUP = whole(id=TEXT, name=TEXT, tenant_id=TEXT, description=TEXT, rules=Arr(_R
 
 
 def group_view(group: Mapping[str, Any], sources: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """Return a security group of the network service in the form that the Compute API shows.
+    """Convert a security group of the network service to the Compute API's format.
 
-    sources: the groups that rules name as the source of traffic, by id. Rules whose source is not among them, and rules
-    for outgoing traffic, are left out.
+    sources: the remote groups that rules refer to, by id. Egress rules, and rules whose remote group is not in
+    `sources`, are omitted.
     """
     rules = [rule for rule in group.get("security_group_rules") or () if rule["direction"] == "ingress"]
     return {
@@ -43,7 +43,7 @@ def group_view(group: Mapping[str, Any], sources: Mapping[str, Mapping[str, Any]
 
 
 def rule_view(rule: Rule, source: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Return a rule for incoming traffic from a group (`source`) or from a range of addresses."""
+    """Convert an ingress rule to the Compute API's format. source: its remote group, or None for a CIDR rule."""
     low, high = _port_range(rule)
     anywhere = "::/0" if rule.get("ethertype") == "IPv6" else "0.0.0.0/0"
     return {
@@ -58,7 +58,7 @@ def rule_view(rule: Rule, source: Mapping[str, Any] | None) -> dict[str, Any]:
 
 
 def _port_range(rule: Rule) -> tuple[int | None, int | None]:
-    """Return the ports of a rule. All ports have numbers here: 1 to 65535, or -1 for protocols without ports."""
+    """Return a rule's port range. An open range becomes 1 to 65535, or -1 for protocols without ports."""
     low, high = rule.get("port_range_min"), rule.get("port_range_max")
     if not rule["protocol"] or (low, high) != (None, None):
         return low, high
@@ -67,8 +67,8 @@ def _port_range(rule: Rule) -> tuple[int | None, int | None]:
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the security groups of a server."""
-    found = security_groups.list_for_server(req.api, req.ctx, req.target)
-    return {"security_groups": [group_view(group, found.sources) for group in found.groups]}
+    result = security_groups.list_for_server(req.api, req.ctx, req.target)
+    return {"security_groups": [group_view(group, result.sources) for group in result.groups]}
 
 
 OPS: Final = (

@@ -38,7 +38,7 @@ def index(req: ServerRequest) -> dict[str, Any]:
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
-    """Attach a share to a server that is off."""
+    """Attach a share to a stopped server."""
     body = req.body["share"]
     attached = shares.attach(req.api, req.ctx, req.target, body["share_id"], body.get("tag"))
     return {"share": SHARE.one(attached, req, "show")}
@@ -50,13 +50,13 @@ def show(req: ServerRequest) -> dict[str, Any]:
 
 
 def delete(req: ServerRequest) -> None:
-    """Detach a share from a server that is off."""
+    """Detach a share from a stopped server."""
     shares.detach(req.api, req.ctx, req.target, req.path["id"])
 
 
-def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **more: Any) -> ServerOp:
+def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
     path = "/servers/{server_id}/shares" + ("/{id}" if item else "")
-    return Op(method, path, handler, policy=_RULE + rule, target=server_of, since="2.97", **more)
+    return Op(method, path, handler, policy=_RULE + rule, target=server_of, since="2.97", **options)
 
 
 _ONE = wrap("share", SHARE.type())

@@ -1,4 +1,4 @@
-"""/servers/{id}/tags: words by which lists of servers can be filtered."""
+"""/servers/{id}/tags: the tags of a server, by which server lists can be filtered."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ def show(req: ServerRequest) -> None:
 
 
 def update(req: ServerRequest) -> Answer:
-    """Add a tag to a server: 201 with its address, or 204 if the server has it already."""
+    """Add a tag to a server. Returns 201 with the tag's URL, or 204 if the server already has the tag."""
     if not labels.add_tag(req.api, req.ctx, req.target, req.path["id"]):
         return Answer(status=204)
-    here = links_to(req, "servers", req.target.server.uuid)[0]["href"]
-    return Answer(status=201, headers=(("Location", f"{here}/tags/{req.path['id']}"),))
+    server_url = links_to(req, "servers", req.target.server.uuid)[0]["href"]
+    return Answer(status=201, headers=(("Location", f"{server_url}/tags/{req.path['id']}"),))
 
 
 def delete(req: ServerRequest) -> None:
@@ -50,9 +50,9 @@ def delete(req: ServerRequest) -> None:
     labels.remove_tag(req.api, req.ctx, req.target, req.path["id"])
 
 
-def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **more: Any) -> ServerOp:
+def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
     path = "/servers/{server_id}/tags" + ("/{id}" if item else "")
-    return Op(method, path, handler, policy=_RULE + rule, target=server_of, since="2.26", **more)
+    return Op(method, path, handler, policy=_RULE + rule, target=server_of, since="2.26", **options)
 
 
 OPS: Final = (

@@ -1,4 +1,4 @@
-"""/servers/{id}/topology: the NUMA cells of a server, and for administrators their place on the host."""
+"""/servers/{id}/topology: a server's NUMA cells and, for administrators, their host nodes and CPU pinning."""
 
 from __future__ import annotations
 
@@ -17,28 +17,28 @@ _RULE, _HOST_RULE = "compute:server:topology:index", "compute:server:topology:ho
 
 
 def index(req: ServerRequest) -> dict[str, Any]:
-    """Show a server's NUMA topology. A server that asked for none has no cells."""
-    found = topology.get_topology(req.api, req.target)
-    if found is None:
+    """Show a server's NUMA topology. The list of nodes is empty if the server requested no topology."""
+    numa = topology.get_topology(req.api, req.target)
+    if numa is None:
         return {"nodes": [], "pagesize_kb": None}
     on_host = req.allowed(_HOST_RULE)
-    size = found.cells[0].page_size
+    size = numa.cells[0].page_size
     return {
-        "nodes": [_node(cell, on_host=on_host) for cell in found.cells],
+        "nodes": [_node(cell, on_host=on_host) for cell in numa.cells],
         "pagesize_kb": size if size is not None and size > 0 else None,
     }
 
 
 def _node(cell: GuestCell, *, on_host: bool) -> dict[str, Any]:
-    shown: dict[str, Any] = {
+    document: dict[str, Any] = {
         "vcpu_set": members(cell.cpuset | cell.pcpuset),
         "siblings": [members(core) for core in cell.siblings],
         "memory_mb": cell.memory_mb,
     }
     if on_host:
-        shown["host_node"] = cell.host_cell
-        shown["cpu_pinning"] = {str(guest): host for guest, host in cell.pinning}
-    return shown
+        document["host_node"] = cell.host_cell
+        document["cpu_pinning"] = {str(guest): host for guest, host in cell.pinning}
+    return document
 
 
 _CELL = whole(vcpu_set=Arr(NUMBER), siblings=Arr(Arr(NUMBER)), memory_mb=NUMBER).plus(

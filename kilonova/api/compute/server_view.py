@@ -1,6 +1,7 @@
-"""The representation of a server: one row for each key, with the versions in which each shape has it.
+"""The JSON representation of a server: one `Out` entry per key, with the microversions that include it.
 
-The shapes are show, detail (in lists), update (PUT) and rebuild. Getters take a `ServerDetail`, and read no database.
+The shapes (variants of the representation) are show, detail (in lists), update (PUT) and rebuild. Getters take a
+`ServerDetail` and do not query the database.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ def of(name: str) -> Getter:
 
 
 def links_to(req: ComputeRequest, collection: str, identifier: str) -> list[dict[str, str]]:
-    """The self and bookmark links of a resource."""
+    """Return the self and bookmark links of a resource."""
     root = req.base_url.rpartition("/")[0]
     project = f"/{req.project_in_url}" if req.project_in_url else ""
     return [
@@ -44,37 +45,40 @@ def links_to(req: ComputeRequest, collection: str, identifier: str) -> list[dict
 
 
 def host_id(server: Server) -> str:
-    """A hash of the host, different in each project: users can compare their servers' hosts, and learn nothing else."""
+    """Return the server's `hostId`: a hash of its host and project.
+
+    Users can tell whether their servers share a host, but learn nothing else about it.
+    """
     if not server.host:
         return ""
     return hashlib.sha224((server.project_id + server.host).encode()).hexdigest()
 
 
-def _image(shown: ServerDetail, req: ComputeRequest) -> Any:
-    server = shown.server
+def _image(detail: ServerDetail, req: ComputeRequest) -> Any:
+    server = detail.server
     if not server.image_ref:
         return ""
     return {"id": server.image_ref, "links": links_to(req, "images", server.image_ref)[1:]}
 
 
-def _image_with_properties(shown: ServerDetail, req: ComputeRequest) -> Any:
-    image = _image(shown, req)
-    return image and {**image, "properties": image_properties(shown.server)}
+def _image_with_properties(detail: ServerDetail, req: ComputeRequest) -> Any:
+    image = _image(detail, req)
+    return image and {**image, "properties": image_properties(detail.server)}
 
 
 def image_properties(server: Server) -> dict[str, Any]:
-    """Return the stored image properties whose names are known."""
+    """Return the server's stored image properties, without unknown keys and null values."""
     stored = server.image_properties
     return {key: value for key, value in stored.items() if key in KNOWN_PROPERTIES and value is not None}
 
 
-def _flavor(shown: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
-    flavorid = shown.server.flavor["flavorid"]
+def _flavor(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
+    flavorid = detail.server.flavor["flavorid"]
     return {"id": flavorid, "links": links_to(req, "flavors", flavorid)[1:]}
 
 
-def _flavor_copy(shown: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
-    flavor = shown.server.flavor
+def _flavor_copy(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
+    flavor = detail.server.flavor
     document = {
         "vcpus": flavor["vcpus"],
         "ram": flavor["memory_mb"],
@@ -83,42 +87,45 @@ def _flavor_copy(shown: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
         "swap": flavor.get("swap", 0),
         "original_name": flavor["name"],
     }
-    if req.allowed("os_compute_api:servers:show:flavor-extra-specs", shown):
+    if req.allowed("os_compute_api:servers:show:flavor-extra-specs", detail):
         document["extra_specs"] = flavor.get("extra_specs", {})
     return document
 
 
 def addresses_of(server: Server, *, lean: bool) -> dict[str, list[dict[str, Any]]]:
-    """Addresses by network name, fixed ones first. lean: without their type and MAC address."""
+    """Return a server's addresses by network name, fixed before floating. lean: omit type and MAC address."""
     fixed: dict[str, list[dict[str, Any]]] = {}
     floating: dict[str, list[dict[str, Any]]] = {}
     for vif in server.network_info:
         label = vif["network"]["label"]
-        for kind, known, found in (("fixed", fixed, vif["fixed_ips"]), ("floating", floating, vif["floating_ips"])):
-            for entry in found:
+        for kind, by_network, entries in (
+            ("fixed", fixed, vif["fixed_ips"]),
+            ("floating", floating, vif["floating_ips"]),
+        ):
+            for entry in entries:
                 address: dict[str, Any] = {"version": entry["version"], "addr": entry["address"]}
                 if not lean:
                     address |= {"OS-EXT-IPS:type": kind, "OS-EXT-IPS-MAC:mac_addr": vif["mac"]}
-                known.setdefault(label, []).append(address)
+                by_network.setdefault(label, []).append(address)
     return {label: fixed.get(label, []) + floating.get(label, []) for label in [*fixed, *(set(floating) - set(fixed))]}
 
 
 def _addresses(*, lean: bool) -> Getter:
     """Return a getter for the addresses. They are empty until the server is built."""
 
-    def get(shown: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
-        return {} if shown.server.vm_state == states.BUILDING else addresses_of(shown.server, lean=lean)
+    def get(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
+        return {} if detail.server.vm_state == states.BUILDING else addresses_of(detail.server, lean=lean)
 
     return get
 
 
-def _updated(shown: ServerDetail, req: ComputeRequest) -> str | None:
-    return clock.iso_z(shown.server.updated_at or clock.utcnow())
+def _updated(detail: ServerDetail, req: ComputeRequest) -> str | None:
+    return clock.iso_z(detail.server.updated_at or clock.utcnow())
 
 
-def _fault(shown: ServerDetail, req: ComputeRequest) -> Any:
-    fault = shown.fault
-    if fault is None or shown.server.status not in ("ERROR", "DELETED"):
+def _fault(detail: ServerDetail, req: ComputeRequest) -> Any:
+    fault = detail.fault
+    if fault is None or detail.server.status not in ("ERROR", "DELETED"):
         return ABSENT
     message = fault.message if req.ctx.is_admin else redact(fault.message)
     document = {"code": fault.code, "created": clock.iso_z(fault.created_at), "message": message}
@@ -127,47 +134,47 @@ def _fault(shown: ServerDetail, req: ComputeRequest) -> Any:
     return document
 
 
-def _progress(shown: ServerDetail, req: ComputeRequest) -> Any:
-    return shown.server.progress if shown.server.status in _WITH_PROGRESS else ABSENT
+def _progress(detail: ServerDetail, req: ComputeRequest) -> Any:
+    return detail.server.progress if detail.server.status in _WITH_PROGRESS else ABSENT
 
 
-def _attachments(shown: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
-    return [dict(entry) for entry in shown.server.attachments]
+def _attachments(detail: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
+    return [dict(entry) for entry in detail.server.attachments]
 
 
-def _attachment_ids(shown: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
-    return [{"id": entry["id"]} for entry in shown.server.attachments]
+def _attachment_ids(detail: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
+    return [{"id": entry["id"]} for entry in detail.server.attachments]
 
 
-def _groups(shown: ServerDetail, req: ComputeRequest) -> Any:
-    names = shown.security_groups
+def _groups(detail: ServerDetail, req: ComputeRequest) -> Any:
+    names = detail.security_groups
     return ABSENT if not names else [{"name": name} for name in names]
 
 
-def _instance_name(shown: ServerDetail, req: ComputeRequest) -> str:
+def _instance_name(detail: ServerDetail, req: ComputeRequest) -> str:
     template: str = req.api.settings.instance_name_template
-    return "" if not shown.scheduled else template % shown.server.id
+    return "" if not detail.scheduled else template % detail.server.id
 
 
-def _host_status(shown: ServerDetail, req: ComputeRequest) -> Any:
-    if req.allowed("os_compute_api:servers:show:host_status", shown):
-        return shown.host_status
-    unknown_only = shown.host_status == "UNKNOWN" and req.allowed(
-        "os_compute_api:servers:show:host_status:unknown-only", shown
+def _host_status(detail: ServerDetail, req: ComputeRequest) -> Any:
+    if req.allowed("os_compute_api:servers:show:host_status", detail):
+        return detail.host_status
+    unknown_only = detail.host_status == "UNKNOWN" and req.allowed(
+        "os_compute_api:servers:show:host_status:unknown-only", detail
     )
-    return shown.host_status if unknown_only else ABSENT
+    return detail.host_status if unknown_only else ABSENT
 
 
-def _hints(shown: ServerDetail, req: ComputeRequest) -> Any:
-    return None if shown.spec is None else shown.spec.scheduler_hints
+def _hints(detail: ServerDetail, req: ComputeRequest) -> Any:
+    return None if detail.spec is None else detail.spec.scheduler_hints
 
 
-def _pinned(shown: ServerDetail, req: ComputeRequest) -> Any:
-    return None if shown.spec is None else shown.spec.availability_zone
+def _pinned(detail: ServerDetail, req: ComputeRequest) -> Any:
+    return None if detail.spec is None else detail.spec.availability_zone
 
 
-def _zone_or_unknown(shown: ServerDetail, req: ComputeRequest) -> str:
-    return shown.server.availability_zone or "UNKNOWN"
+def _zone_or_unknown(detail: ServerDetail, req: ComputeRequest) -> str:
+    return detail.server.availability_zone or "UNKNOWN"
 
 
 IMAGE = AnyOf(Enum(""), LINKED)
@@ -195,8 +202,8 @@ SERVER = View(
     Out("status", of("status")),
     Out("tenant_id", of("project_id")),
     Out("user_id", of("user_id")),
-    Out("hostId", lambda shown, req: host_id(shown.server)),
-    Out("created", lambda shown, req: clock.iso_z(shown.server.created_at)),
+    Out("hostId", lambda detail, req: host_id(detail.server)),
+    Out("created", lambda detail, req: clock.iso_z(detail.server.created_at)),
     Out("updated", _updated),
     Out("image", _image, until="2.97", type=IMAGE),
     Out("image", _image_with_properties, since="2.98", type=IMAGE_WITH_PROPERTIES),
@@ -204,25 +211,25 @@ SERVER = View(
     Out("flavor", _flavor_copy, since="2.47", type=FLAVOR),
     Out("addresses", _addresses(lean=True), at={"update": "-2.74", "rebuild": "-2.74"}, type=LEAN_ADDRESSES),
     Out("addresses", _addresses(lean=False), at=_READ_AND_FULL, type=ADDRESSES),
-    Out("accessIPv4", lambda shown, req: shown.server.access_ip_v4 or ""),
-    Out("accessIPv6", lambda shown, req: shown.server.access_ip_v6 or ""),
+    Out("accessIPv4", lambda detail, req: detail.server.access_ip_v4 or ""),
+    Out("accessIPv6", lambda detail, req: detail.server.access_ip_v6 or ""),
     Out("metadata", of("metadata"), type=LABELS),
-    Out("links", lambda shown, req: links_to(req, "servers", shown.server.uuid), type=LINKS),
-    Out("OS-DCF:diskConfig", lambda shown, req: "AUTO" if shown.server.auto_disk_config else "MANUAL"),
+    Out("links", lambda detail, req: links_to(req, "servers", detail.server.uuid), type=LINKS),
+    Out("OS-DCF:diskConfig", lambda detail, req: "AUTO" if detail.server.auto_disk_config else "MANUAL"),
     Out("progress", _progress, type=NUMBER, optional=True),
     Out("fault", _fault, type=FAULT, optional=True),
-    Out("OS-EXT-AZ:availability_zone", lambda shown, req: shown.server.availability_zone or "", at=_READ_AND_FULL),
-    Out("config_drive", lambda shown, req: "True" if shown.server.config_drive else "", at=_READ_AND_FULL),
+    Out("OS-EXT-AZ:availability_zone", lambda detail, req: detail.server.availability_zone or "", at=_READ_AND_FULL),
+    Out("config_drive", lambda detail, req: "True" if detail.server.config_drive else "", at=_READ_AND_FULL),
     Out("key_name", of("key_name"), at={**_READ_AND_FULL, "rebuild": "2.54"}, type=TEXT_OR_NONE),
     Out(
         "OS-SRV-USG:launched_at",
-        lambda shown, req: clock.raw(shown.server.launched_at),
+        lambda detail, req: clock.raw(detail.server.launched_at),
         at=_READ_AND_FULL,
         type=TEXT_OR_NONE,
     ),
     Out(
         "OS-SRV-USG:terminated_at",
-        lambda shown, req: clock.raw(shown.server.terminated_at),
+        lambda detail, req: clock.raw(detail.server.terminated_at),
         at=_READ_AND_FULL,
         type=TEXT_OR_NONE,
     ),
@@ -259,13 +266,13 @@ SERVER = View(
     Out("OS-EXT-SRV-ATTR:root_device_name", of("root_device_name"), at=_ADMIN, gate=_ATTRIBUTES),
     Out(
         "OS-EXT-SRV-ATTR:user_data",
-        lambda shown, req: shown.extra.user_data,
+        lambda detail, req: detail.extra.user_data,
         gate=_ATTRIBUTES,
         at={"show": "2.3", "detail": "2.3", "update": "2.75"},
         type=TEXT_OR_NONE,
     ),
-    Out("user_data", lambda shown, req: shown.extra.user_data, at={"rebuild": "2.57"}, type=TEXT_OR_NONE),
-    Out("locked", lambda shown, req: bool(shown.server.locked_by), since="2.9", type=FLAG),
+    Out("user_data", lambda detail, req: detail.extra.user_data, at={"rebuild": "2.57"}, type=TEXT_OR_NONE),
+    Out("locked", lambda detail, req: bool(detail.server.locked_by), since="2.9", type=FLAG),
     Out("locked_reason", of("locked_reason"), since="2.73", type=TEXT_OR_NONE),
     Out(
         "host_status",
@@ -274,16 +281,16 @@ SERVER = View(
         optional=True,
     ),
     Out("description", of("display_description"), since="2.19", type=TEXT_OR_NONE),
-    Out("tags", lambda shown, req: list(shown.tags), since="2.26", type=TEXTS),
+    Out("tags", lambda detail, req: list(detail.tags), since="2.26", type=TEXTS),
     Out(
         "trusted_image_certificates",
-        lambda shown, req: shown.extra.trusted_certs,
+        lambda detail, req: detail.extra.trusted_certs,
         since="2.63",
         type=Arr(TEXT, null=True),
     ),
     Out(
         "server_groups",
-        lambda shown, req: list(shown.groups),
+        lambda detail, req: list(detail.groups),
         at={"show": "2.71", "update": "2.71", "rebuild": "2.71"},
         type=TEXTS,
     ),
@@ -298,22 +305,22 @@ PARTIAL = View(
     "server whose cell does not answer",
     Out("id", of("uuid")),
     Out("status", of("status")),
-    Out("links", lambda shown, req: links_to(req, "servers", shown.server.uuid), type=LINKS),
+    Out("links", lambda detail, req: links_to(req, "servers", detail.server.uuid), type=LINKS),
     Out("tenant_id", of("project_id"), at=_IN_PART),
-    Out("created", lambda shown, req: clock.iso_z(shown.server.created_at), at=_IN_PART),
+    Out("created", lambda detail, req: clock.iso_z(detail.server.created_at), at=_IN_PART),
     Out("user_id", of("user_id"), at={"show": "2.69"}),
     Out("image", _image, at={"show": "2.69"}, type=IMAGE),
     Out("flavor", _flavor_copy, at={"show": "2.69"}, type=FLAVOR),
     Out("OS-EXT-AZ:availability_zone", _zone_or_unknown, at={"show": "2.69"}),
     Out("OS-EXT-STS:power_state", of("power_state"), at={"show": "2.69"}, type=NUMBER),
-    Out("server_groups", lambda shown, req: list(shown.groups), at={"show": "2.71"}, type=TEXTS),
+    Out("server_groups", lambda detail, req: list(detail.groups), at={"show": "2.71"}, type=TEXTS),
 )
-"""A server with the attributes that are known without its cell. In the shape `index` it has the first three."""
+"""The view of a server in a down cell. The shape `index` has only id, status and links."""
 
 
 @cache
 def wants(version: Version | None, shape: str) -> ExpectedAttrs:
-    """Return the parts of a server that its representation shows. Others are not read from the databases."""
+    """Return the optional server attributes that a representation needs, so that only those are loaded."""
     keys = SERVER.keys(version, shape)
     return ExpectedAttrs(
         tags="tags" in keys,
@@ -329,5 +336,5 @@ INDEX = View(
     "server_index",
     Out("id", of("uuid")),
     Out("name", of("display_name")),
-    Out("links", lambda shown, req: links_to(req, "servers", shown.server.uuid), type=LINKS),
+    Out("links", lambda detail, req: links_to(req, "servers", detail.server.uuid), type=LINKS),
 )

@@ -62,10 +62,10 @@ ATTACHMENT = View(
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the volumes attached to a server."""
-    found = volume_attachments.list_attachments(req.api, req.target)
+    devices = volume_attachments.list_attachments(req.api, req.target)
     offset = req.query.get("offset", 0)
     limit = req.query.get("limit") or req.api.settings.max_limit
-    page = found[offset : offset + limit]
+    page = devices[offset : offset + limit]
     if req.flag("own_ids"):
         page = [device for device in page if device.attachment_id]
     return {"volumeAttachments": ATTACHMENT.many(page, req, "show")}
@@ -99,7 +99,7 @@ def show(req: ServerRequest) -> dict[str, Any]:
 
 
 def update(req: ServerRequest) -> None:
-    """Change whether a volume is deleted with its server, or replace it by another volume for its migration."""
+    """Update an attachment's `delete_on_termination`, or swap its volume for another during a volume migration."""
     body, volume = req.body["volumeAttachment"], req.path["id"]
     new = body["volumeId"] if body["volumeId"] != volume else None
     req.authorize(_RULE + ("update" if new is None else "swap"), req.target)

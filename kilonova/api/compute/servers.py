@@ -31,18 +31,18 @@ _DESTINATION = "compute:servers:create:requested_destination"
 
 
 class ListInvalid(Invalid):
-    """The list does not accept these filters from anybody."""
+    """The server list query has filters that not even administrators may use."""
 
     code, message = "list_invalid", "Invalid filters {names} are specified."
 
 
 def server_of(req: ComputeRequest) -> FoundServer:
-    """The server in the path."""
+    """Return the server that the URL path identifies."""
     return lookup.find(req.api, req.ctx, req.path["id"])
 
 
 def readable_server_of(req: ComputeRequest) -> FoundServer:
-    """The server in the path. From 2.69 on it is a partial one while its cell does not answer."""
+    """Return the server that the URL path identifies. From 2.69 it is a partial record if its cell is down."""
     find = down_cells.find if req.flag("partial") else lookup.find
     return find(req.api, req.ctx, req.path["id"])
 
@@ -55,12 +55,12 @@ def post(req: ComputeRequest) -> Answer:
     server = req.body["server"]
     hints = req.body.get("os:scheduler_hints") or req.body.get("OS-SCH-HNT:scheduler_hints") or {}
     _authorize(req, server)
-    made = create.create(req.api, req.ctx, _new_servers(req, server, hints))
+    result = create.create(req.api, req.ctx, _new_servers(req, server, hints))
     if server.get("return_reservation_id"):
-        return Answer({"reservation_id": made.reservation_id})
-    document = _created(req, made.servers[0], server.get("security_groups"))
-    if req.api.settings.enable_instance_password and made.admin_password is not None:
-        document["adminPass"] = made.admin_password
+        return Answer({"reservation_id": result.reservation_id})
+    document = _created(req, result.servers[0], server.get("security_groups"))
+    if req.api.settings.enable_instance_password and result.admin_password is not None:
+        document["adminPass"] = result.admin_password
     return Answer({"server": document}, headers=(("Location", document["links"][0]["href"]),))
 
 
@@ -85,7 +85,7 @@ def _authorize(req: ComputeRequest, server: dict[str, Any]) -> None:
 
 
 def hints_as_lists(hints: dict[str, Any]) -> dict[str, list[str]]:
-    """Scheduler hints with every value a list of strings; keys that begin with `_nova` are dropped."""
+    """Return the scheduler hints with each value as a list of strings. Keys starting with `_nova` are dropped."""
     return {
         key: [str(item) for item in (value if isinstance(value, list) else [value])]
         for key, value in hints.items()
@@ -94,13 +94,13 @@ def hints_as_lists(hints: dict[str, Any]) -> dict[str, list[str]]:
 
 
 def _new_servers(req: ComputeRequest, server: dict[str, Any], hints: dict[str, Any]) -> CreateRequest:
-    least = server.get("min_count") or 1
+    min_count = server.get("min_count") or 1
     return CreateRequest(
         name=server["name"].strip(),
         flavor_ref=str(server["flavorRef"]),
         image_ref=server.get("imageRef") or "",
-        min_count=least,
-        max_count=server.get("max_count") or least,
+        min_count=min_count,
+        max_count=server.get("max_count") or min_count,
         networks=server.get("networks"),
         security_groups=[group["name"] for group in server.get("security_groups") or [] if "name" in group],
         availability_zone=server.get("availability_zone"),
@@ -134,40 +134,46 @@ def _new_servers(req: ComputeRequest, server: dict[str, Any], hints: dict[str, A
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List servers by id and name."""
-    found, asked = _list(req, "index")
-    shown = [details.ServerDetail(item.server, item.cell is not None, partial=item.partial) for item in found]
-    return _with_next(req, "servers", {"servers": _many(req, INDEX, shown, "index")}, found, asked)
+    """List the ids and names of servers."""
+    servers, list_request = _list(req, "index")
+    records = [details.ServerDetail(item.server, item.cell is not None, partial=item.partial) for item in servers]
+    return _with_next(req, "servers", {"servers": _many(req, INDEX, records, "index")}, servers, list_request)
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """List servers with all their details."""
-    found, asked = _list(req, "detail")
-    shown = details.load_details(req.api, req.ctx, found, wants(req.version, "detail"))
-    return _with_next(req, "servers/detail", {"servers": _many(req, SERVER, shown, "detail")}, found, asked)
+    servers, list_request = _list(req, "detail")
+    records = details.load_details(req.api, req.ctx, servers, wants(req.version, "detail"))
+    return _with_next(req, "servers/detail", {"servers": _many(req, SERVER, records, "detail")}, servers, list_request)
 
 
-def _many(req: ComputeRequest, view: View, shown: list[details.ServerDetail], shape: str) -> list[dict[str, Any]]:
-    """Representations of a list, in which partial servers come first."""
-    partial = next((place for place, one in enumerate(shown) if not one.partial), len(shown))
-    return PARTIAL.many(shown[:partial], req, shape) + view.many(shown[partial:], req, shape)
+def _many(req: ComputeRequest, view: View, records: list[details.ServerDetail], shape: str) -> list[dict[str, Any]]:
+    """Format a list of servers. The partial servers of down cells must come first in the list."""
+    partial_count = next((position for position, record in enumerate(records) if not record.partial), len(records))
+    return PARTIAL.many(records[:partial_count], req, shape) + view.many(records[partial_count:], req, shape)
 
 
 def _with_next(
-    req: ComputeRequest, path: str, document: dict[str, Any], found: list[FoundServer], asked: listing.ListRequest
+    req: ComputeRequest,
+    path: str,
+    document: dict[str, Any],
+    servers: list[FoundServer],
+    list_request: listing.ListRequest,
 ) -> dict[str, Any]:
-    marker = found[-1].server.uuid if found else ""
-    return paging.with_links(document, "servers_links", paging.next_link(req, path, len(found), asked.limit, marker))
+    marker = servers[-1].server.uuid if servers else ""
+    return paging.with_links(
+        document, "servers_links", paging.next_link(req, path, len(servers), list_request.limit, marker)
+    )
 
 
 def _list(req: ComputeRequest, name: str) -> tuple[list[FoundServer], listing.ListRequest]:
     query = req.query
-    every = query.get("all_tenants")
-    all_tenants = every is not None and listing.parse_boolean("all_tenants", every)
+    all_tenants_param = query.get("all_tenants")
+    all_tenants = all_tenants_param is not None and listing.parse_boolean("all_tenants", all_tenants_param)
     if all_tenants:
         req.authorize(f"{_PREFIX}{name}:get_all_tenants")
     keys, dirs = _sort(req)
-    asked = listing.ListRequest(
+    list_request = listing.ListRequest(
         filters=_filters(req),
         all_tenants=all_tenants,
         sort_keys=keys,
@@ -177,7 +183,7 @@ def _list(req: ComputeRequest, name: str) -> tuple[list[FoundServer], listing.Li
         status_strict=req.flag("strict_status"),
         partial=req.flag("partial") and query.keys() <= {"all_tenants"},
     )
-    return listing.list_page(req.api, req.ctx, asked), asked
+    return listing.list_page(req.api, req.ctx, list_request), list_request
 
 
 def _sort(req: ComputeRequest) -> tuple[list[str], list[str]]:
@@ -185,20 +191,22 @@ def _sort(req: ComputeRequest) -> tuple[list[str], list[str]]:
     if len(dirs) > len(keys) > 0:
         return keys, dirs
     known = fields.SORTED_BY.at(req.version)
-    kept = [index for index, key in enumerate(keys) if key in known]
-    return [keys[index] for index in kept], [dirs[index] for index in kept if index < len(dirs)] if keys else dirs
+    positions = [index for index, key in enumerate(keys) if key in known]
+    return [keys[index] for index in positions], [
+        dirs[index] for index in positions if index < len(dirs)
+    ] if keys else dirs
 
 
 def _filters(req: ComputeRequest) -> dict[str, list[str]]:
-    may_all = req.allowed(_PREFIX + "allow_all_filters")
+    allow_all = req.allowed(_PREFIX + "allow_all_filters")
     special = {"limit", "marker", "sort_key", "sort_dir", "all_tenants"}
-    given = {name: values for name, values in req.query.items() if name not in special}
-    if may_all:
-        refused = [name for name in given if name.startswith("_") or name in fields.REFUSED_TO_ADMIN]
-        if refused:
-            raise ListInvalid(names=", ".join(refused))
-    known = (fields.ADMIN_FILTERS if may_all else fields.FILTERS).at(req.version)
-    return {name: values for name, values in given.items() if name in known}
+    filters = {name: values for name, values in req.query.items() if name not in special}
+    if allow_all:
+        invalid = [name for name in filters if name.startswith("_") or name in fields.REFUSED_TO_ADMIN]
+        if invalid:
+            raise ListInvalid(names=", ".join(invalid))
+    known = (fields.ADMIN_FILTERS if allow_all else fields.FILTERS).at(req.version)
+    return {name: values for name, values in filters.items() if name in known}
 
 
 # -- one server ------------------------------------------------------------------------------------------------------
@@ -214,16 +222,16 @@ def _with_task(req: ServerRequest) -> str | None:
 
 
 def shown(req: ComputeRequest, found: FoundServer, shape: str) -> dict[str, Any]:
-    """A server's representation, in one of the shapes of `server_view`."""
-    one = details.load_detail(req.api, req.ctx, found, wants(req.version, shape))
-    return (PARTIAL if found.partial else SERVER).one(one, req, shape, one)
+    """Load a server's details and return its representation in one of the shapes of `server_view`."""
+    record = details.load_detail(req.api, req.ctx, found, wants(req.version, shape))
+    return (PARTIAL if found.partial else SERVER).one(record, req, shape, record)
 
 
 def put(req: ServerRequest) -> dict[str, Any]:
     """Change a server's name, access addresses, description, host name or pinned zone."""
     server = req.body["server"]
-    changed = update.update(req.api, req.ctx, req.target, server)
-    return {"server": shown(req, changed, "update")}
+    updated = update.update(req.api, req.ctx, req.target, server)
+    return {"server": shown(req, updated, "update")}
 
 
 def remove(req: ServerRequest) -> None:

@@ -1,4 +1,4 @@
-"""/os-services: the processes of the cloud. Administrators disable, force down and delete compute services here."""
+"""/os-services: the cloud's service processes. Administrators disable, force down and delete compute services."""
 
 from __future__ import annotations
 
@@ -35,72 +35,72 @@ BY_UUID = Obj(
 )
 
 
-def _status(found: ServiceStatus, req: ComputeRequest) -> str:
-    assert found.service is not None
-    return "disabled" if found.service.disabled else "enabled"
+def _status(entry: ServiceStatus, req: ComputeRequest) -> str:
+    assert entry.service is not None
+    return "disabled" if entry.service.disabled else "enabled"
 
 
 def _of(name: str) -> Any:
-    return lambda found, req: getattr(found.service, name)
+    return lambda entry, req: getattr(entry.service, name)
 
 
 SERVICE = View(
     "service",
     Out("id", _of("id"), until="2.52", type=NUMBER),
     Out("id", _of("uuid"), since="2.53"),
-    Out("binary", lambda found, req: found.binary),
-    Out("host", lambda found, req: found.host),
-    Out("zone", lambda found, req: found.zone),
+    Out("binary", lambda entry, req: entry.binary),
+    Out("host", lambda entry, req: entry.host),
+    Out("zone", lambda entry, req: entry.zone),
     Out("status", _status),
-    Out("state", lambda found, req: "up" if found.up else "down"),
-    Out("updated_at", lambda found, req: clock.raw(found.service.updated_at)),
+    Out("state", lambda entry, req: "up" if entry.up else "down"),
+    Out("updated_at", lambda entry, req: clock.raw(entry.service.updated_at)),
     Out("disabled_reason", _of("disabled_reason"), type=TEXT_OR_NONE),
     Out("forced_down", _of("forced_down"), since="2.11", type=FLAG),
 )
 UNKNOWN = View(
     "service of a cell that is down",
-    Out("binary", lambda found, req: found.binary),
-    Out("host", lambda found, req: found.host),
-    Out("status", lambda found, req: "UNKNOWN"),
+    Out("binary", lambda entry, req: entry.binary),
+    Out("host", lambda entry, req: entry.host),
+    Out("status", lambda entry, req: "UNKNOWN"),
 )
 
 
 class NoSuchServiceAction(NotFound):
-    """No action has this name at the request's version."""
+    """The service action does not exist at the request's microversion."""
 
     code, message = "no_such_service_action", "There is no action {action!r} of services."
 
 
 class FieldMissing(Invalid):
-    """The action needs a field that the body does not have."""
+    """The request body lacks a field that the service action requires."""
 
     code, message = "field_missing", "Missing {field} in the request."
 
 
 def service_of(req: ComputeRequest) -> FoundService:
-    """The service in the path, and its cell."""
+    """Return the service that the URL path identifies, with its cell."""
     find = services.get_by_uuid if req.flag("by_uuid") else services.get_by_id
     return find(req.api, req.path["id"])
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the services."""
-    found = services.list_all(req.api, req.query.get("host"), req.query.get("binary"))
-    down = [one for one in found if one.service is None] if req.flag("down_cells") else []
-    known = SERVICE.many([one for one in found if one.service is not None], req)
+    entries = services.list_all(req.api, req.query.get("host"), req.query.get("binary"))
+    down = [entry for entry in entries if entry.service is None] if req.flag("down_cells") else []
+    known = SERVICE.many([entry for entry in entries if entry.service is not None], req)
     return {"services": known + UNKNOWN.many(down, req)}
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
-    """Change a compute service. Until 2.52 the path names an action, from 2.53 on the service."""
+    """Update a compute service. Until 2.52 the path names an action; from 2.53 it identifies the service."""
     if not req.flag("by_uuid"):
         return {"service": _act(req)}
     service, cell = service_of(req)
     body = req.body
-    changed = services.update(
+    updated = services.update(
         req.api, service, cell, body.get("status"), body.get("disabled_reason"), body.get("forced_down")
     )
-    return {"service": SERVICE.one(changed, req)}
+    return {"service": SERVICE.one(updated, req)}
 
 
 def _act(req: ComputeRequest) -> dict[str, Any]:
@@ -147,7 +147,7 @@ _ACTIONS = {
 
 
 def delete(req: ServiceRequest) -> None:
-    """Delete a service. A compute service's host is deleted with it."""
+    """Delete a service. Deleting a compute service also deletes the records of its host."""
     service, cell = req.target
     services.delete(req.api, service, cell)
 

@@ -1,4 +1,4 @@
-"""/os-simple-tenant-usage: the hours that the servers of projects ran in a period."""
+"""/os-simple-tenant-usage: server hours and resource usage per project over a period."""
 
 from __future__ import annotations
 
@@ -45,14 +45,18 @@ PROJECT = View(
     Out("tenant_id", attr("project_id")),
     Out("start", lambda usage, req: clock.raw(usage.period.start)),
     Out("stop", lambda usage, req: clock.raw(usage.period.end)),
-    Out("total_hours", lambda usage, req: usage.sum_resource_hours(lambda one: 1), type=DECIMAL),
-    Out("total_vcpus_usage", lambda usage, req: usage.sum_resource_hours(lambda one: one.server.vcpus), type=DECIMAL),
+    Out("total_hours", lambda usage, req: usage.sum_resource_hours(lambda entry: 1), type=DECIMAL),
+    Out(
+        "total_vcpus_usage", lambda usage, req: usage.sum_resource_hours(lambda entry: entry.server.vcpus), type=DECIMAL
+    ),
     Out(
         "total_memory_mb_usage",
-        lambda usage, req: usage.sum_resource_hours(lambda one: one.server.memory_mb),
+        lambda usage, req: usage.sum_resource_hours(lambda entry: entry.server.memory_mb),
         type=DECIMAL,
     ),
-    Out("total_local_gb_usage", lambda usage, req: usage.sum_resource_hours(lambda one: one.local_gb), type=DECIMAL),
+    Out(
+        "total_local_gb_usage", lambda usage, req: usage.sum_resource_hours(lambda entry: entry.local_gb), type=DECIMAL
+    ),
     Out(
         "server_usages",
         lambda usage, req: SERVER.many(usage.servers, req),
@@ -63,32 +67,32 @@ PROJECT = View(
 
 
 def project_of(req: ComputeRequest) -> dict[str, str]:
-    """The project in the path, for the policy check."""
+    """Return the project id from the URL path as the policy target."""
     return {"project_id": req.path["id"]}
 
 
 def _page(req: ComputeRequest, project: str | None) -> tuple[list[ServerUsage], list[dict[str, str]] | None]:
-    """Return the usage of servers, and the link to the next page."""
+    """Return one page of server usage records, and the link to the next page."""
     size = paging.page_size(req, req.api.settings.max_limit)
     period = tenant_usage.parse_period(req.query.get("start"), req.query.get("end"))
-    found = tenant_usage.list_server_usages(req.api, period, project, req.query.get("marker"), size)
+    server_usages = tenant_usage.list_server_usages(req.api, period, project, req.query.get("marker"), size)
     path = "os-simple-tenant-usage" + (f"/{project}" if project is not None else "")
-    link = paging.next_link(req, path, len(found), size, found[-1].server.uuid if found else "")
-    return found, link if req.flag("paged") else None
+    link = paging.next_link(req, path, len(server_usages), size, server_usages[-1].server.uuid if server_usages else "")
+    return server_usages, link if req.flag("paged") else None
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List the usage of all projects in a period. A page is a number of servers, not of projects."""
-    found, link = _page(req, None)
+    """List the usage of all projects in a period. The page size counts servers, not projects."""
+    server_usages, link = _page(req, None)
     shape = "detail" if req.query.get("detailed") == "1" else "sums"
-    document = {"tenant_usages": PROJECT.many(tenant_usage.group_by_project(found), req, shape)}
+    document = {"tenant_usages": PROJECT.many(tenant_usage.group_by_project(server_usages), req, shape)}
     return paging.with_links(document, "tenant_usages_links", link)
 
 
 def show(req: ProjectRequest) -> dict[str, Any]:
     """Show the usage of a project in a period, with its servers."""
-    found, link = _page(req, req.target["project_id"])
-    usages = PROJECT.many(tenant_usage.group_by_project(found), req, "detail")
+    server_usages, link = _page(req, req.target["project_id"])
+    usages = PROJECT.many(tenant_usage.group_by_project(server_usages), req, "detail")
     return paging.with_links({"tenant_usage": usages[0] if usages else {}}, "tenant_usage_links", link)
 
 

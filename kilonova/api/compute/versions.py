@@ -1,6 +1,7 @@
-"""The Compute API's microversions, one line for each, and the documents that announce them.
+"""The Compute API's microversions, each with a one-line description, and the version discovery documents.
 
-A new microversion is one more line in LINES. Version documents, headers, the OpenAPI document and the reference follow.
+To add a microversion, add a line to MICROVERSIONS. The version documents, headers, OpenAPI document and API reference
+are derived from it.
 """
 
 from __future__ import annotations
@@ -130,7 +131,7 @@ _MEDIA = "application/vnd.openstack.compute+json;version="
 
 @dataclass(frozen=True, slots=True)
 class _Document:
-    """The facts of a major version. path: its segment of the URL. media: the number in its media type."""
+    """A major API version. path: its URL segment. media: the version number in its media type."""
 
     status: str
     updated: str
@@ -146,7 +147,7 @@ _DOCUMENTS: Final = {
 
 
 def brief(identifier: str, base: str) -> dict[str, Any]:
-    """Return a major version as the list at `/` has it. base: scheme, host and prefix of the service."""
+    """Return a major version's entry in the version list at `/`. base: the service's scheme, host and prefix."""
     row = _DOCUMENTS[identifier]
     return {
         "id": identifier,
@@ -159,7 +160,7 @@ def brief(identifier: str, base: str) -> dict[str, Any]:
 
 
 def full(identifier: str, base: str) -> dict[str, Any]:
-    """Return a major version as its own document has it."""
+    """Return the full version document of a major version."""
     document = brief(identifier, base)
     document["links"].append({"rel": "describedby", "type": "text/html", "href": "http://docs.openstack.org/"})
     document["media-types"] = [{"base": "application/json", "type": _MEDIA + _DOCUMENTS[identifier].media}]
@@ -167,7 +168,7 @@ def full(identifier: str, base: str) -> dict[str, Any]:
 
 
 def choices(path: str, base: str) -> dict[str, Any]:
-    """Return the answer, with status 300, to a path under no version."""
+    """Return the body of the 300 Multiple Choices response to a path without a version prefix."""
     return {
         "choices": [
             {
@@ -186,7 +187,7 @@ def _service_base(req: ComputeRequest) -> str:
 
 
 def show_root(req: ComputeRequest) -> dict[str, Any]:
-    """Show the major version that the request goes to."""
+    """Show the major version that the request was sent to."""
     return full("v2.0" if req.relaxed else "v2.1", _service_base(req))
 
 

@@ -1,4 +1,4 @@
-"""/os-volumes_boot, until 2.102: another address of /servers, from the time when servers with volumes had their own."""
+"""/os-volumes_boot, until 2.102: a legacy alias of /servers, once the endpoint for booting from volumes."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ ACTIONS: Final = (
     "confirmResize", "createImage", "os-start", "os-stop", "reboot", "rebuild", "resize", "revertResize",
     "trigger_crash_dump",
 )  # fmt: skip
-"""The actions of servers that this address has as well."""
+"""The server actions that are also available under /os-volumes_boot."""
 
 
 def aliases(ops: Iterable[AnyOp]) -> tuple[AnyOp, ...]:
-    """Return the same operations at this address. ops: operations of /servers."""
+    """Return copies of the given /servers operations under the path /os-volumes_boot."""
     return tuple(replace(op, path=op.path.replace("/servers", "/os-volumes_boot", 1), until="2.102") for op in ops)
 
 

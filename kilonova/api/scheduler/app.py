@@ -31,7 +31,10 @@ OPS: tuple[Op[ApiContext, Any], ...] = (
 
 
 def make_app(api: ApiContext, policy: Policy | None, *, auth_uri: str, behind: Callable[[WsgiApp], WsgiApp]) -> WsgiApp:
-    """Make the application. behind: wraps it in the middleware; its version and OpenAPI documents need no token."""
+    """Create the WSGI application of the scheduler API.
+
+    behind: wraps the application in the middleware. The version and OpenAPI documents need no token.
+    """
     service = HttpService("scheduler", OPS, api, OwnErrorFormat(), VERSIONS, policy, auth_uri=auth_uri)
     return with_documents(behind(App(service)), VERSIONS, openapi_document)
 

@@ -18,11 +18,14 @@ Doc = dict[str, Any]
 STAGES: Final = (
     "request", "request filters", "query", "candidates", "host states", "filters", "weighers", "claim",
 )  # fmt: skip
-"""The stages in their order, numbered from 1. Alternates are chosen in the last one."""
+"""The scheduling stages in order, numbered from 1. Alternate hosts are chosen in the last stage."""
 
 
 def story(decision: Decision, server: str | None = None) -> Doc:
-    """Return the document of a decision. server: the one that the answer is about, of a request for several."""
+    """Return the JSON document of a scheduling decision.
+
+    server: the server that the summary should describe, if the request was for several servers.
+    """
     spec = decision.spec
     contents: dict[str, Doc] = {
         "request": {"spec": None if spec is None else msgspec.to_builtins(spec)},
@@ -78,7 +81,7 @@ def _spent(decision: Decision, stage: str) -> float | None:
 
 
 def _round(row: Round) -> Doc:
-    return {"server": row.server, "filters": [_filter(each) for each in row.filters]}
+    return {"server": row.server, "filters": [_filter(filtered) for filtered in row.filters]}
 
 
 def _filter(row: Filtered) -> Doc:
@@ -99,11 +102,15 @@ def _ranking(decision: Decision) -> list[Doc]:
 
 
 def host_names(decision: Decision) -> Doc:
-    """Return the hosts that entered the filters, and for each round those that each filter dropped."""
+    """Return the candidate hosts and, for each filtering round, the hosts that each filter rejected."""
     dropped = [
         {
-            each.name: [host for host, by in zip(decision.hosts, row.dropped_by, strict=False) if by == number]
-            for number, each in enumerate(row.filters, 1)
+            filtered.name: [
+                host
+                for host, filter_number in zip(decision.hosts, row.dropped_by, strict=False)
+                if filter_number == number
+            ]
+            for number, filtered in enumerate(row.filters, 1)
         }
         for row in decision.rounds
     ]
@@ -111,9 +118,9 @@ def host_names(decision: Decision) -> Doc:
 
 
 def fate(decision: Decision, host: str) -> Doc:
-    """Return the result for one host: chosen, alternate, dropped by a filter, or no candidate."""
-    what, text = _fate(decision, host)
-    return {"host": host, "what": what, "text": text}
+    """Return a decision's outcome for one host, such as chosen, alternate, filtered out or not a candidate."""
+    outcome, text = _fate(decision, host)
+    return {"host": host, "what": outcome, "text": text}
 
 
 def _fate(decision: Decision, host: str) -> tuple[str, str]:
@@ -123,9 +130,12 @@ def _fate(decision: Decision, host: str) -> tuple[str, str]:
     if host in decision.released:
         return "released", "It was chosen for a server, and released when the request failed as a whole."
     if decision.shortage is not None:
-        own = next((row.text for row in decision.shortage.first if row.host == host), None)
+        host_reason = next((row.text for row in decision.shortage.first if row.host == host), None)
         groups = "; ".join(f"{row.hosts} hosts: {row.text}" for row in decision.shortage.reasons[:3])
-        return "no candidate", f"Placement has no candidate on it: {own or f'as on all others, of which {groups}'}."
+        return (
+            "no candidate",
+            f"Placement has no candidate on it: {host_reason or f'as on all others, of which {groups}'}.",
+        )
     if host not in decision.hosts:
         return "unknown", _absent(decision)
     if dropped := _dropped(decision, host):
@@ -141,8 +151,8 @@ def _fate(decision: Decision, host: str) -> tuple[str, str]:
 
 def _absent(decision: Decision) -> str:
     if decision.known_hosts > len(decision.hosts):
-        kept = f"{len(decision.hosts)} of {decision.known_hosts}"
-        return f"It was not a candidate, or is not among the {kept} hosts in the record."
+        recorded = f"{len(decision.hosts)} of {decision.known_hosts}"
+        return f"It was not a candidate, or is not among the {recorded} hosts in the record."
     return "Placement had no candidate on it: it has no room or lacks a trait, is in another aggregate, or unknown."
 
 
@@ -153,7 +163,7 @@ def _dropped(decision: Decision, host: str) -> str:
         if not 0 < number <= len(row.filters):
             continue
         filtered = row.filters[number - 1]
-        own = next((refusal.text for refusal in filtered.first if refusal.host == host), None)
-        text = own or "; ".join(reason.text for reason in filtered.reasons[:3])
+        host_reason = next((refusal.text for refusal in filtered.first if refusal.host == host), None)
+        text = host_reason or "; ".join(reason.text for reason in filtered.reasons[:3])
         return f"{filtered.name} dropped it for server {row.server}: {text}."
     return ""

@@ -1,4 +1,4 @@
-"""/decisions: recorded scheduling decisions. One is found by its number, a server's UUID or a request id."""
+"""/decisions: recorded scheduling decisions, looked up by number, server UUID or request id."""
 
 from __future__ import annotations
 
@@ -49,10 +49,10 @@ LISTED = View(
 def index(req: SchedulerRequest) -> dict[str, Any]:
     """List scheduling decisions, newest first."""
     size = page_size(req, req.api.settings.max_limit)
-    found = scheduling_decisions.list_page(req.api, _wanted(req.query), size, req.query.get("marker"))
-    document = {"decisions": LISTED.many(found, req)}
-    marker = str(found[-1].id) if found else ""
-    return with_links(document, "decisions_links", next_link(req, "decisions", len(found), size, marker))
+    rows = scheduling_decisions.list_page(req.api, _wanted(req.query), size, req.query.get("marker"))
+    document = {"decisions": LISTED.many(rows, req)}
+    marker = str(rows[-1].id) if rows else ""
+    return with_links(document, "decisions_links", next_link(req, "decisions", len(rows), size, marker))
 
 
 def _wanted(query: dict[str, Any]) -> DecisionFilter:
@@ -73,20 +73,24 @@ def _moment(text: str | None) -> datetime | None:
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show a decision with all its stages; `host` adds the result for that host, `with_hosts` for all."""
-    found = scheduling_decisions.find(req.api, req.path["reference"])
-    document = {"id": found.number, **story(found.decision, req.path["reference"].lower()), "older": list(found.older)}
+    """Show a decision with all its stages. `host` adds the outcome for one host, `with_hosts` for all hosts."""
+    record = scheduling_decisions.find(req.api, req.path["reference"])
+    document = {
+        "id": record.number,
+        **story(record.decision, req.path["reference"].lower()),
+        "older": list(record.older),
+    }
     if "host" in req.query:
-        document["fate"] = fate(found.decision, req.query["host"])
+        document["fate"] = fate(record.decision, req.query["host"])
     if req.query.get("with_hosts"):
-        document["hosts"] = host_names(found.decision)
+        document["hosts"] = host_names(record.decision)
     return {"decision": document}
 
 
 def summary(req: SchedulerRequest) -> dict[str, Any]:
-    """Show the result of a decision and its reason to the server's owner, without data of hosts."""
-    found = scheduling_decisions.find_own(req.api, req.ctx, req.path["reference"])
-    return {"summary": {"at": clock.iso_z(found.at), "outcome": found.outcome, "answer": owner_answer(found)}}
+    """Show a decision's outcome and reason to the server's owner, without any host details."""
+    decision = scheduling_decisions.find_own(req.api, req.ctx, req.path["reference"])
+    return {"summary": {"at": clock.iso_z(decision.at), "outcome": decision.outcome, "answer": owner_answer(decision)}}
 
 
 OPS: Final = (

@@ -42,12 +42,12 @@ RECORDING = Query((Param("decisions", Int(1, _MOST_RECORDED)),), strict=True)
 
 
 def _asked(body: dict[str, Any]) -> DryRunRequest:
-    given = {
+    values = {
         name: body[name]
         for name in ("flavor", "image", "availability_zone", "project_id", "spec", "server", "filters")
         if name in body
     }
-    return DryRunRequest(hints=hints_as_lists(body.get("hints", {})), **given)
+    return DryRunRequest(hints=hints_as_lists(body.get("hints", {})), **values)
 
 
 def simulate(req: SchedulerRequest) -> dict[str, Any]:
@@ -63,15 +63,15 @@ def simulate(req: SchedulerRequest) -> dict[str, Any]:
 
 
 def capacity(req: SchedulerRequest) -> dict[str, Any]:
-    """Count the servers that still fit, by zone and aggregate, and name the resource that runs out first."""
-    found = scheduling_dry_run.get_capacity(req.api, req.ctx, _asked(req.body["capacity"]))
-    return {"capacity": msgspec.to_builtins(found)}
+    """Count how many more servers fit, by zone and aggregate, and name the resource that runs out first."""
+    result = scheduling_dry_run.get_capacity(req.api, req.ctx, _asked(req.body["capacity"]))
+    return {"capacity": msgspec.to_builtins(result)}
 
 
 def record(req: SchedulerRequest) -> dict[str, Any]:
     """Export the newest scheduling requests, oldest first, with the present state of all hosts."""
-    found = scheduling_recording.record(req.api, int(req.query.get("decisions", _RECORDED)))
-    return {"recording": msgspec.to_builtins(found)}
+    result = scheduling_recording.record(req.api, int(req.query.get("decisions", _RECORDED)))
+    return {"recording": msgspec.to_builtins(result)}
 
 
 OPS: Final = (

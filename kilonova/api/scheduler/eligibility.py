@@ -1,4 +1,4 @@
-"""/board, /filters: which flavors, images and projects may land in which aggregates, and the filters that decide it."""
+"""/board, /filters: which aggregates accept which flavors, images and projects, and the filters that decide."""
 
 from __future__ import annotations
 
@@ -27,14 +27,16 @@ _BODY = wrap(
 
 
 def compute(req: SchedulerRequest) -> dict[str, Any]:
-    """Show which flavors, images and projects may land in which aggregates, with the reasons."""
-    spec, found = eligibility.compute_eligibility(req.api, req.ctx, eligibility.EligibilityRequest(**req.body["board"]))
+    """Show which flavors, images and projects can be scheduled to which aggregates, with the reasons."""
+    spec, matrix = eligibility.compute_eligibility(
+        req.api, req.ctx, eligibility.EligibilityRequest(**req.body["board"])
+    )
     base = {
         "flavor": spec.flavor.name,
         "image": spec.image.name or spec.image.id or None,
         "project_id": spec.project_id,
     }
-    return {"board": {"base": base, **msgspec.to_builtins(found)}}
+    return {"board": {"base": base, **msgspec.to_builtins(matrix)}}
 
 
 def filters(req: SchedulerRequest) -> dict[str, Any]:

@@ -14,15 +14,15 @@ _QUERY = Query((*_TEXTS, Param("offset", Int(0, 10**6)), Param("hosts", Str(0, 8
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show zones, hosts and their servers. The map is null if `known` is its current version."""
+    """Show zones, hosts and their servers. The map is null if the parameter `known` equals its current version."""
     version = host_map.get_version(req.api)
     unchanged = req.query.get("known") == version
     return {"version": version, "map": None if unchanged else host_map.read(req.api, _wanted(req.query))}
 
 
 def _wanted(query: dict[str, Any]) -> host_map.HostSelection:
-    named = query.get("hosts", "").split(",")
-    return host_map.HostSelection(query.get("zone", ""), query.get("search", ""), int(query.get("offset", 0)), named)
+    hosts = query.get("hosts", "").split(",")
+    return host_map.HostSelection(query.get("zone", ""), query.get("search", ""), int(query.get("offset", 0)), hosts)
 
 
 OPS: Final = (Op("GET", "/map", show, policy="scheduler:map", query=_QUERY),)

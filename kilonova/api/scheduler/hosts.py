@@ -1,4 +1,4 @@
-"""/hosts/{host}: drains a host, restores it, and shows and steers the batch of moves that does so."""
+"""/hosts/{host}: drain a host or restore its servers, and show and control the resulting batch of migrations."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from kilonova.http.op import Op
 
 
 def plan(req: SchedulerRequest) -> dict[str, Any]:
-    """Say where a drain would take each server of a host, and which cannot move."""
+    """Show where a drain would move each server of a host, and which servers cannot be moved."""
     return {"servers": msgspec.to_builtins(move_batches.plan_drain(req.api, req.ctx, req.path["host"]))}
 
 
 def start(req: SchedulerRequest) -> dict[str, Any]:
-    """Start to drain or restore a host."""
+    """Start draining a host, or moving its servers back (restore)."""
     return {"batch": msgspec.to_builtins(move_batches.start(req.api, req.ctx, req.path["host"], **req.body["batch"]))}
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show the last drain or restore of a host, with each of its servers."""
+    """Show the latest drain or restore of a host, with the status of each server."""
     return {"batch": msgspec.to_builtins(move_batches.get_latest(req.api, req.path["host"]))}
 
 

@@ -1,6 +1,6 @@
-"""Policy rules of the scheduler's API: one for each operation, by default for administrators.
+"""Policy rules of the scheduler API: one per operation, most of them admin-only by default.
 
-An operator's policy file for Compute can hold them too: their names begin with `scheduler:`.
+Their names begin with `scheduler:`, so an operator can override them in the Compute policy file.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ STORY_INTERNALS: Final = "scheduler:servers:story:internals"
 SERVER_ACTIONS: Final = "scheduler:servers:actions"
 
 FOR_READERS: Final = frozenset({SUMMARY, STORY, SERVER_ACTIONS, REQUESTS})
-"""The rules that also admit the readers of a project."""
+"""The rules that by default also allow users with the reader role in the project."""
 
 _ADMIN: Final = "rule:context_is_admin"
 _READER: Final = f"{_ADMIN} or (role:reader and project_id:%(project_id)s)"
@@ -35,7 +35,7 @@ _SHARED: Final = (Rule("context_is_admin", "role:admin"),)
 
 
 def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
-    """Return the rules of these operations, and the rule that defines administrators."""
+    """Return the default policy rules of the given operations, plus `context_is_admin`."""
     return _SHARED + tuple(
         Rule(name, _READER if name in FOR_READERS else _ADMIN, ("project",), (f"{op.method} {op.path}",))
         for op in ops
@@ -45,5 +45,5 @@ def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
 
 
 def make_policy(ops: Iterable[AnyOp], conf: Any) -> Policy:
-    """Return the policy engine for these operations."""
+    """Create the policy engine for the given operations."""
     return Policy(rules(ops), conf)

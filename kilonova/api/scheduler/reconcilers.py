@@ -1,4 +1,4 @@
-"""/reconcilers: what conductors repair by themselves, and what one of them would do now."""
+"""/reconcilers: list and run the reconcilers, the conductor's tasks that find and repair inconsistencies."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ def index(req: SchedulerRequest) -> dict[str, Any]:
 
 
 def reconcile(req: SchedulerRequest) -> dict[str, Any]:
-    """Run a reconciler, only say what it would do, or apply repairs that wait for an operator."""
-    found = reconcilers.run(req.api, req.ctx, req.path["name"], **req.body["reconcile"])
-    return {"reconciled": msgspec.to_builtins(found)}
+    """Run a reconciler, optionally as a dry run, or apply repairs that await an operator's approval."""
+    result = reconcilers.run(req.api, req.ctx, req.path["name"], **req.body["reconcile"])
+    return {"reconciled": msgspec.to_builtins(result)}
 
 
 OPS: Final = (

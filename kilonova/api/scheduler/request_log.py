@@ -1,4 +1,4 @@
-"""/requests: the latest API calls that this process has answered, with their SQL statements."""
+"""/requests: the latest API requests that this process has served, with their SQL statements."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ _QUERY: Final = Query(
 
 
 def index(req: SchedulerRequest) -> dict[str, Any]:
-    """List the latest API calls, newest first: those of the caller's project, or all for an administrator."""
-    found = req.environ[REQUEST_LOG].latest(req.ctx, req.query.get("after", 0), req.query.get("limit", 100))
-    return {"requests": [_view(request, req.base_url.removesuffix("/scheduler")) for request in found]}
+    """List the latest API requests of the caller's project, newest first. Administrators see all projects."""
+    entries = req.environ[REQUEST_LOG].latest(req.ctx, req.query.get("after", 0), req.query.get("limit", 100))
+    return {"requests": [_view(request, req.base_url.removesuffix("/scheduler")) for request in entries]}
 
 
 def _view(request: LoggedRequest, base_url: str) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The type of the requests that handlers of the scheduler's API take."""
+"""The type alias for the requests that scheduler API handlers receive."""
 
 from __future__ import annotations
 

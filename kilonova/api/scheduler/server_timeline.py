@@ -1,7 +1,7 @@
-"""An action on a server as a JSON document: entries on a time axis, and a summary that names failures and delays.
+"""The timeline of a server action as a JSON document: timed entries, and a summary of failures and delays.
 
-`kilonova story` and the page show this document, so its texts are written here. Without `internals` it has no names of
-hosts, and no texts of errors that are the cloud's fault.
+`kilonova story` and the web UI display this document, so their texts are written here. Without `internals` it omits
+host names and the messages of errors on the cloud's side.
 """
 
 from __future__ import annotations
@@ -29,17 +29,18 @@ _AWAITED: Final = {
     "accelerator-request-bound": "accelerators",
 }
 _NOTICEABLE_S: Final = 0.1
-"""Shorter waits get no entry."""
+"""Waits shorter than this many seconds get no entry."""
 _SLOW_S: Final = 1.0
-"""The summary names the longest entry if it took at least so long."""
+"""The summary names the longest entry if it took at least this many seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One bar on the time axis. start: seconds since the action began.
+    """One bar on the timeline of a server action.
 
-    kind: "step", "undo", "pause" (between steps), or a part of the step before it: "decision", "wait", "phase".
-    text: an error, or the result of a decision. decision: its number.
+    start: seconds since the action began. kind: "step", "undo", "pause" (between steps), or a part of the preceding
+    step: "decision", "wait", "phase". text: an error message or the outcome of a scheduling decision. decision: the
+    decision's number.
     """
 
     kind: str
@@ -53,31 +54,31 @@ class Entry:
     decision: int | None = None
 
 
-def document(story: ActionTimeline, server: str, *, internals: bool) -> dict[str, Any]:
-    """Return the document of one action on the server with this uuid."""
-    decisions = [_decision(story, number, server, internals) for number in story.decisions]
-    entries = list(_steps(story, internals))
+def document(timeline: ActionTimeline, server: str, *, internals: bool) -> dict[str, Any]:
+    """Return the timeline document of one server action. server: the server's UUID."""
+    decisions = [_decision(timeline, number, server, internals) for number in timeline.decisions]
+    entries = list(_steps(timeline, internals))
     for decision in decisions:
         entries.insert(_place_of(decision, entries), decision)
     return {
-        "action": story.name,
-        "request_id": story.request_id,
-        "started_at": clock.iso_z(datetime.fromtimestamp(story.start / 1000, UTC).replace(tzinfo=None)),
-        "seconds": max(0, story.end - story.start) / 1000,
-        "result": story.result,
-        "summary": " ".join((*_failures(story, entries, internals), *_delays(entries))),
+        "action": timeline.name,
+        "request_id": timeline.request_id,
+        "started_at": clock.iso_z(datetime.fromtimestamp(timeline.start / 1000, UTC).replace(tzinfo=None)),
+        "seconds": max(0, timeline.end - timeline.start) / 1000,
+        "result": timeline.result,
+        "summary": " ".join((*_failures(timeline, entries, internals), *_delays(entries))),
         "entries": [asdict(entry) for entry in entries],
     }
 
 
-def _steps(story: ActionTimeline, internals: bool) -> Iterator[Entry]:
-    """Yield the steps with their parts, and the pauses between them."""
-    end, reason = story.start, "queued"
-    for period in story.periods:
-        if (pause := (min(period.start, story.end) - end) / 1000) >= _NOTICEABLE_S:
-            yield Entry("pause", reason, (end - story.start) / 1000, pause, attempt=period.attempt)
-        if period.start <= story.end:  # else its next try has not begun
-            yield from _step(period, story.start, internals)
+def _steps(timeline: ActionTimeline, internals: bool) -> Iterator[Entry]:
+    """Yield the timeline entries of the workflow steps, of their parts, and of the pauses between steps."""
+    end, reason = timeline.start, "queued"
+    for period in timeline.periods:
+        if (pause := (min(period.start, timeline.end) - end) / 1000) >= _NOTICEABLE_S:
+            yield Entry("pause", reason, (end - timeline.start) / 1000, pause, attempt=period.attempt)
+        if period.start <= timeline.end:  # otherwise the retry has not started yet
+            yield from _step(period, timeline.start, internals)
         end = period.start + period.milliseconds
         reason = "wait to retry" if period.result == "retried" else "queued"
 
@@ -115,14 +116,14 @@ def _error(period: Period, internals: bool) -> str | None:
     return f"{culprit} could not do it ({failure.code})."
 
 
-def _decision(story: ActionTimeline, number: int, server: str, internals: bool) -> Entry:
-    decision = story.decisions[number]
+def _decision(timeline: ActionTimeline, number: int, server: str, internals: bool) -> Entry:
+    decision = timeline.decisions[number]
     spent = int(sum(decision.milliseconds.values()))
     results: dict[str, str] = {Outcome.PLACED: "done", Outcome.OUTDATED: "retried"}
     return Entry(
         kind="decision",
         name="decision",
-        start=max(0, to_milliseconds(decision.at) - spent - story.start) / 1000,
+        start=max(0, to_milliseconds(decision.at) - spent - timeline.start) / 1000,
         seconds=spent / 1000,
         result=results.get(decision.outcome, "failed"),
         host=decision.winners.get(server) if internals else None,
@@ -138,34 +139,34 @@ def _refusal(decision: Decision, internals: bool) -> str | None:
 
 
 def _place_of(decision: Entry, entries: list[Entry]) -> int:
-    """Return the index after the step that asked for the decision; the end if there is no such step."""
-    asking = [
+    """Return the index after the step that requested the scheduling decision, or the end of the list."""
+    positions = [
         index for index, entry in enumerate(entries, 1) if entry.name == "schedule" and entry.start <= decision.start
     ]
-    return max(asking, default=len(entries))
+    return max(positions, default=len(entries))
 
 
-def _failures(story: ActionTimeline, entries: list[Entry], internals: bool) -> Iterator[str]:
-    """Sentences on the last failure, and on the attempt that succeeded after it."""
+def _failures(timeline: ActionTimeline, entries: list[Entry], internals: bool) -> Iterator[str]:
+    """Yield summary sentences about the last failure, and about the attempt that succeeded after it."""
     failed = [entry for entry in entries if entry.text]
-    if story.result == "cancelled":
+    if timeline.result == "cancelled":
         yield "A later action cancelled it."
     elif failed:
         last = next((entry for entry in reversed(failed) if entry.result == "failed"), failed[-1])
-        alike = [entry for entry in failed if entry.name == last.name]
-        times = f" {len(alike)} times" if len(alike) > 1 else ""
+        same_name = [entry for entry in failed if entry.name == last.name]
+        times = f" {len(same_name)} times" if len(same_name) > 1 else ""
         if last.kind != "decision":
-            yield f"The step '{last.name}' failed{times}{_on_hosts(alike)}:"
+            yield f"The step '{last.name}' failed{times}{_on_hosts(same_name)}:"
         yield f"{str(last.text).rstrip('.')}."
-        if story.result == "done":
+        if timeline.result == "done":
             later = [entry for entry in entries if entry.attempt > last.attempt]
             yield f"It then succeeded{_on_hosts(later) or (' on another host' if later else '')}."
-    elif story.result == "failed":
-        yield story.error if internals and story.error else "The action failed."
+    elif timeline.result == "failed":
+        yield timeline.error if internals and timeline.error else "The action failed."
 
 
 def _delays(entries: list[Entry]) -> Iterator[str]:
-    """Yield a sentence on the entry that still runs, or else on the one that took longest."""
+    """Yield a summary sentence about the entry that is still running, or else about the slowest entry."""
     if running := [entry for entry in entries if entry.result == RUNNING]:
         names = ", ".join(entry.name for entry in running)
         yield f"In progress for {running[-1].seconds:.1f} s{_on_hosts(running)}: {names}."

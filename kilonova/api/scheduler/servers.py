@@ -1,4 +1,4 @@
-"""/servers/{id}: the story of a server, and the actions that its state allows. Its project may read both."""
+"""/servers/{id}: a server's timeline and the actions that its state allows. Its project may read both."""
 
 from __future__ import annotations
 
@@ -21,27 +21,29 @@ ServerRequest = Request[ApiContext, FoundServer]
 
 
 def show_story(req: ServerRequest) -> dict[str, Any]:
-    """Show the latest actions on a server on a time axis: decisions, steps, waits, retries and undo."""
+    """Show a timeline of the latest actions on a server: decisions, steps, waits, retries and undo steps."""
     server, internals = req.target.server, req.allowed(STORY_INTERNALS, req.target)
-    told = [
-        scheduler_server_timeline.document(one, server.uuid, internals=internals)
-        for one in server_timeline.read(req.api, req.target)
+    documents = [
+        scheduler_server_timeline.document(action, server.uuid, internals=internals)
+        for action in server_timeline.read(req.api, req.target)
     ]
-    return {"story": {"server": server.uuid, "name": server.display_name, "status": server.status, "actions": told}}
+    return {
+        "story": {"server": server.uuid, "name": server.display_name, "status": server.status, "actions": documents}
+    }
 
 
 def list_actions(req: ServerRequest) -> dict[str, Any]:
-    """List the actions on a server, each with the reason why the server's state does not allow it now, if any."""
+    """List the server actions, each with whether the server's state allows it now and, if not, the reason."""
     rows = (row for row in actions.ACTIONS if row.action)
     return {"actions": [_action(row, actions.find_rejection(req.api, row, req.target.server, req.ctx)) for row in rows]}
 
 
-def _action(row: actions.Action, refusal: KilonovaError | None) -> dict[str, Any]:
+def _action(row: actions.Action, rejection: KilonovaError | None) -> dict[str, Any]:
     return {
         "name": row.name,
-        "allowed": refusal is None,
-        "code": refusal and refusal.code,
-        "reason": refusal and refusal.text,
+        "allowed": rejection is None,
+        "code": rejection and rejection.code,
+        "reason": rejection and rejection.text,
         "vm_states": None if row.vm_states == actions.ANY else row.vm_states,
     }
 

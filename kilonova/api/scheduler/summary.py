@@ -1,4 +1,4 @@
-"""The short answer to "why is this server on this host, or on none?", for administrators and for the server's owner."""
+"""Short explanations of why the scheduler chose a host or found none, for administrators and server owners."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ _FOR_OWNERS: Final[dict[str, str]] = {
 
 
 def answer(decision: Decision, server: str | None = None) -> str:
-    """Return the result and its main reason. server: the one that was asked about, of a request for several."""
+    """Return a decision's outcome and main reason, in words for an administrator.
+
+    server: the server to describe, if the request was for several servers.
+    """
     if decision.outcome != Outcome.PLACED:
         return _no_host(decision, decision.cause) if decision.cause else decision.explanation or decision.failure
     hosts = list(dict.fromkeys(decision.winners.values()))
@@ -36,7 +39,7 @@ def answer(decision: Decision, server: str | None = None) -> str:
 
 
 def owner_answer(decision: Decision) -> str:
-    """Return the result and its reason, without names, numbers or any other data of hosts."""
+    """Return a decision's outcome and reason for the server's owner, without any details of hosts."""
     if decision.owner_cause:
         return _no_host(decision, decision.owner_cause)
     text = _FOR_OWNERS.get(decision.outcome, "Scheduling failed with an error. An administrator can see it.")
@@ -57,7 +60,7 @@ def _group(decision: Decision) -> str:
 
 
 def why(decision: Decision) -> str | None:
-    """The reason why the first server's host was preferred to the next in the ranking; None if no host was chosen."""
+    """Explain why the first server's host ranked above the runner-up. Returns None if no host was chosen."""
     winner = next(iter(decision.winners.values()), None)
     if winner is None:
         return None
@@ -80,7 +83,7 @@ def _over_the_second(decision: Decision) -> str:
     if not ahead:
         return f"{first.host} and {second.host} have the same weight; Placement listed {first.host} first."
     shares = zip(decision.weighers, first.shares, second.shares, strict=False)
-    differences = [(name, mine - other) for name, mine, other in shares if mine != other]
+    differences = [(name, own_share - other) for name, own_share, other in shares if own_share != other]
     differences.sort(key=lambda entry: -abs(entry[1]))
-    told = ", ".join(f"{name} {difference:+.3f}" for name, difference in differences)
-    return f"The weight of {first.host} is {ahead:.3f} ahead of {second.host}: {told}."
+    breakdown = ", ".join(f"{name} {difference:+.3f}" for name, difference in differences)
+    return f"The weight of {first.host} is {ahead:.3f} ahead of {second.host}: {breakdown}."

@@ -1,4 +1,4 @@
-"""The versions of the scheduler's API, one sentence each."""
+"""The microversions of the scheduler API, each with a one-line description."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Deprecated Compute API resources that proxy to the image, network, volume and bare metal services."""

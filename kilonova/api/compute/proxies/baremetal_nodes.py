@@ -1,4 +1,4 @@
-"""/os-baremetal-nodes, until 2.35: the nodes of the bare metal service. They cannot be changed here."""
+"""/os-baremetal-nodes, until 2.35: a read-only proxy for the nodes of the bare metal service (Ironic)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _PATH, _RULE = "/os-baremetal-nodes", "os_compute_api:os-baremetal-nodes:"
 
 
 class UseIronic(Invalid):
-    """Nodes are changed at the bare metal service only."""
+    """The request tries to change a bare metal node, which is possible only through Ironic."""
 
     code, message = (
         "use_ironic",
@@ -23,35 +23,35 @@ class UseIronic(Invalid):
 
 
 def _property(name: str) -> Getter:
-    """Return an amount that the node's owner has entered, as text."""
-    return lambda found, req: str(found.node["properties"].get(name) or 0)
+    """Return a getter for a numeric entry of the node's `properties`, formatted as a string."""
+    return lambda record, req: str(record.node["properties"].get(name) or 0)
 
 
 NODE = View(
     "node",
-    Out("id", lambda found, req: found.node["uuid"]),
-    Out("host", lambda found, req: "IRONIC MANAGED"),
-    Out("task_state", lambda found, req: found.node["provision_state"]),
+    Out("id", lambda record, req: record.node["uuid"]),
+    Out("host", lambda record, req: "IRONIC MANAGED"),
+    Out("task_state", lambda record, req: record.node["provision_state"]),
     Out("cpus", _property("cpus")),
     Out("memory_mb", _property("memory_mb")),
     Out("disk_gb", _property("local_gb")),
-    Out("interfaces", lambda found, req: [{"address": address} for address in found.addresses]),
-    Out("instance_uuid", lambda found, req: found.node["instance_uuid"], at={"show": "2.1"}),
+    Out("interfaces", lambda record, req: [{"address": address} for address in record.addresses]),
+    Out("instance_uuid", lambda record, req: record.node["instance_uuid"], at={"show": "2.1"}),
 )
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List the nodes."""
+    """List the bare metal nodes."""
     return {"nodes": NODE.many(baremetal_nodes.list_all(req.api), req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
-    """Show a node with its interfaces."""
+    """Show a bare metal node with its interfaces."""
     return {"node": NODE.one(baremetal_nodes.find(req.api, req.path["id"]), req)}
 
 
 def refuse(req: ComputeRequest) -> NoReturn:
-    """Refuse the request, as Nova does: only the bare metal service changes nodes."""
+    """Reject the request, as Nova does: nodes can be changed only through the bare metal service."""
     raise UseIronic
 
 

@@ -1,4 +1,4 @@
-"""/os-floating-ip-pools, until 2.35: the external networks from which floating IPs come."""
+"""/os-floating-ip-pools, until 2.35: the external networks from which floating IPs are allocated."""
 
 from __future__ import annotations
 

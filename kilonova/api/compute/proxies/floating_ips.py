@@ -1,4 +1,4 @@
-"""/os-floating-ips, until 2.35: the project's floating IPs at the network service."""
+"""/os-floating-ips, until 2.35: a proxy for the project's floating IPs in the network service."""
 
 from __future__ import annotations
 

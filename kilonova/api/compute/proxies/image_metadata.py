@@ -1,4 +1,4 @@
-"""/images/{id}/metadata, until 2.38: the custom properties of an image at the image service."""
+"""/images/{id}/metadata, until 2.38: a proxy for the custom properties of an image in the image service."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def index(req: ComputeRequest) -> dict[str, Any]:
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
-    """Set metadata of an image; other keys stay."""
+    """Create or update metadata items of an image, leaving the other keys unchanged."""
     return {"metadata": image_metadata.merge(req.api, req.ctx, req.path["image_id"], req.body["metadata"])}
 
 
@@ -48,9 +48,9 @@ def delete(req: ComputeRequest) -> None:
     image_metadata.remove(req.api, req.ctx, req.path["image_id"], req.path["id"])
 
 
-def _op(method: str, end: str, handler: Callable[[ComputeRequest], Any], **more: Any) -> Op[ApiContext, object]:
+def _op(method: str, suffix: str, handler: Callable[[ComputeRequest], Any], **options: Any) -> Op[ApiContext, object]:
     faults: dict[type[KilonovaError], int] = {} if method == "GET" else {ImageConflict: 409}
-    return Op(method, "/images/{image_id}/metadata" + end, handler, faults=faults, until="2.38", **more)
+    return Op(method, "/images/{image_id}/metadata" + suffix, handler, faults=faults, until="2.38", **options)
 
 
 OPS: Final = (

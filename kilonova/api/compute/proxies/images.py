@@ -1,4 +1,4 @@
-"""/images, until 2.35: the image service's images in the Compute API's own form."""
+"""/images, until 2.35: a proxy that shows the image service's images in the Compute API's format."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NO_QUERY = Query(open=True)
 
 
 def _links(record: Any, req: ComputeRequest) -> list[dict[str, str]]:
-    """Self and bookmark link of the Compute API, and the address at the image service."""
+    """Return an image's self and bookmark links, and an alternate link to its URL in the image service."""
     address = replaced_prefix(req.api.images.address, req.api.settings.glance_link_prefix)
     alternate = {
         "rel": "alternate",
@@ -39,7 +39,7 @@ def _links(record: Any, req: ComputeRequest) -> list[dict[str, str]]:
 
 
 def _server(record: Any, req: ComputeRequest) -> Any:
-    """Return the server from which a snapshot was made."""
+    """Return the id and links of the server that a snapshot was taken from; ABSENT for other images."""
     server = record.get("instance_uuid")
     return ABSENT if server is None else {"id": server, "links": links_to(req, "servers", server)}
 
@@ -68,15 +68,15 @@ IMAGE = View(
 
 
 def _list(req: ComputeRequest, shape: str, collection: str) -> dict[str, Any]:
-    most = req.api.settings.max_limit
-    size = paging.page_size(req, most) or most
-    found = images.list_records(req.api, req.ctx, req.query, size)
-    links = paging.next_link(req, collection, len(found), size, found[-1]["id"] if found else "")
-    return paging.with_links({"images": IMAGE.many(found, req, shape)}, "images_links", links)
+    max_limit = req.api.settings.max_limit
+    size = paging.page_size(req, max_limit) or max_limit
+    records = images.list_records(req.api, req.ctx, req.query, size)
+    links = paging.next_link(req, collection, len(records), size, records[-1]["id"] if records else "")
+    return paging.with_links({"images": IMAGE.many(records, req, shape)}, "images_links", links)
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List images by id and name."""
+    """List the ids and names of images."""
     return _list(req, "index", "images")
 
 

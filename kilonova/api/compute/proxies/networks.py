@@ -1,7 +1,7 @@
-"""/os-networks, until 2.35: networks in the form of the former nova-network.
+"""/os-networks, until 2.35: a proxy that shows networks in the format of the former nova-network.
 
-The network service keeps ranges and gateways with subnets, of which a network can have several. So the keys for these
-are null, as with Nova.
+In the network service, address ranges and gateways belong to subnets, and a network can have several subnets. These
+keys are therefore null, as in Nova.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""/os-security-group-rules, until 2.35: rules for incoming traffic at the network service."""
+"""/os-security-group-rules, until 2.35: a proxy for ingress rules in the network service."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ _NEW = wrap(
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
-    """Allow incoming traffic to the members of a security group."""
+    """Create an ingress rule in a security group."""
     body = req.body["security_group_rule"]
     ports = body.get("from_port"), body.get("to_port")
-    allowed = to_neutron_rule(body.get("ip_protocol"), *ports, cidr=body.get("cidr"), source=body.get("group_id"))
-    rule, source = security_groups.add_rule(req.api, req.ctx, body["parent_group_id"], allowed)
+    neutron_rule = to_neutron_rule(body.get("ip_protocol"), *ports, cidr=body.get("cidr"), source=body.get("group_id"))
+    rule, source = security_groups.add_rule(req.api, req.ctx, body["parent_group_id"], neutron_rule)
     return {"security_group_rule": rule_view(rule, source)}
 
 

@@ -1,4 +1,4 @@
-"""/os-security-groups, until 2.35: the project's security groups at the network service."""
+"""/os-security-groups, until 2.35: a proxy for the project's security groups in the network service."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ _GROUP = wrap(
 _LIST = Query((Param("limit", NONNEG), Param("offset", NONNEG), Param("all_tenants")))
 
 
-def _one(found: SecurityGroups) -> dict[str, Any]:
-    return {"security_group": group_view(found.groups[0], found.sources)}
+def _one(result: SecurityGroups) -> dict[str, Any]:
+    return {"security_group": group_view(result.groups[0], result.sources)}
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
-    """List the security groups of the project; administrators can list those of all projects."""
-    everywhere = "all_tenants" in req.query and bool(req.ctx.is_admin)
-    most = req.api.settings.max_limit
-    start, size = req.query.get("offset", 0), min(req.query.get("limit") or most, most)
-    found = security_groups.list_page(req.api, req.ctx, start, size, everywhere=everywhere)
-    return {"security_groups": [group_view(group, found.sources) for group in found.groups]}
+    """List the project's security groups. Administrators can list the groups of all projects."""
+    all_projects = "all_tenants" in req.query and bool(req.ctx.is_admin)
+    max_limit = req.api.settings.max_limit
+    start, size = req.query.get("offset", 0), min(req.query.get("limit") or max_limit, max_limit)
+    result = security_groups.list_page(req.api, req.ctx, start, size, everywhere=all_projects)
+    return {"security_groups": [group_view(group, result.sources) for group in result.groups]}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""/os-snapshots, until 2.35: the volume service's snapshots under the names of the Compute API."""
+"""/os-snapshots, until 2.35: a proxy that shows volume snapshots with the Compute API's field names."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ def create(req: ComputeRequest) -> dict[str, Any]:
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
-    """Show a snapshot."""
+    """Show a volume snapshot."""
     return {"snapshot": SNAPSHOT.one(req.api.volumes.show_snapshot(req.ctx, req.path["id"]), req)}
 
 
 def delete(req: ComputeRequest) -> None:
-    """Delete a snapshot."""
+    """Delete a volume snapshot."""
     volumes.delete_snapshot(req.api, req.ctx, req.path["id"])
 
 

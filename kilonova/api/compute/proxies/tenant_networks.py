@@ -1,4 +1,4 @@
-"""/os-tenant-networks, until 2.35: networks with their names."""
+"""/os-tenant-networks, until 2.35: a proxy that shows the ids and names of networks."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _RULE = "os_compute_api:os-tenant-networks:"
 
 
 def _no_range(network: Any, req: ComputeRequest) -> str:
-    """Ranges belong to subnets. Nova answers the word `None` here, not null."""
+    """Return the string `None` (not null), as Nova does: CIDRs belong to subnets, not to networks."""
     return "None"
 
 

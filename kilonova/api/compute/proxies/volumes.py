@@ -1,4 +1,4 @@
-"""/os-volumes, until 2.35: the volume service's volumes under the names of the Compute API."""
+"""/os-volumes, until 2.35: a proxy that shows the volume service's volumes with the Compute API's field names."""
 
 from __future__ import annotations
 
@@ -29,9 +29,11 @@ PAGE = Query((Param("limit", NONNEG), Param("offset", NONNEG)))
 
 
 def _attachments(volume: Any, req: ComputeRequest) -> list[dict[str, str]]:
-    """Return the servers that have the volume; for none, a list with an empty object."""
-    found = [_attachment(volume["id"], one) for one in volume["attachments"] if one["server_id"]]
-    return found or [{}]
+    """Return the volume's server attachments, or `[{}]` if it has none."""
+    attachments = [
+        _attachment(volume["id"], attachment) for attachment in volume["attachments"] if attachment["server_id"]
+    ]
+    return attachments or [{}]
 
 
 def _attachment(volume_id: str, attachment: Any) -> dict[str, str]:
@@ -56,13 +58,13 @@ VOLUME = View(
 
 
 def page_of(req: ComputeRequest) -> dict[str, int]:
-    """The page that the query asks for, as the volume service's parameters."""
-    most = req.api.settings.max_limit
-    return {"limit": min(req.query.get("limit") or most, most), "offset": req.query.get("offset", 0)}
+    """Return the `limit` and `offset` of the query, as parameters for the volume service."""
+    max_limit = req.api.settings.max_limit
+    return {"limit": min(req.query.get("limit") or max_limit, max_limit), "offset": req.query.get("offset", 0)}
 
 
 def renamed(body: dict[str, Any]) -> dict[str, Any]:
-    """Return the members of a request's body under the names of the volume service."""
+    """Return the request body with its keys renamed for the volume service."""
     return {_NAMES.get(name, name): value for name, value in body.items()}
 
 
@@ -73,9 +75,9 @@ def index(req: ComputeRequest) -> dict[str, Any]:
 
 def create(req: ComputeRequest) -> Answer:
     """Create a volume."""
-    made = volumes.create(req.api, req.ctx, **renamed(req.body["volume"]))
-    location = f"{req.collection_url}/os-volumes/{made['id']}"
-    return Answer({"volume": VOLUME.one(made, req)}, headers=(("Location", location),))
+    volume = volumes.create(req.api, req.ctx, **renamed(req.body["volume"]))
+    location = f"{req.collection_url}/os-volumes/{volume['id']}"
+    return Answer({"volume": VOLUME.one(volume, req)}, headers=(("Location", location),))
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:

@@ -1,0 +1,1 @@
+"""The handlers of `POST /servers/{id}/action`, grouped by topic."""

@@ -1,4 +1,4 @@
-"""The actions that give fixed and floating IP addresses to a server, and take them from it."""
+"""Server actions that add and remove fixed and floating IP addresses, and refresh network information."""
 
 from __future__ import annotations
 
@@ -17,31 +17,31 @@ _FIXED, _FLOATING = "os_compute_api:os-multinic:", "os_compute_api:os-floating-i
 _NETWORK = Obj(Field("networkId", Raw({"type": ["string", "number"], "minLength": 1, "maxLength": 36}), required=True))
 _ADDRESS = Obj(Field("address", IP, required=True))
 _LOCKED: Final[dict[type[KilonovaError], int]] = {ServerLocked: 400}
-"""These two actions declare no 409."""
+"""addFixedIp and removeFixedIp declare no 409, so a locked server gets 400."""
 
 
 def add_fixed(req: ServerRequest) -> None:
-    """Give a server one more address on a network to which it is connected."""
+    """Add a fixed IP address to a server, on a network that it is already connected to."""
     addresses.add_fixed(req.api, req.ctx, req.target, str(req.body["networkId"]))
 
 
 def remove_fixed(req: ServerRequest) -> None:
-    """Take an address from a server."""
+    """Remove a fixed IP address from a server."""
     addresses.remove_fixed(req.api, req.ctx, req.target, req.body["address"])
 
 
 def add_floating(req: ServerRequest) -> None:
-    """Let a floating IP lead to a server."""
+    """Associate a floating IP address with a server."""
     addresses.associate(req.api, req.ctx, req.target, req.body["address"], req.body.get("fixed_address"))
 
 
 def remove_floating(req: ServerRequest) -> None:
-    """Take a floating IP from a server."""
+    """Disassociate a floating IP address from a server."""
     addresses.disassociate(req.api, req.ctx, req.target, req.body["address"])
 
 
 def inject(req: ServerRequest) -> None:
-    """Read a server's interfaces anew from the network service."""
+    """Refresh a server's network information from the network service."""
     addresses.inject_network_info(req.api, req.ctx, req.target)
 
 

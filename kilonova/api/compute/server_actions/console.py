@@ -1,4 +1,4 @@
-"""Actions that read a server's console log, and that open its consoles until 2.5."""
+"""Server actions that read the console log and, until microversion 2.5, open remote consoles."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ def open_serial(req: ServerRequest) -> dict[str, Any]:
 
 
 def _opened(req: ServerRequest, protocol: str) -> dict[str, Any]:
-    chosen = req.body["type"]
-    url = remote_consoles.open_console(req.api, req.ctx, req.target, protocol, chosen)
-    return {"console": {"type": chosen, "url": url}}
+    console_type = req.body["type"]
+    url = remote_consoles.open_console(req.api, req.ctx, req.target, protocol, console_type)
+    return {"console": {"type": console_type, "url": url}}
 
 
 def _open(action: str, handler: Callable[[ServerRequest], dict[str, Any]], *types: str) -> ServerOp:

@@ -1,4 +1,4 @@
-"""Server actions for servers whose deletion can be put off: restore them, or delete them at once."""
+"""Server actions for soft deletion: restore a soft-deleted server, or force its deletion."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ _POLICY: Final = "os_compute_api:os-deferred-delete:"
 
 
 def restore(req: ServerRequest) -> None:
-    """Restore a server that was deleted a short time ago."""
+    """Restore a soft-deleted server."""
     restoring.restore(req.api, req.ctx, req.target)
 
 
 def force_delete(req: ServerRequest) -> None:
-    """Delete a server at once, so that it cannot be restored."""
+    """Delete a server immediately, so that it cannot be restored."""
     delete.delete(req.api, req.ctx, req.target, forced=True)
 
 

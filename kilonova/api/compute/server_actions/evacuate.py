@@ -1,4 +1,4 @@
-"""The server action that builds a server anew on another host, because its own is down."""
+"""The `evacuate` server action: rebuild a server on another host because its own host is down."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from kilonova.http.versions import Since
 
 
 def evacuate(req: ServerRequest) -> dict[str, str] | None:
-    """Build a server anew on another host, with its addresses and volumes. Its own host must be down."""
+    """Rebuild a server on another host, with its addresses and volumes. Its current host must be down."""
     forced = req.body.get("force", "host" in req.body and not req.flag("scheduled"))
     password = start_evacuation(req.api, req.ctx, req.target, req.body, forced=forced, stopped=req.flag("stopped"))
-    shown = req.api.settings.enable_instance_password and not req.flag("empty_answer")
-    return {"adminPass": password} if password and shown else None
+    show_password = req.api.settings.enable_instance_password and not req.flag("empty_answer")
+    return {"adminPass": password} if password and show_password else None
 
 
 _BODY: Final = Obj(

@@ -1,4 +1,4 @@
-"""Server actions that a running guest has to carry out: a new password, a crash dump."""
+"""Server actions that act inside a running guest: change the admin password, trigger a crash dump."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from kilonova.http.op import Op
 
 
 def set_password(req: ServerRequest) -> None:
-    """Change the password of the administrator in the server's guest."""
+    """Change the administrator password in the server's guest."""
     change_password.change(req.api, req.ctx, req.target, req.body["adminPass"])
 
 
 def crash_dump(req: ServerRequest) -> None:
-    """Have the server's guest write a crash dump."""
+    """Trigger a crash dump in the server's guest."""
     start_action(req.api, req.ctx, req.target, "trigger_crash_dump")
 
 

@@ -12,13 +12,13 @@ _RULE = "os_compute_api:os-migrate-server:migrate_live"
 
 
 def migrate_live(req: ServerRequest) -> None:
-    """Move the server to another host while it runs."""
+    """Live-migrate a server to another host."""
     host, block = req.body["host"], req.body["block_migration"]
     if host is not None:
         req.authorize(_RULE + ":host", req.target)
     forced = req.body.get("force", host is not None and not req.flag("host_is_checked"))
-    copied = None if block == "auto" else block in (True, *TRUE_WORDS)
-    migration = live_migration.start(req.api, req.ctx, req.target, host, forced=forced, block=copied)
+    block_migration = None if block == "auto" else block in (True, *TRUE_WORDS)
+    migration = live_migration.start(req.api, req.ctx, req.target, host, forced=forced, block=block_migration)
     if not req.flag("asynchronous"):
         live_migration.wait_for_checks(req.api, req.target, migration)
 

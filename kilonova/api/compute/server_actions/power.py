@@ -24,7 +24,7 @@ def _start(name: str) -> Callable[[ServerRequest], None]:
 
 
 def reboot(req: ServerRequest) -> None:
-    """Reboot a server: SOFT asks its operating system, HARD cuts the power."""
+    """Reboot a server: SOFT asks its operating system to restart, HARD power-cycles it."""
     start_action(req.api, req.ctx, req.target, "reboot-" + req.body["type"].lower())
 
 
@@ -36,8 +36,8 @@ def lock(req: ServerRequest) -> None:
 
 def unlock(req: ServerRequest) -> None:
     """Unlock a server."""
-    may = req.allowed("os_compute_api:os-lock-server:unlock:unlock_override", req.target)
-    lock_and_reset.unlock(req.api, req.ctx, req.target, may_override=may)
+    may_override = req.allowed("os_compute_api:os-lock-server:unlock:unlock_override", req.target)
+    lock_and_reset.unlock(req.api, req.ctx, req.target, may_override=may_override)
 
 
 def reset(req: ServerRequest) -> None:

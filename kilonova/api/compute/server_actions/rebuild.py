@@ -1,4 +1,4 @@
-"""The server action that gives a server a new root disk."""
+"""The `rebuild` server action: recreate a server's root disk from an image."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _RULE: Final = "os_compute_api:servers:rebuild"
 
 
 def rebuild(req: ServerRequest) -> Answer:
-    """Give the server a new root disk from an image, and change its attributes."""
+    """Rebuild a server's root disk from an image, and optionally change the server's attributes."""
     if req.body.get("trusted_image_certificates"):
         req.authorize(_RULE + ":trusted_certs", req.target)
     reimage = req.flag("reimage")
-    changed, password = start_rebuild(req.api, req.ctx, req.target, req.body, reimage_allowed=reimage)
-    document = shown(req, changed, "rebuild")
+    updated, password = start_rebuild(req.api, req.ctx, req.target, req.body, reimage_allowed=reimage)
+    document = shown(req, updated, "rebuild")
     if password is not None and req.api.settings.enable_instance_password:
         document["adminPass"] = password
     return Answer({"server": document}, headers=(("Location", document["links"][0]["href"]),))

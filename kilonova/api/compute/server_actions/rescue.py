@@ -1,4 +1,4 @@
-"""Server actions that start and end a rescue."""
+"""Server actions that put a server into rescue mode and take it out again."""
 
 from __future__ import annotations
 
@@ -12,16 +12,20 @@ from kilonova.http.response_types import TEXT
 
 
 def rescue(req: ServerRequest) -> dict[str, str]:
-    """Start the server from a rescue image; the answer has the password of the rescue system."""
+    """Boot a server from a rescue image. The response contains the password of the rescue system."""
     body = req.body or {}
     image, password = body.get("rescue_image_ref"), body.get("adminPass")
     allowed = req.flag("volume_backed")
-    made = start_rescue(req.api, req.ctx, req.target, image, password, volume_backed_allowed=allowed)
-    return {"adminPass": made} if made is not None and req.api.settings.enable_instance_password else {}
+    rescue_password = start_rescue(req.api, req.ctx, req.target, image, password, volume_backed_allowed=allowed)
+    return (
+        {"adminPass": rescue_password}
+        if rescue_password is not None and req.api.settings.enable_instance_password
+        else {}
+    )
 
 
 def unrescue(req: ServerRequest) -> None:
-    """Start the server from its own disks again."""
+    """End rescue mode and boot the server from its own disks again."""
     start_action(req.api, req.ctx, req.target, "unrescue")
 
 

@@ -1,4 +1,4 @@
-"""Server actions that resize or cold-migrate a server, and that confirm or revert this."""
+"""Server actions that resize or cold-migrate a server, and confirm or revert the move."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _CROSS_CELL: Final = "compute:servers:resize:cross_cell"
 
 
 def resize(req: ServerRequest) -> None:
-    """Give a server another flavor. It then waits in VERIFY_RESIZE."""
+    """Resize a server to another flavor. The server then waits in status VERIFY_RESIZE."""
     flavor, disk_config = req.body["flavorRef"], req.body.get("OS-DCF:diskConfig")
     resizing.resize(req.api, req.ctx, req.target, flavor, disk_config, cross_cell=req.allowed(_CROSS_CELL, req.target))
 
 
 def migrate(req: ServerRequest) -> None:
-    """Move a server to another host while it is off. It then waits in VERIFY_RESIZE."""
+    """Cold-migrate a server to another host. The server then waits in status VERIFY_RESIZE."""
     host = (req.body or {}).get("host") if req.flag("host") else None
     if host is not None:
         req.authorize(_MIGRATE + ":host", req.target)
@@ -32,12 +32,12 @@ def migrate(req: ServerRequest) -> None:
 
 
 def confirm(req: ServerRequest) -> None:
-    """Keep a resized or migrated server as it is now."""
+    """Confirm a pending resize or cold migration."""
     resizing.confirm(req.api, req.ctx, req.target)
 
 
 def revert(req: ServerRequest) -> None:
-    """Take a resized or migrated server back to its flavor and host before."""
+    """Revert a pending resize or cold migration, restoring the server's previous flavor and host."""
     resizing.revert(req.api, req.ctx, req.target)
 
 

@@ -1,4 +1,4 @@
-"""The actions that give a security group to a server's ports, and take it from them."""
+"""Server actions that add a security group to a server's ports, or remove it from them."""
 
 from __future__ import annotations
 

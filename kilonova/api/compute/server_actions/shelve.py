@@ -1,4 +1,4 @@
-"""Server actions that shelve a server, take it off its host, and bring it back."""
+"""Server actions that shelve, offload and unshelve a server."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ _RULE: Final = "os_compute_api:os-shelve:"
 
 
 def shelve(req: ServerRequest) -> None:
-    """Switch a server off and keep its root disk as an image, so that it can leave its host."""
+    """Shelve a server: power it off and save its root disk as an image, so that it can be offloaded."""
     shelving.shelve(req.api, req.ctx, req.target)
 
 
 def offload(req: ServerRequest) -> None:
-    """Take a shelved server off its host."""
+    """Offload a shelved server: remove it from its host."""
     shelving.offload(req.api, req.ctx, req.target)
 
 
 def unshelve(req: ServerRequest) -> None:
-    """Start a shelved server again: anywhere, in an availability zone, or on a host."""
-    asked = (req.body if req.flag("destination") else None) or {}
-    if "host" in asked:
+    """Unshelve a server, optionally into a given availability zone or onto a given host."""
+    destination = (req.body if req.flag("destination") else None) or {}
+    if "host" in destination:
         req.authorize(_RULE + "unshelve_to_host", req.target)
-    shelving.unshelve(req.api, req.ctx, req.target, asked)
+    shelving.unshelve(req.api, req.ctx, req.target, destination)
 
 
 _UNSHELVE: Final = Since[Type | None](

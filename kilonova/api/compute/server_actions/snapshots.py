@@ -1,4 +1,4 @@
-"""Server actions that make images: snapshots and backups."""
+"""Server actions that create images of a server: snapshots and backups."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _VOLUME_BACKED: Final = "os_compute_api:servers:create_image:allow_volume_backed
 
 
 def create_image(req: ServerRequest) -> Answer:
-    """Create an image of the server's root disk, or of all its volumes if the root disk is one."""
+    """Create an image of a server's root disk, or of all its volumes if the server is volume-backed."""
     take = snapshot.take
     if snapshot.is_volume_backed(req.api, req.target):
         req.authorize(_VOLUME_BACKED, req.target)
@@ -28,7 +28,7 @@ def create_image(req: ServerRequest) -> Answer:
 
 
 def create_backup(req: ServerRequest) -> Answer:
-    """Create a backup of the server's root disk, and delete the oldest ones of its type."""
+    """Back up a server's root disk, and delete the oldest backups of that type beyond `rotation`."""
     name, kind, rotation = req.body["name"].strip(), req.body["backup_type"], int(req.body["rotation"])
     image = snapshot.back_up(req.api, req.ctx, req.target, name, _metadata(req), kind, rotation)
     return _answer(req, image, links_to(req, "images", image)[0]["href"] if rotation else None)
