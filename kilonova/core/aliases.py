@@ -28,13 +28,13 @@ ALIASES: Final[Mapping[str, Mapping[str, str]]] = {
         "wanted_of": "hardware_request",
     },
     "kilonova.core.scheduling": {
-        "NoValidHost": "kilonova.core.scheduling.errors:NoValidHost",
-        "RequestFilterFailed": "kilonova.core.scheduling.errors:RequestFilterFailed",
-        "UnknownPlugin": "kilonova.core.scheduling.errors:UnknownPlugin",
-        "PluginBroken": "kilonova.core.scheduling.errors:PluginBroken",
-        "UnsupportedPolicy": "kilonova.core.scheduling.errors:UnsupportedPolicy",
-        "UnknownAggregate": "kilonova.core.scheduling.errors:UnknownAggregate",
         "BoardBusy": "kilonova.core.scheduling.errors:BoardBusy",
+        "NoValidHost": "kilonova.core.scheduling.errors:NoValidHost",
+        "PluginBroken": "kilonova.core.scheduling.errors:PluginBroken",
+        "RequestFilterFailed": "kilonova.core.scheduling.errors:RequestFilterFailed",
+        "UnknownAggregate": "kilonova.core.scheduling.errors:UnknownAggregate",
+        "UnknownPlugin": "kilonova.core.scheduling.errors:UnknownPlugin",
+        "UnsupportedPolicy": "kilonova.core.scheduling.errors:UnsupportedPolicy",
     },
     "kilonova.scheduler.aggregate_values": {
         "by_aggregates": "cached_by_aggregates",
@@ -43,6 +43,7 @@ ALIASES: Final[Mapping[str, Mapping[str, str]]] = {
     "kilonova.scheduler.guest_features": {"wants": "is_enabled"},
     "kilonova.scheduler.host_state": {
         "Consumed": "UnreportedClaims",
+        "Snapshot": "HostSnapshot",
         "fit_on": "fit_guest",
         "names": "host_names",
         "room_of": "read_room",
@@ -54,6 +55,15 @@ ALIASES: Final[Mapping[str, Mapping[str, str]]] = {
         "Surroundings": "SchedulingContext",
     },
     "kilonova.scheduler.topology": {"wanted_by": "requested_hardware"},
+    "kilonova.virt.conformance": {"Bench": "DriverHarness", "NotTried": "Skipped"},
+    "kilonova.virt.driver": {
+        "Growing": "VolumeExtend",
+        "HypervisorSilent": "HypervisorUnreachable",
+        "Insight": "GuestDiagnostics",
+        "Moving": "ColdMigration",
+        "Swapping": "VolumeSwap",
+    },
+    "kilonova.virt.host": {"Held": "DedicatedResources"},
     "kilonova.virt.simulated": {"SimulatedDriver": "kilonova.virt.simulated.driver:SimulatedDriver"},
 }
 """Per released module, maps former names to current names: a name in the same module, or `module:name`."""

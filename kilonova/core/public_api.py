@@ -68,7 +68,7 @@ AREAS: Final = (
             "kilonova.virt.driver": ALL,
             "kilonova.virt.host": ALL,
             "kilonova.virt.live_migration": ALL,
-            "kilonova.virt.conformance": ("Bench", "NotTried", "RULES", "Rule"),
+            "kilonova.virt.conformance": ("DriverHarness", "Skipped", "RULES", "Rule"),
             "kilonova.virt.simulated.driver": ("SimulatedDriver",),
             "kilonova.virt.simulated.settings": ("SimulatedSettings",),
             "kilonova.bus.guest": ALL,

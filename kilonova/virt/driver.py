@@ -16,6 +16,7 @@ from kilonova.bus.calls import GUEST_NOT_FOUND, SHARE_FAILED
 from kilonova.bus.consoles import ConsoleAddress, ConsoleKind
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
+from kilonova.core import aliases
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, TryAgain, Unsupported
 from kilonova.core.image_data import ImageData as ImageData
 from kilonova.virt.host import DedicatedResources, HostIdentity, HostState, Usage
@@ -494,3 +495,6 @@ def silent_hosts(driver: Driver) -> frozenset[str]:
 @lru_cache(maxsize=64)
 def _implements(driver: type, protocol: Any) -> bool:
     return issubclass(driver, protocol)
+
+
+aliases.install(globals())

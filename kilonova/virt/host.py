@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from kilonova.core import aliases
 from kilonova.core.pci.devices import PciDevice
 
 
@@ -89,3 +90,6 @@ class DedicatedResources:
     server: str
     numa_topology: str
     pci_devices: tuple[str, ...]
+
+
+aliases.install(globals())

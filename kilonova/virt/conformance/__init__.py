@@ -8,7 +8,11 @@ A rule raises `Skipped` if the driver does not implement its protocol, or the ha
 See `docs/extend/drivers.md`.
 """
 
+from kilonova.core import aliases
 from kilonova.virt.conformance.harness import DriverHarness, Rule, Skipped
 from kilonova.virt.conformance.rules import RULES
 
 __all__ = ["RULES", "DriverHarness", "Skipped", "Rule"]
+
+
+aliases.install(globals())
