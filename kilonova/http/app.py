@@ -5,15 +5,26 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any, Generic, Protocol
+from typing import Any, Generic
 
 from kilonova.core import json
-from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, NotFound
 from kilonova.http import faults
 from kilonova.http.checks import BODY_FIRST, Check, choose_operation
 from kilonova.http.error_format import REASONS, ErrorFormat, unauthorized
-from kilonova.http.op import INTERCEPT, OPERATION, Answer, AnyOp, AnyRequest, Api, CompiledOp, Op, Request, compile_op
+from kilonova.http.op import (
+    INTERCEPT,
+    OPERATION,
+    Answer,
+    AnyOp,
+    AnyRequest,
+    Api,
+    CompiledOp,
+    Op,
+    Policy,
+    Request,
+    compile_op,
+)
 from kilonova.http.router import Route, Router
 from kilonova.http.versions import Version, Versions, negotiation
 from kilonova.sql import deadlocks
@@ -21,18 +32,6 @@ from kilonova.sql import deadlocks
 StartResponse = Callable[..., Any]
 Response = tuple[int, Sequence[tuple[str, str]], bytes | Iterable[bytes]]
 """Status, headers, body."""
-
-
-class Policy(Protocol):
-    """The part of a policy engine that the application uses (`http.policy` has the real one)."""
-
-    def allowed(self, rule: str, ctx: Context, target: dict[str, Any]) -> bool:
-        """Return whether the rule lets the caller act on the target."""
-        ...
-
-    def authorize(self, rule: str, ctx: Context, target: dict[str, Any]) -> None:
-        """Raise Forbidden, which names the rule, unless it lets the caller act on the target."""
-        ...
 
 
 @dataclass(frozen=True)

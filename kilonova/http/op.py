@@ -15,7 +15,6 @@ from kilonova.core.errors import KilonovaError
 from kilonova.http.error_format import ErrorFormat
 from kilonova.http.fields import Query, Type
 from kilonova.http.links import link_base
-from kilonova.http.policy import Policy
 from kilonova.http.validate import Body, QueryReader
 from kilonova.http.versions import ALWAYS, Negotiated, Since, Span, Version, at, between, span
 
@@ -133,6 +132,18 @@ def compile_op(op: AnyOp, version: Version | None, *, relaxed: bool = False) -> 
 
 
 _NOT_CHOSEN = CompiledOp()
+
+
+class Policy(Protocol):
+    """The part of a policy engine that the application uses (`http.policy` has the real one)."""
+
+    def allowed(self, rule: str, ctx: Context, target: dict[str, Any]) -> bool:
+        """Return whether the rule lets the caller act on the target."""
+        ...
+
+    def authorize(self, rule: str, ctx: Context, target: dict[str, Any]) -> None:
+        """Raise Forbidden, which names the rule, unless it lets the caller act on the target."""
+        ...
 
 
 class Service(Protocol):

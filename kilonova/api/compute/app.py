@@ -11,9 +11,10 @@ from kilonova.api.compute.rows import OPS
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
 from kilonova.http import openapi
-from kilonova.http.app import App, HttpService, Policy
+from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import COMPUTE_FAULT, ComputeErrorFormat
 from kilonova.http.links import link_base, with_link_prefix
+from kilonova.http.op import Policy
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 

@@ -11,9 +11,9 @@ from kilonova.api.scheduler.versions import VERSIONS
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
 from kilonova.http import openapi
-from kilonova.http.app import App, HttpService, Policy
+from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import COMPUTE_FAULT
-from kilonova.http.op import Op
+from kilonova.http.op import Op, Policy
 from kilonova.http.own_api import OwnErrorFormat, with_documents
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
