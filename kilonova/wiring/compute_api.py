@@ -17,7 +17,7 @@ from kilonova.http.policy import Policy, compute_rules
 from kilonova.http.request_log import with_request_log
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import server_settings
-from kilonova.sql import derived_tables as sql_derived_tables
+from kilonova.sql import derived_table_checks
 from kilonova.wiring.parts import Cloud, Part, WsgiApp, mounted
 from kilonova.wiring.region import Region, region
 from kilonova.wiring.webui import with_page_beside_keystone
@@ -45,7 +45,7 @@ def api(conf: Any, host: str, port: int) -> Cloud:
 def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
     """Return the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
     shared = shared or region(conf, for_clients=True)
-    sql_derived_tables.correct_at_start(derived_tables.list_all_tables(shared.cells))
+    derived_table_checks.correct_at_start(derived_tables.list_all_tables(shared.cells))
     policy, scheduler_policy = Policy(compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
     auth, api = Auth(conf), shared.api()
     shared.notifier.start()  # here, because other WSGI servers start no parts

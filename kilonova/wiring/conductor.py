@@ -21,7 +21,7 @@ from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import server_settings
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
-from kilonova.sql import derived_tables as sql_derived_tables
+from kilonova.sql import derived_table_checks
 from kilonova.wiring.metrics import meters
 from kilonova.wiring.parts import Cloud, Part, mounted, process
 from kilonova.wiring.region import Region, own_cell, region
@@ -47,8 +47,8 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
     try:
         cell = own_cell(conf, shared.cells)
         journals = [*(_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
-        sql_derived_tables.correct_at_start(derived_tables.list_api_tables(shared.cells))
-        sql_derived_tables.correct_at_start(
+        derived_table_checks.correct_at_start(derived_tables.list_api_tables(shared.cells))
+        derived_table_checks.correct_at_start(
             derived_tables.list_cell_tables(shared.cells.database(cell)) if cell else []
         )
     except BaseException:

@@ -16,7 +16,7 @@ from kilonova.placement.placement_context import load_settings as placement_sett
 from kilonova.placement.policy import make_policy
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.db_sync import prepare as prepare_placement
-from kilonova.sql import derived_tables
+from kilonova.sql import derived_table_checks
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import NeedsSetting
@@ -59,5 +59,5 @@ def placement_service(conf: Any, host: str, port: int) -> Cloud:
 def _prepared(conf: Any) -> Database:
     database = databases.open_database(conf, "placement_database")
     prepare_placement(database)
-    derived_tables.correct_at_start(project_usages.derived_tables(database))
+    derived_table_checks.correct_at_start(project_usages.derived_tables(database))
     return database

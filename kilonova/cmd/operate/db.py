@@ -20,7 +20,7 @@ from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:
-    from kilonova.sql.derived_tables import TableCheck
+    from kilonova.sql.derived_table_checks import TableCheck
     from kilonova.sql.engine import Database
 
 GROUPS: Final = {"api": "api_database", "cell": "database", "placement": "placement_database"}
@@ -220,13 +220,12 @@ def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
     from kilonova.cells import derived_tables
     from kilonova.cells.cell_databases import Cells
     from kilonova.conf import databases
-    from kilonova.sql import connectivity
-    from kilonova.sql import derived_tables as sql_derived_tables
+    from kilonova.sql import connectivity, derived_table_checks
 
     with connectivity.translate_errors(api):
         cells = Cells(api, databases.opener(conf))
     try:
-        return sql_derived_tables.check(derived_tables.list_api_tables(cells), repair=repair)
+        return derived_table_checks.check(derived_tables.list_api_tables(cells), repair=repair)
     finally:
         for cell in cells.list_all():
             cell.database.dispose()
@@ -234,16 +233,16 @@ def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
 
 def _check_cell(database: Database, repair: bool) -> list[TableCheck]:
     from kilonova.cells import derived_tables
-    from kilonova.sql import derived_tables as derived
+    from kilonova.sql import derived_table_checks as derived
 
     return derived.check(derived_tables.list_cell_tables(database), repair=repair)
 
 
 def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
     from kilonova.placement.store import project_usages
-    from kilonova.sql import derived_tables
+    from kilonova.sql import derived_table_checks as sql_derived_table_checks
 
-    return derived_tables.check(project_usages.derived_tables(database), repair=repair)
+    return sql_derived_table_checks.check(project_usages.derived_tables(database), repair=repair)
 
 
 def _state(revision: str | None, known: list[str]) -> str:

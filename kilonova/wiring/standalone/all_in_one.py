@@ -56,8 +56,7 @@ from kilonova.placement.store import project_usages
 from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.scheduler.resource_request import sum_resources
-from kilonova.sql import connectivity
-from kilonova.sql import derived_tables as sql_derived_tables
+from kilonova.sql import connectivity, derived_table_checks
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
 from kilonova.virt.simulated.driver import SimulatedDriver
@@ -211,7 +210,7 @@ def _placement(dbs: Databases, embedded: Embedded, auth_uri: str, policy: Policy
     if conf.api.auth_strategy == NOAUTH:
         raise ConfigError(f"[api] auth_strategy = {NOAUTH} is for a Placement of its own: compute's calls have tokens.")
     prepare_placement(database)
-    sql_derived_tables.correct_at_start(project_usages.derived_tables(database))
+    derived_table_checks.correct_at_start(project_usages.derived_tables(database))
     app = placement.make_app(
         database, placement_settings(conf.placement), policy=policy, auth_uri=auth_uri, meters=embedded.settings.meters
     )
@@ -329,5 +328,5 @@ def _cells(dbs: Databases) -> tuple[Cells, str]:
     for cell in cells.list_all():
         connectivity.wait(cell.database)
         prepare(cell.database, cell_schema.metadata, "kilonova.db.migrations.cell")
-    sql_derived_tables.correct_at_start(derived_tables.list_all_tables(cells))
+    derived_table_checks.correct_at_start(derived_tables.list_all_tables(cells))
     return cells, cell1
