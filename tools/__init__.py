@@ -1,1 +1,1 @@
-"""Programs for those who work on Kilonova; none of them is part of the package."""
+"""Development and release scripts. They are not part of the installed package."""

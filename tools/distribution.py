@@ -1,7 +1,7 @@
-"""Builds the files that users get: source archive, wheel, software bill of materials, and their checksums.
+"""Builds the release artifacts: source archive, wheel, software bill of materials, and their checksums.
 
-`make dist` writes them to dist/. They are built from a copy of the files that git tracks, so that nothing else of a
-working tree gets into them.
+`make dist` writes them to dist/. They are built from a copy of the files that git tracks, so that untracked files
+cannot get into them.
 """
 
 from __future__ import annotations
@@ -22,31 +22,34 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 
 
 class Failure(Exception):
-    """The work cannot continue. The message says why."""
+    """A build or release step failed. The message says why."""
 
 
 def run(folder: Path, *command: str | Path, **variables: str) -> str:
-    """Run a program in a folder, with further environment variables, and return its output. Raises Failure."""
-    done = subprocess.run(command, cwd=folder, env=os.environ | variables, capture_output=True, text=True)
-    if done.returncode:
-        raise Failure(f"`{' '.join(map(str, command))}` failed:\n{done.stdout[-2000:]}{done.stderr}")
-    return done.stdout.strip()
+    """Run a program in a folder with extra environment variables, and return its output. Raises Failure on error."""
+    result = subprocess.run(command, cwd=folder, env=os.environ | variables, capture_output=True, text=True)
+    if result.returncode:
+        raise Failure(f"`{' '.join(map(str, command))}` failed:\n{result.stdout[-2000:]}{result.stderr}")
+    return result.stdout.strip()
 
 
 def tracked(root: Path) -> list[str]:
-    """Return the files of a working tree that git tracks, relative to it."""
+    """List the files that git tracks in a working tree, as relative paths."""
     return [name for name in run(root, "git", "ls-files", "-z").split("\0") if (root / name).is_file()]
 
 
 def copy_tracked(root: Path, target: Path) -> None:
-    """Copy the tracked files, with changes that are not committed yet."""
+    """Copy the files that git tracks to `target`, including uncommitted changes."""
     for name in tracked(root):
         (target / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(root / name, target / name)
 
 
 def build(root: Path, target: Path) -> list[Path]:
-    """Build the files of a working tree, and return their paths in the folder `target`. Raises Failure."""
+    """Build the release artifacts of a working tree into `target`, and return their paths.
+
+    Raises Failure if a step fails.
+    """
     committed_at = run(root, "git", "log", "-1", "--format=%ct")
     with tempfile.TemporaryDirectory() as folder:
         source, unpacked, built = (Path(folder, name) for name in ("source", "unpacked", "built"))

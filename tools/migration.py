@@ -1,9 +1,9 @@
-"""Write a migration: compare the table definitions with what the revisions lead to, and put the difference in a file.
+"""Generates an Alembic migration from the difference between the table definitions and the existing revisions.
 
     python -m tools.migration api "servers have a colour"      the next revision of the API database
-    python -m tools.migration cell --initial                   the first revision anew (before the first release only)
+    python -m tools.migration cell --initial                   regenerate the first revision (before the first release only)
 
-What it writes is a draft: read it, and try it with `make test ARGS=tests/unit/sql`.
+The result is a draft: review it, and test it with `make test ARGS=tests/unit/sql`.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ DATABASES = {
 
 
 def write_revision(scripts: str, message: str) -> Path:
-    """Write the revision that leads from the newest one to the table definitions; answers its path."""
+    """Generate the Alembic revision from the newest revision to the table definitions, and return its path."""
     folder = Path(str(importlib.import_module(scripts).__file__)).parent
     known = migrate.list_revisions(scripts)
     number = f"{int(known[-1]) + 1 if known else 1:04d}"
@@ -58,11 +58,11 @@ def write_revision(scripts: str, message: str) -> Path:
 
 
 def main() -> None:
-    """Write one revision and say where it is."""
+    """Generate one Alembic revision and print its path."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("database", choices=DATABASES)
-    parser.add_argument("message", nargs="?", help="what changes, in a sentence")
-    parser.add_argument("--initial", action="store_true", help="replace all revisions by one that makes every table")
+    parser.add_argument("message", nargs="?", help="a one-line description of the migration")
+    parser.add_argument("--initial", action="store_true", help="replace all revisions by one that creates every table")
     arguments = parser.parse_args()
     if not arguments.initial and not arguments.message:
         parser.error("say what changes")

@@ -1,8 +1,8 @@
-"""Writes docs/reference/ from the declared rows: operations, versions, states, configuration, policies, calls, metrics.
+"""Generates docs/reference/ from the code: operations, versions, states, configuration, policies, calls, metrics.
 
     python -m tools.reference
 
-A test says when a page is not what the rows say any more.
+A test fails when a generated page is out of date.
 """
 
 from __future__ import annotations
@@ -50,14 +50,14 @@ SERVICES = (
     ("Network (embedded)", "/networking", "kilonova.embedded.network.app"),
     ("Volumes (embedded)", "/volume", "kilonova.embedded.volumes.app"),
 )
-"""Title, prefix under the cloud's address, module that has all rows in OPS and what is left out in NOT_SERVED."""
+"""Title, URL prefix, and the module that lists the served operations in OPS and the unsupported ones in NOT_SERVED."""
 
 Row = Iterable[object]
 
 
 def pages() -> dict[str, str]:
-    """File name to text of every page."""
-    made: dict[str, Callable[[], Iterator[str]]] = {
+    """Render all reference pages, and return their text by file name."""
+    renderers: dict[str, Callable[[], Iterator[str]]] = {
         "operations.md": operations,
         "microversions.md": microversions,
         "states.md": server_states,
@@ -70,11 +70,11 @@ def pages() -> dict[str, str]:
         "guest-hardware.md": guest_hardware,
         "python-api.md": python_api,
     }
-    return {name: "\n".join((NOTICE, "", *make())).rstrip() + "\n" for name, make in made.items()}
+    return {name: "\n".join((NOTICE, "", *render())).rstrip() + "\n" for name, render in renderers.items()}
 
 
 def main() -> None:
-    """Write the pages."""
+    """Write all reference pages to docs/reference/."""
     FOLDER.mkdir(parents=True, exist_ok=True)
     for name, text in pages().items():
         (FOLDER / name).write_text(text, encoding="utf-8")
@@ -84,7 +84,7 @@ def main() -> None:
 
 
 def operations() -> Iterator[str]:
-    """What every service serves, and what it does not."""
+    """Yield the lines of operations.md: the supported and unsupported operations of each service."""
     yield "# Operations"
     yield ""
     yield "What is served, by service. Versions: nothing means all. Errors: besides those that every operation may"
@@ -101,15 +101,12 @@ _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE")
 
 
 def rows_of(module: str) -> list[AnyOp]:
-    """Return the operations of a service.
-
-    The empty path is the path `/` without its slash; the project in the path (`{_project}`) says nothing new.
-    """
+    """Return the operations of a service, without aliases that have an empty path or a project id in the path."""
     return [op for op in importlib.import_module(module).OPS if op.path and "{_project}" not in op.path]
 
 
 def not_served(module: str) -> list[tuple[str, str]]:
-    """Return the paths and actions that a service leaves out, with the reason."""
+    """Return the paths and actions that a service does not support, each with the reason."""
     loaded = importlib.import_module(module)
     rows = (*getattr(loaded, "NOT_SERVED", ()), *getattr(loaded, "NOT_SERVED_ACTIONS", ()))
     return [(row.path, f"{row.why}; its list is empty" if row.key else row.why) for row in rows]
@@ -130,7 +127,7 @@ def _name_and_versions(op: AnyOp) -> tuple[str, str]:
 
 
 def changing(value: Any, text: Callable[[Any], str]) -> str:
-    """Return a value, or what it changes to at which version."""
+    """Format a value that may depend on the microversion, like `200; from 2.45 202`."""
     if not isinstance(value, Since):
         return text(value)
     return "; ".join((text(value.default), *(f"from {show(version)} {text(new)}" for version, new in value.changes)))
@@ -148,7 +145,7 @@ VERSIONED = (
 
 
 def microversions() -> Iterator[str]:
-    """Yield the versions of every service that has any."""
+    """Yield the lines of microversions.md: the microversions of each service."""
     yield "# Microversions"
     yield ""
     yield "A request chooses one with the header `OpenStack-API-Version: <service> <version>`; `latest` is the newest."
@@ -164,7 +161,7 @@ def microversions() -> Iterator[str]:
 
 
 def server_states() -> Iterator[str]:
-    """Statuses, and what may be done in which state."""
+    """Yield the lines of states.md: server statuses, and the actions allowed in each state."""
     yield "# States of a server"
     yield ""
     yield "## Status"
@@ -191,7 +188,7 @@ def server_states() -> Iterator[str]:
 
 
 def _action(row: Action) -> Row:
-    asked = {
+    conditions = {
         "has been active once": row.launched,
         "not locked": row.lock,
         "on a host": row.host,
@@ -202,24 +199,24 @@ def _action(row: Action) -> Row:
     before = words[row.tasks] if isinstance(row.tasks, str) else ", ".join(("none", *row.tasks))
     before += f", but {' or '.join(row.not_tasks)}" if row.not_tasks else ""
     then = f"workflow `{row.workflow}`" if row.workflow else ""
-    also = ", ".join(text for text, wanted in asked.items() if wanted)
+    also = ", ".join(text for text, applies in conditions.items() if applies)
     task, notification = (f"`{name}`" if name else "" for name in (row.task_state, row.notification))
     return f"`{row.name}`", before, also, task, then, f"`{row.action}`", notification
 
 
 def grouped(mapping: dict[str, str]) -> dict[str, list[str]]:
-    """Value to its keys."""
-    found: dict[str, list[str]] = {}
+    """Invert a mapping: return the list of keys for each value."""
+    keys: dict[str, list[str]] = {}
     for key, value in mapping.items():
-        found.setdefault(value, []).append(key)
-    return found
+        keys.setdefault(value, []).append(key)
+    return keys
 
 
 # -- workflows -------------------------------------------------------------------------------------------------------
 
 
 def workflows() -> Iterator[str]:
-    """Every workflow with its steps and their reasons."""
+    """Yield the lines of workflows.md: each workflow with its steps and their reasons."""
     yield "# Workflows"
     yield ""
     yield "Steps run in this order. After a failure those that have an undo and were started are undone in the reverse"
@@ -243,7 +240,7 @@ def _step(step: Step[Any, Any]) -> Row:
 
 
 def configuration() -> Iterator[str]:
-    """Every option that something reads."""
+    """Yield the lines of configuration.md: all configuration options."""
     yield "# Configuration"
     yield ""
     yield "Options of `kilonova.conf`, by group. Names and defaults are Nova's where the meaning is. Options that Nova"
@@ -268,17 +265,17 @@ def _option(option: Any) -> Row:
 
 
 def policies() -> Iterator[str]:
-    """Every rule with its default."""
+    """Yield the lines of policies.md: all policy rules with their defaults."""
     yield "# Policies"
     yield ""
     yield "Rules and their defaults; a `policy.yaml` overrides them (`[oslo_policy]policy_file`). Changes of the file"
     yield f"take effect within {RELOAD_SECONDS:.0f} seconds, without a restart."
-    found: dict[str, tuple[Rule, ...]] = {
+    by_service: dict[str, tuple[Rule, ...]] = {
         "Compute": compute_rules(),
         "Placement": placement_rules(OPS),
         "Scheduler": scheduler_policy.rules(scheduler_api.OPS),
     }
-    for service, rules in found.items():
+    for service, rules in by_service.items():
         yield from ("", f"## {service}", "")
         yield from table(
             ("Rule", "Default", "Scopes", "Operations"),
@@ -295,7 +292,7 @@ def policies() -> Iterator[str]:
 
 
 def messages() -> Iterator[str]:
-    """Every call with the fields of its messages."""
+    """Yield the lines of calls.md: all RPC calls with the fields of their messages."""
     yield "# Calls"
     yield ""
     yield "Messages between processes. A call waits for its reply; a cast may be lost or come twice. Fields with a"
@@ -332,7 +329,7 @@ def _field(field: msgspec.structs.FieldInfo) -> Row:
 
 
 def numbers() -> Iterator[str]:
-    """Every metric."""
+    """Yield the lines of metrics.md: all Prometheus metrics."""
     yield "# Metrics"
     yield ""
     yield "What `/metrics` tells, in Prometheus' format. [What to watch](../operate/metrics.md)."
@@ -346,7 +343,7 @@ def _metric(row: Metric) -> Row:
 
 
 def fault_kinds() -> Iterator[str]:
-    """Every kind of fault on demand."""
+    """Yield the lines of faults.md: the kinds of faults that the lab can inject."""
     yield "# Kinds of faults"
     yield ""
     yield "Each parameter is a member in `POST /lab/faults`, and an option of `kilonova fault add KIND`."
@@ -363,7 +360,7 @@ def _fault_parameter(row: Parameter) -> Row:
 
 
 def guest_hardware() -> Iterator[str]:
-    """Every extra spec and image property that the libvirt driver reads."""
+    """Yield the lines of guest-hardware.md: the extra specs and image properties that the libvirt driver reads."""
     yield "# Hardware of guests"
     yield ""
     yield "What extra specs (with a colon) and image properties become in a domain of"
@@ -386,7 +383,7 @@ def _guest_property(row: properties.Property, below: str) -> Row:
 
 
 def python_api() -> Iterator[str]:
-    """Yield the public Python names."""
+    """Yield the lines of python-api.md: the public Python names and their former names."""
     yield "# Public Python API"
     yield ""
     yield "These names, with their public fields, methods and parameters, keep working in later releases. All other"
@@ -411,7 +408,7 @@ def _former(aliases: Mapping[str, str]) -> str:
 
 
 def table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:
-    """Yield a table in Markdown; bars in cells are escaped."""
+    """Yield the lines of a Markdown table, escaping `|` in cells."""
     names = tuple(head)
     yield "| " + " | ".join(names) + " |"
     yield "|" + "---|" * len(names)

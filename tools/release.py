@@ -1,4 +1,4 @@
-"""Makes a release: sets the version, dates the changelog, records it for tests, commits, tags, and builds dist/.
+"""Creates a release: sets the version, dates the changelog, records test data, commits, tags and builds dist/.
 
 It publishes nothing. The work is done in a temporary clone, so the repository changes only after the build has
 succeeded. See docs/howto/release.md.
@@ -21,7 +21,7 @@ _ASSIGNMENT: Final = re.compile(r'__version__ = "(.+)"')
 
 
 def release(root: Path, version: str) -> list[Path]:
-    """Release the current commit of a repository, and return the files in its dist/. Raises Failure."""
+    """Release the current commit of a repository, and return the built files. Raises Failure if a step fails."""
     _check(root, version)
     message = f"Release {version}"
     with tempfile.TemporaryDirectory() as folder:
@@ -54,10 +54,10 @@ def _check(root: Path, version: str) -> None:
 
 
 def _numbers(version: str) -> tuple[int, ...]:
-    found = re.fullmatch(rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}", version)
-    if found is None:
+    match = re.fullmatch(rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}", version)
+    if match is None:
         raise Failure("Name a version of three numbers: make release VERSION=1.2.0")
-    return tuple(map(int, found.groups()))
+    return tuple(map(int, match.groups()))
 
 
 def _write_version(root: Path, version: str) -> None:
@@ -68,7 +68,7 @@ def _write_version(root: Path, version: str) -> None:
 
 
 def main(version: str) -> None:
-    """Make the release, and say how to publish it."""
+    """Create the release, and print how to publish it."""
     try:
         files = release(ROOT, version)
     except Failure as failure:

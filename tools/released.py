@@ -1,4 +1,4 @@
-"""The earlier releases: where their records are, and how to get their code from git."""
+"""Access to earlier releases for upgrade tests: their recorded data, and their code from git."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ def release_names() -> list[str]:
 
 
 def export(release: str, directory: Path) -> Path:
-    """Write the code of a release into a directory, and return that. Raises Failure if git does not have it."""
+    """Extract a release's code from git into a directory, and return the directory.
+
+    Raises Failure if the repository does not have the release's commit.
+    """
     revision = f"v{release}" if "." in release else release
     command = ["git", "archive", revision, "--", ".", ":!tests", ":!docs/images"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True)
@@ -40,5 +43,5 @@ def find_example_configurations(directory: Path) -> list[Path]:
 
 
 def environment_of(directory: Path) -> dict[str, str]:
-    """The environment variables with which Python imports the code in a directory, and not that of this checkout."""
+    """Return the environment variables that make Python import Kilonova from `directory`, not this checkout."""
     return {"PYTHONPATH": str(directory), "PYTHONSAFEPATH": "1"}

@@ -1,4 +1,4 @@
-"""Runs make targets one after the other, goes on after a failure, and prints a summary with their durations.
+"""Runs make targets in sequence, continues after failures, and prints a summary with their durations.
 
 With `--resume FOLDER`, a target that has passed for the same files is not run again.
 """
@@ -25,13 +25,13 @@ def fingerprint() -> str:
 
 
 def run_part(part: str) -> bool:
-    """Run one target, and return whether it passed."""
+    """Run one make target, and return whether it passed."""
     print(f"\n== make {part}", flush=True)
     return subprocess.run(["make", "--no-print-directory", part], check=False).returncode == 0
 
 
 def main(words: Sequence[str] | None = None) -> int:
-    """Run the targets. Returns 1 if any of them failed."""
+    """Run the make targets. Return 1 if any failed."""
     parser = argparse.ArgumentParser(prog="python -m tools.run_parts", description=__doc__)
     parser.add_argument("--resume", type=Path, metavar="FOLDER", help="where the targets that passed are recorded")
     parser.add_argument("parts", nargs="+", metavar="TARGET")

@@ -22,7 +22,7 @@ _VENDORED: Final = re.compile(r"^\| \[.+?\]\(\S+/package/(\S+)\) \| (\S+) \| (.+
 
 
 def bill_of_materials(root: Path, version: str, timestamp: int) -> dict[str, Any]:
-    """Return the document for a source tree. timestamp: seconds since 1970."""
+    """Build the CycloneDX bill of materials for a source tree. timestamp: seconds since 1970."""
     project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
     product = {
         "type": "application",
@@ -59,7 +59,7 @@ def _library(registry: str, name: str, version: str, licences: list[dict[str, An
 
 
 def _declared_licences(name: str, version: str) -> list[dict[str, Any]]:
-    """The licences in a package's metadata; none if it is not installed, because only another Python needs it."""
+    """Return the licences in a package's metadata; none if only another Python version installs the package."""
     fields = next((found.metadata for found in metadata.distributions(name=name) if found.version == version), None)
     if fields is None:
         return []

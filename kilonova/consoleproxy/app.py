@@ -1,7 +1,7 @@
-"""The console proxy, an ASGI application: pages for browsers, and websockets that lead to the consoles of guests.
+"""The console proxy, an ASGI application: serves the browser clients and relays websockets to guests' consoles.
 
-A websocket has a token in its query, at any path. It needs no thread while it is open, and little memory: both sides
-are read only as fast as the other one takes the data.
+A websocket may use any path, and carries its token in the query. An open connection needs no thread and little memory:
+each side is read only as fast as the other side accepts the data.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Message = dict[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
 Find = Callable[[str], FoundConsole]
-"""Finds the console of a token. Raises a KilonovaError."""
+"""Looks up the console for a token. Raises a KilonovaError if the token gives no access to one."""
 
 _PIECE: Final = 65536  # bytes
 _SUBPROTOCOL: Final = "binary"
@@ -48,7 +48,7 @@ class StrangeOrigin(Forbidden):
 
 
 class ConsoleProxy:
-    """The application. find: see `Find`; it runs on a thread."""
+    """The ASGI application of the console proxy. find: looks up a token's console; runs in a worker thread."""
 
     def __init__(self, find: Find, settings: ProxySettings) -> None:
         self._find, self._settings = find, settings
@@ -56,15 +56,15 @@ class ConsoleProxy:
         self._workers = WorkerPool("console", 2, 16, 0.5)
 
     def close(self) -> None:
-        """End the threads."""
+        """Stop the worker threads."""
         self._workers.close()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
-        """Answer a request, or serve a websocket until one side closes it."""
+        """Serve a static file for an HTTP request, or relay a websocket until either side closes it."""
         if scope["type"] == "http":
             await _send_file(scope, send)
         else:
-            await receive()  # says only that there is a client
+            await receive()  # the websocket.connect event
             await self._serve(scope, receive, send)
 
     async def _serve(self, scope: Message, receive: Receive, send: Send) -> None:
@@ -73,42 +73,45 @@ class ConsoleProxy:
         client = (scope.get("client") or ("",))[0]
         try:
             with self._place("all", limits.connections), self._place(f"token {token}", limits.connections_per_token):
-                found = await self._workers.run(partial(self._find, token))
-                with self._place(f"project {found.project_id}", limits.connections_per_project):
-                    await self._open(found, client, scope, receive, send)
+                console = await self._workers.run(partial(self._find, token))
+                with self._place(f"project {console.project_id}", limits.connections_per_project):
+                    await self._open(console, client, scope, receive, send)
         except KilonovaError as error:
-            LOG.info("%s gets no console: %s", client, error.text)
+            LOG.info("Rejected console connection from %s: %s", client, error.text)
             await send({"type": "websocket.close"})  # before it is accepted, this is a response with status 403
 
-    async def _open(self, found: FoundConsole, client: str, scope: Message, receive: Receive, send: Send) -> None:
-        """Connect the user with the console until one of them ends it. Raises StrangeOrigin and ConsoleSilent."""
-        token, headers = found.token, dict(scope["headers"])
+    async def _open(self, console: FoundConsole, client: str, scope: Message, receive: Receive, send: Send) -> None:
+        """Connect the websocket to the guest's console, and relay data until either side closes.
+
+        Raises InvalidOrigin if the page's origin is not allowed, and ConsoleUnreachable if the connection fails.
+        """
+        token, headers = console.token, dict(scope["headers"])
         if not is_allowed(headers, token.access_url_base, self._settings.origins):
             raise StrangeOrigin(origin=headers[b"origin"].decode("latin-1"))
-        reader, writer = await connect(found.address)
+        reader, writer = await connect(console.address)
         LOG.info("%s opens the %s console of server %s", client, token.console_type, token.instance_uuid)
         try:
-            chosen = _SUBPROTOCOL if _SUBPROTOCOL in scope["subprotocols"] else None
-            await send({"type": "websocket.accept", "subprotocol": chosen})
+            subprotocol = _SUBPROTOCOL if _SUBPROTOCOL in scope["subprotocols"] else None
+            await send({"type": "websocket.accept", "subprotocol": subprotocol})
             await _relay(receive, send, reader, writer, self._seconds(token))
         finally:
             writer.close()
 
     @contextmanager
-    def _place(self, whose: str, most: int) -> Iterator[None]:
-        """Count a connection while it is open. Raises TooManyConsoles."""
-        if self._places[whose] >= most:
+    def _place(self, key: str, limit: int) -> Iterator[None]:
+        """Count a connection under `key` during the block. Raises TooManyConsoles if `limit` is reached."""
+        if self._places[key] >= limit:
             raise TooManyConsoles
-        self._places[whose] += 1
+        self._places[key] += 1
         try:
             yield
         finally:
-            self._places[whose] -= 1
-            if not self._places[whose]:
-                del self._places[whose]
+            self._places[key] -= 1
+            if not self._places[key]:
+                del self._places[key]
 
     def _seconds(self, token: ConsoleToken) -> float | None:
-        """For how long a connection may be open; None for any time."""
+        """Return the seconds for which a connection with this token may stay open; None for no limit."""
         if not self._settings.ends_with_token:
             return None
         return max(0.0, token.expires - clock.utcnow().replace(tzinfo=UTC).timestamp())
@@ -117,13 +120,13 @@ class ConsoleProxy:
 async def _relay(
     receive: Receive, send: Send, reader: StreamReader, writer: StreamWriter, seconds: float | None
 ) -> None:
-    """Pass data on in both directions until one side ends, or the time is over."""
+    """Relay data between websocket and console until either side closes or `seconds` have passed."""
     directions = [asyncio.ensure_future(_to_guest(receive, writer)), asyncio.ensure_future(_to_user(reader, send))]
     try:
         await asyncio.wait(directions, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for one in directions:
-            one.cancel()
+        for task in directions:
+            task.cancel()
         await asyncio.gather(*directions, return_exceptions=True)
     with suppress(OSError, RuntimeError):  # the user has closed it
         await send({"type": "websocket.close"})
@@ -142,12 +145,12 @@ async def _to_user(reader: StreamReader, send: Send) -> None:
 
 async def _send_file(scope: Message, send: Send) -> None:
     path = scope["path"].removeprefix(scope.get("root_path", ""))
-    found = files.read(path) if scope["method"] in ("GET", "HEAD") else None
-    status, shown = (200, found) if found else (404, files.File("text/plain", b"There is nothing here.\n"))
+    file = files.read(path) if scope["method"] in ("GET", "HEAD") else None
+    status, content = (200, file) if file else (404, files.File("text/plain", b"There is nothing here.\n"))
     headers = [
-        (b"content-type", shown.content_type.encode()),
-        (b"content-length", str(len(shown.body)).encode()),
+        (b"content-type", content.content_type.encode()),
+        (b"content-length", str(len(content.body)).encode()),
         *files.HEADERS,
     ]
     await send({"type": "http.response.start", "status": status, "headers": headers})
-    await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else shown.body})
+    await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else content.body})

@@ -1,4 +1,4 @@
-"""The pages of the console proxy, and the programs that they load: noVNC, xterm.js and spice-html5."""
+"""The console proxy's static files: HTML pages and the noVNC, xterm.js and spice-html5 clients."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _PAGES: Final = {
     "vnc_lite.html": "vnc.html",
     "spice_auto.html": "spice.html",
 }
-"""Pages by the names that the configurations of OpenStack clouds have for them."""
+"""Maps the page names in OpenStack's usual console URLs to our files."""
 _TYPES: Final = {
     ".css": "text/css; charset=utf-8",
     ".html": "text/html; charset=utf-8",
@@ -35,7 +35,7 @@ HEADERS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A file as it is sent."""
+    """A static file's content type and body."""
 
     content_type: str
     body: bytes
@@ -47,7 +47,7 @@ def _names() -> frozenset[str]:
 
 
 def read(path: str) -> File | None:
-    """Return the file at a path below that of the proxy; None if there is none."""
+    """Return the static file for a URL path relative to the proxy's root; None if it does not exist."""
     name = path.removeprefix("/")
     name = _PAGES.get(name, name)
     if name not in _names():

@@ -13,13 +13,13 @@ _CONNECT_SECONDS: Final = 10.0
 
 
 class ConsoleSilent(Unavailable):
-    """The console does not take the connection."""
+    """The guest's console does not accept the connection."""
 
     code, message = "console_silent", "The console at {address} cannot be reached: {reason}."
 
 
 async def connect(address: ConsoleAddress) -> tuple[StreamReader, StreamWriter]:
-    """Connect to a console. Raises ConsoleSilent."""
+    """Open a TCP or Unix socket connection to a guest's console. Raises ConsoleUnreachable if that fails."""
     writer = None
     try:
         async with asyncio.timeout(_CONNECT_SECONDS):

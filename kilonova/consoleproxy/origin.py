@@ -1,4 +1,4 @@
-"""Which web pages may open consoles. Without this check, any page could use the token of a user who visits it."""
+"""Checks the Origin header of console websockets, to prevent cross-site websocket hijacking."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from urllib.parse import urlsplit
 _PAGES_OF = {"ws": "http", "wss": "https"}
 
 
-def is_allowed(headers: Mapping[bytes, bytes], proxy_url: str, others: Collection[str]) -> bool:
-    """Return whether a websocket comes from a page of the proxy itself or of the hosts `others`.
+def is_allowed(headers: Mapping[bytes, bytes], proxy_url: str, allowed_hosts: Collection[str]) -> bool:
+    """Return whether a websocket's Origin is the proxy's own host or one of `allowed_hosts`.
 
-    The page must have the scheme of the proxy's address. Programs that are no browsers send no Origin, and are allowed.
+    The origin must also have the scheme of the proxy's URL. Clients other than browsers send no Origin, and are
+    allowed.
     """
     text = headers.get(b"origin")
     if text is None:
@@ -19,7 +20,7 @@ def is_allowed(headers: Mapping[bytes, bytes], proxy_url: str, others: Collectio
     try:
         origin, host = urlsplit(text.decode("latin-1")), urlsplit(f"//{headers.get(b'host', b'').decode('latin-1')}")
         scheme = urlsplit(proxy_url).scheme
-        known = bool(origin.hostname) and origin.hostname in (host.hostname, *others)
+        known = bool(origin.hostname) and origin.hostname in (host.hostname, *allowed_hosts)
     except ValueError:  # no valid address
         return False
     return known and origin.scheme == _PAGES_OF.get(scheme, scheme)

@@ -1,4 +1,4 @@
-"""Limits of the console proxy, and the pages that may use it."""
+"""Settings of the console proxy: connection limits, allowed origins and session timeout."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from kilonova.conf.settings import option, read_settings
 
 @dataclass(frozen=True, slots=True)
 class ProxySettings:
-    """connections: open at the same time, in all, of one project's servers, and with one token.
+    """The console proxy's connection limits, allowed origins and session timeout.
 
-    origins: hosts whose pages may open consoles. ends_with_token: whether a connection ends when its token expires.
+    connections, connections_per_project, connections_per_token: maximum numbers of concurrent connections. origins:
+    hosts whose pages may open consoles. ends_with_token: whether a connection is closed when its token expires.
     """
 
     connections: int = option("console.max_connections")
@@ -23,5 +24,5 @@ class ProxySettings:
 
 
 def from_conf(conf: Any) -> ProxySettings:
-    """Return the settings of a loaded configuration."""
+    """Read the console proxy's settings from a loaded configuration."""
     return read_settings(ProxySettings, conf)

@@ -85,8 +85,8 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
 class ServerExtra(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One row of the table `instance_extra`: data of a server that few operations need.
 
-    numa_topology: the topology fitted to its host, as JSON of `core.numa.serialization`; None before it is built. pci_requests:
-    requests of its flavor, as JSON of `core.pci.requests`.
+    numa_topology: the topology fitted to its host, as JSON of `core.numa.serialization`; None before it is built.
+    pci_requests: requests of its flavor, as JSON of `core.pci.requests`.
     """
 
     user_data: str | None = None

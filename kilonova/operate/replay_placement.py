@@ -19,7 +19,10 @@ _COUNTED_AS: Final = {"PCPU": "VCPU"}
 
 
 class ReplayPlacement:
-    """Implements the Placement client's methods that the scheduler calls. capacity, used: by provider and class."""
+    """An in-memory stand-in for the Placement client, with the methods that the scheduler calls.
+
+    capacity, used: amounts by provider UUID and resource class.
+    """
 
     def __init__(
         self, hosts: Iterable[HostRow], aggregates: Iterable[AggregateRow], traits: Mapping[str, Iterable[str]]
@@ -46,20 +49,20 @@ class ReplayPlacement:
     def get_allocation_candidates(self, query: str, version: str = "1.36") -> Candidates | None:
         """Return the hosts with enough free resources, in the order of the recording."""
         parameters = parse_qsl(query)
-        wanted = _amounts(parameters)
+        requested = _amounts(parameters)
         limit = next((int(value) for name, value in parameters if name == "limit"), len(self.capacity))
-        found: list[str] = []
+        providers: list[str] = []
         for uuid in self._allowed(parameters):
-            if self._fits(uuid, wanted):
-                found.append(uuid)
-                if len(found) >= limit:
+            if self._fits(uuid, requested):
+                providers.append(uuid)
+                if len(providers) >= limit:
                     break
-        requests = [{"allocations": {uuid: {"resources": wanted}}, "mappings": {"": [uuid]}} for uuid in found]
+        requests = [{"allocations": {uuid: {"resources": requested}}, "mappings": {"": [uuid]}} for uuid in providers]
         return read_candidates(
             json.dumps(
                 {
                     "allocation_requests": requests,
-                    "provider_summaries": {uuid: self._summary(uuid) for uuid in found},
+                    "provider_summaries": {uuid: self._summary(uuid) for uuid in providers},
                 }
             )
         )
@@ -79,9 +82,9 @@ class ReplayPlacement:
                     allowed = [uuid for uuid in allowed if (uuid in with_trait) != trait.startswith("!")]
         return allowed
 
-    def _fits(self, uuid: str, wanted: Mapping[str, int]) -> bool:
+    def _fits(self, uuid: str, requested: Mapping[str, int]) -> bool:
         capacity, used = self.capacity[uuid], self.used[uuid]
-        return all(amount <= capacity.get(name, 0) - used.get(name, 0) for name, amount in wanted.items())
+        return all(amount <= capacity.get(name, 0) - used.get(name, 0) for name, amount in requested.items())
 
     def _summary(self, uuid: str) -> dict[str, Any]:
         resources = {
@@ -101,16 +104,16 @@ class ReplayPlacement:
         version: str = "1.36",
         merge: bool = False,
     ) -> bool:
-        """Allocate the resources; False if they are not free."""
+        """Allocate the requested resources to a consumer. Return False if the host lacks capacity."""
         return self._allocate(consumer, allocation_request)
 
     def post_allocations(self, body: dict[str, Any], version: str = "1.36") -> None:
-        """Write the allocations of several consumers, all or none. Raises AllocationRefused."""
+        """Write the allocations of several consumers atomically. Raises AllocationRefused if any does not fit."""
         allocated: list[str] = []
         for consumer, request in body.items():
             if not self._allocate(consumer, request):
-                for one in allocated:
-                    self._release(one)
+                for earlier in allocated:
+                    self._release(earlier)
                 raise AllocationRefused(consumer=consumer, reason="there is no room")
             allocated.append(consumer)
 
@@ -128,7 +131,11 @@ class ReplayPlacement:
         generation: int | None,
         version: str = "1.36",
     ) -> None:
-        """Delete the allocations. New ones are never passed, since servers have none before a replay places them."""
+        """Delete a consumer's allocations, ignoring `allocations`.
+
+        The scheduler calls this only to roll back a claim, and in a replay a server has no earlier allocations to
+        restore.
+        """
         self._release(consumer)
 
     def delete_allocations(self, consumer: str) -> bool:
@@ -156,11 +163,11 @@ class ReplayPlacement:
 
 def _amounts(parameters: list[tuple[str, str]]) -> dict[str, int]:
     """Return the requested amounts by class, summed over all request groups."""
-    found: dict[str, int] = {}
+    amounts: dict[str, int] = {}
     for name, value in parameters:
         if name.startswith("resources"):
             for part in value.split(","):
                 resource, _, amount = part.partition(":")
                 resource = _COUNTED_AS.get(resource, resource)
-                found[resource] = found.get(resource, 0) + int(amount)
-    return found
+                amounts[resource] = amounts.get(resource, 0) + int(amount)
+    return amounts

@@ -1,8 +1,8 @@
-"""Compares the allocations in Placement with the servers in Nova's API.
+"""Audits Placement's allocations against the servers in Nova's API, and repairs orphaned and missing ones.
 
-A server is created after its claim and deleted before its release, so a single comparison proves nothing. Suspects of
-the first comparison are therefore checked again one by one some seconds later. A repair requires that the consumer's
-generation has not changed since. Consumers whose type is not one of compute's are ignored.
+A server is created after its claim and deleted before its allocations are released, so a single comparison proves
+nothing. The mismatches of the first comparison are therefore checked again, one by one, some seconds later. A repair
+requires that the consumer's generation has not changed since. Consumers of types that compute does not use are ignored.
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ _TYPES_SINCE: Final = "1.38"
 
 @dataclass(frozen=True, slots=True)
 class Suspect:
-    """A possible problem. ended: the status of the migration, if the consumer is a migration that has ended."""
+    """A mismatch between a server and its allocations, which may be transient until it is confirmed.
+
+    ended: the migration's status, if the consumer is a migration that has ended.
+    """
 
     check: str
     consumer: str
@@ -47,14 +50,14 @@ class Suspect:
 
     @property
     def finding(self) -> Finding:
-        """The problem as the report shows it."""
+        """The mismatch as a `Finding` for the report."""
         noun = "consumer" if self.check == ORPHAN else "server"
         return Finding(self.check, f"{noun} {self.consumer}", self.text)
 
 
 @dataclass
 class FirstPass:
-    """The result of the first comparison.
+    """The result of the first comparison of all allocations with all servers.
 
     others: number of consumers of other types. too_new: number of consumers and servers that are too new to be checked.
     """
@@ -67,65 +70,72 @@ class FirstPass:
 
 @dataclass(frozen=True, slots=True)
 class Cloud:
-    """The services to compare. age: the minimum age of consumers and servers that are checked."""
+    """Compares servers with their Placement allocations, and repairs mismatches.
+
+    age: consumers and servers younger than this are not checked.
+    """
 
     servers: Servers
     placement: HttpPlacement
     age: timedelta
 
     def find_suspects(self, pages: Iterable[list[ConsumerAllocations]]) -> FirstPass:
-        """Compare all consumers with all servers."""
-        found = FirstPass()
-        known = self.servers.list_all()
-        found.servers = len(known)
+        """Compare all Placement consumers with all servers, and return the unconfirmed mismatches."""
+        result = FirstPass()
+        servers = self.servers.list_all()
+        result.servers = len(servers)
         unknown: dict[str, ConsumerAllocations] = {}
         with_allocations: set[str] = set()
-        for allocations in (one for page in pages for one in page):
-            server = known.get(allocations.consumer)
+        for allocations in (consumer for page in pages for consumer in page):
+            server = servers.get(allocations.consumer)
             if server is not None:
                 with_allocations.add(allocations.consumer)
-                found.suspects += _mismatches(server, allocations)
+                result.suspects += _mismatches(server, allocations)
             elif allocations.consumer_type not in _COMPUTE_TYPES:
-                found.others += 1
+                result.others += 1
             elif allocations.age < self.age:
-                found.too_new += 1
+                result.too_new += 1
             else:
                 unknown[allocations.consumer] = allocations
-        found.suspects += self._orphans(unknown)
-        for server in known.values():
+        result.suspects += self._orphans(unknown)
+        for server in servers.values():
             if server.id not in with_allocations and server.settled:
                 if self._is_new(server):
-                    found.too_new += 1
+                    result.too_new += 1
                 else:
-                    found.suspects.append(_missing(server))
-        return found
+                    result.suspects.append(_missing(server))
+        return result
 
     def confirm(self, suspects: Iterable[Suspect]) -> Iterator[Suspect]:
-        """Check suspects again, and yield those that remain, with their current state."""
+        """Check each mismatch again, and yield those that persist, with their current state."""
         suspects = list(suspects)
-        orphans = {one.consumer: one.allocations for one in suspects if one.check == ORPHAN and one.allocations}
-        for one in self._orphans(orphans):
-            assert one.allocations is not None
-            if (one.ended or self.servers.show(one.consumer) is None) and self._unchanged(one.allocations):
-                yield one
-        for one in suspects:
-            if one.check == ORPHAN:
+        orphans = {
+            suspect.consumer: suspect.allocations
+            for suspect in suspects
+            if suspect.check == ORPHAN and suspect.allocations
+        }
+        for suspect in self._orphans(orphans):
+            assert suspect.allocations is not None
+            if (suspect.ended or self.servers.show(suspect.consumer) is None) and self._unchanged(suspect.allocations):
+                yield suspect
+        for suspect in suspects:
+            if suspect.check == ORPHAN:
                 continue
-            server = self.servers.show(one.consumer)
+            server = self.servers.show(suspect.consumer)
             if server is None or self._is_moving(server):
                 continue
-            if one.allocations is None:
+            if suspect.allocations is None:
                 if server.settled and not self.placement.get_allocations(server.id)["allocations"]:
                     yield _missing(server)
-            elif self._unchanged(one.allocations):
-                yield from (again for again in _mismatches(server, one.allocations) if again.check == one.check)
+            elif self._unchanged(suspect.allocations):
+                yield from (again for again in _mismatches(server, suspect.allocations) if again.check == suspect.check)
 
     def can_repair(self, suspect: Suspect) -> bool:
-        """Return whether `repair` supports this problem."""
+        """Return whether `repair` can fix this mismatch automatically."""
         return suspect.check in (ORPHAN, MISSING) and suspect.ended not in _FAILED
 
     def repair(self, suspect: Suspect) -> str:
-        """Repair a problem. Returns an empty string, or the reason why it was not repaired."""
+        """Delete orphaned or create missing allocations. Return "" on success, or the reason for not repairing."""
         action = {ORPHAN: self._release, MISSING: self._claim}.get(suspect.check)
         if action is None:
             return "an administrator must decide which is right"
@@ -143,16 +153,16 @@ class Cloud:
         return server.created_at is not None and clock.utcnow() - server.created_at < self.age
 
     def _orphans(self, unknown: dict[str, ConsumerAllocations]) -> Iterator[Suspect]:
-        """Consumers that are neither a server nor a migration in progress."""
-        left = dict(unknown)
-        for move in self.servers.list_migrations() if left else ():
-            allocations = left.pop(move.uuid, None)
+        """Yield a mismatch for each consumer that is neither a server nor a migration in progress."""
+        remaining = dict(unknown)
+        for move in self.servers.list_migrations() if remaining else ():
+            allocations = remaining.pop(move.uuid, None)
             if allocations is not None and move.status in _ENDED | _FAILED:
                 text = f"held by a migration of server {move.server} that has ended: {move.status}"
                 yield Suspect(ORPHAN, allocations.consumer, text, allocations, ended=move.status)
-            if not left:
+            if not remaining:
                 break
-        for allocations in left.values():
+        for allocations in remaining.values():
             yield Suspect(
                 ORPHAN,
                 allocations.consumer,
@@ -165,9 +175,9 @@ class Cloud:
 
         If not, they have changed, or the API uses another database.
         """
-        found = self.placement.get_allocations(allocations.consumer)
-        held = {uuid: row["resources"] for uuid, row in found["allocations"].items()}
-        return held == allocations.by_provider() and found.get("consumer_generation") == allocations.generation
+        response = self.placement.get_allocations(allocations.consumer)
+        current = {uuid: row["resources"] for uuid, row in response["allocations"].items()}
+        return current == allocations.by_provider() and response.get("consumer_generation") == allocations.generation
 
     def _release(self, suspect: Suspect) -> str:
         allocations = suspect.allocations
@@ -182,14 +192,14 @@ class Cloud:
     def _claim(self, suspect: Suspect) -> str:
         server = suspect.server
         assert server is not None
-        wanted = expected_amounts(server)
-        if wanted is None:
+        amounts = expected_amounts(server)
+        if amounts is None:
             return "its flavor asks for more than a host's plain resources: migrate or rebuild it"
-        found = [row for row in self.placement.list_providers(name=server.node) if not row["parent_provider_uuid"]]
-        if not found:
+        providers = [row for row in self.placement.list_providers(name=server.node) if not row["parent_provider_uuid"]]
+        if not providers:
             return f"there is no resource provider named {server.node}"
         body: Doc = {
-            "allocations": {found[0]["uuid"]: {"resources": wanted}},
+            "allocations": {providers[0]["uuid"]: {"resources": amounts}},
             "project_id": server.project_id,
             "user_id": server.user_id,
             "consumer_generation": None,
@@ -200,7 +210,10 @@ class Cloud:
 
 
 def expected_amounts(server: Server) -> dict[str, int] | None:
-    """The amounts by class that a server's flavor requests from its host; None if it requests other resources too."""
+    """Return the amounts by resource class that a server's flavor needs on its host.
+
+    Returns None if the flavor also requests other resources, such as PCI devices or accelerators.
+    """
     spec = _spec(server)
     if spec is None or any(name in spec.flavor.extra_specs for name in _OTHER_RESOURCES):
         return None
@@ -237,7 +250,7 @@ def _missing(server: Server) -> Suspect:
 
 
 def _mismatches(server: Server, allocations: ConsumerAllocations) -> Iterator[Suspect]:
-    """Allocations of a server that are from another host or differ from its flavor."""
+    """Yield a mismatch if a server's allocations are on another host or differ from its flavor."""
     if not server.settled:
         return
     other = sorted({amount.root for amount in allocations.amounts if amount.root != server.node and not amount.shared})
@@ -245,12 +258,16 @@ def _mismatches(server: Server, allocations: ConsumerAllocations) -> Iterator[Su
         text = f"on {server.node} but has allocations on {', '.join(other)}"
         yield Suspect(HOST, server.id, text, allocations, server)
         return
-    wanted = expected_amounts(server)
-    if wanted is None:
+    expected = expected_amounts(server)
+    if expected is None:
         return
-    held, wanted = _sum_cpus(allocations.by_class()), _sum_cpus(wanted)
-    pairs = {name: (held.get(name, 0), wanted.get(name, 0)) for name in sorted({*wanted, *_ALWAYS})}
-    differ = [f"{has} {name} but its flavor requires {asked}" for name, (has, asked) in pairs.items() if has != asked]
+    allocated, expected = _sum_cpus(allocations.by_class()), _sum_cpus(expected)
+    pairs = {name: (allocated.get(name, 0), expected.get(name, 0)) for name in sorted({*expected, *_ALWAYS})}
+    differ = [
+        f"{actual} {name} but its flavor requires {needed}"
+        for name, (actual, needed) in pairs.items()
+        if actual != needed
+    ]
     if differ:
         yield Suspect(AMOUNT, server.id, f"holds {', '.join(differ)}", allocations, server)
 

@@ -1,1 +1,1 @@
-"""For the tests of other projects: a pytest plugin that gives each test a cloud of its own."""
+"""A pytest plugin for other projects that gives each test its own Kilonova cloud."""

@@ -1,4 +1,4 @@
-"""A client of the laboratory of one cloud, for tests."""
+"""A test client for a cloud's lab API: fault injection, snapshots, reset and extra clouds."""
 
 from __future__ import annotations
 
@@ -27,12 +27,15 @@ _WITHOUT_PROXY: Final = build_opener(ProxyHandler({}))
 
 
 class LabError(RuntimeError):
-    """The cloud has refused a request, or could not start."""
+    """The cloud rejected a request, or could not start."""
 
 
 @dataclass
 class Lab:
-    """A running cloud. credentials: an entry for clouds.yaml for each of demo, alt_demo, admin and system_admin."""
+    """A client for a running Kilonova cloud and its lab API.
+
+    credentials: a clouds.yaml entry for each of the users demo, alt_demo, admin and system_admin.
+    """
 
     url: str
     credentials: Mapping[str, dict[str, Any]] = field(repr=False)
@@ -51,43 +54,49 @@ class Lab:
         return connection
 
     def environ(self, user: str = "demo") -> dict[str, str]:
-        """The whole environment for another program, such as Terraform, with the OS_* variables of only this cloud."""
+        """Return a copy of `os.environ` whose OS_* variables point only at this cloud, for programs like Terraform."""
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("OS_")}
         direct = env.around_proxy(str(urlsplit(self.url).hostname), inherited)
         # Clients prefer OS_CLOUD to the rest. An empty value also protects a caller who merges this into os.environ.
         return inherited | direct | client_files.variables(self._entry(user)) | {"OS_CLOUD": ""}
 
     def add_fault(self, kind: str, **parameters: Any) -> int:
-        """Add a fault, with the parameters of `kilonova fault add`. Returns its id."""
+        """Inject a fault, with the parameters of `kilonova fault add`, and return its id."""
         return int(self.call("POST", "/faults", {"fault": {"kind": kind, **parameters}})["fault"]["id"])
 
     def remove_fault(self, fault: int) -> None:
-        """End a fault."""
+        """Remove an injected fault by its id."""
         self.call("DELETE", f"/faults/{fault}")
 
     def reset(self) -> None:
-        """Return the cloud to the state of its first start."""
+        """Reset the cloud to the state of its first start."""
         self.call("POST", "/reset")
 
     def save(self, name: str) -> None:
-        """Save the whole state as a snapshot, in the place of an earlier one with this name."""
+        """Save the cloud's whole state as a snapshot, replacing any snapshot with this name."""
         self.call("POST", "/snapshots", {"snapshot": {"name": name, "replace": True}})
 
     def restore(self, name: str) -> None:
-        """Return the cloud to the state of a snapshot."""
+        """Restore the cloud's state from a snapshot."""
         self.call("POST", f"/snapshots/{quote(name, safe='')}/restore")
 
     @contextmanager
     def new_cloud(self, **options: Any) -> Iterator[Lab]:
-        """A lab cloud beside this main cloud, which is deleted at the end of the block. options: hosts and seed."""
-        made = self.call("POST", "/clouds", {"cloud": options})["cloud"]
+        """Create an extra lab cloud in this main cloud's process, and delete it at the end of the block.
+
+        options: `hosts` and `seed`.
+        """
+        cloud = self.call("POST", "/clouds", {"cloud": options})["cloud"]
         try:
-            yield Lab(made["url"], made["credentials"])
+            yield Lab(cloud["url"], cloud["credentials"])
         finally:
-            self.call("DELETE", f"/clouds/{made['id']}")
+            self.call("DELETE", f"/clouds/{cloud['id']}")
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
-        """Call the API at /lab as the administrator. Returns the body of the response. Raises LabError."""
+        """Call the lab API (`/lab`) as administrator and return the response body.
+
+        Raises LabError on an error status.
+        """
         if clock.monotonic() >= self._token_until:
             self._token, self._token_until = self._log_in(), clock.monotonic() + _TOKEN_SECONDS
         return _send(method, f"{self.url}/lab{path}", body, {"X-Auth-Token": self._token})[1]
@@ -101,13 +110,13 @@ class Lab:
         auth = self.credentials["admin"]["auth"]
         user = {"name": auth["username"], "password": auth["password"], "domain": {"id": auth["user_domain_id"]}}
         project = {"name": auth["project_name"], "domain": {"id": auth["project_domain_id"]}}
-        asked = {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": {"project": project}}
-        headers, _ = _send("POST", f"{auth['auth_url']}/v3/auth/tokens?nocatalog", {"auth": asked}, _WATCHING)
+        login = {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": {"project": project}}
+        headers, _ = _send("POST", f"{auth['auth_url']}/v3/auth/tokens?nocatalog", {"auth": login}, _WATCHING)
         return str(headers["X-Subject-Token"])
 
 
 def _send(method: str, url: str, body: Any, headers: dict[str, str]) -> tuple[Any, Any]:
-    """Return the headers and the body of the response. Raises LabError."""
+    """Send a JSON request; return the response's headers and parsed body. Raises LabError on an error status."""
     data = None if body is None else json.dumps(body).encode()
     request = Request(url, data, headers | {"Content-Type": "application/json"}, method=method)
     try:

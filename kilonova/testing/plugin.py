@@ -1,7 +1,7 @@
 """The pytest plugin: `def test_x(cloud)` gets an openstacksdk connection to a new cloud.
 
-pytest imports this module at every start, so it imports the rest only when a test asks for a fixture. Fixtures use
-only those whose names begin with `kilonova_`, so that a project can have a fixture `cloud` of its own.
+pytest imports this module at every start, so other modules are imported only when a test uses a fixture. The fixtures
+depend only on fixtures named `kilonova_*`, so that a project can define its own fixture `cloud`.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ if TYPE_CHECKING:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Declare the setting of the plugin."""
+    """Register the ini setting `kilonova_config`."""
     parser.addini("kilonova_config", "kilonova.conf files for the clouds of the tests", type="paths")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Declare the marker of the plugin."""
+    """Register the marker `kilonova`, which sets the options of a test's cloud."""
     config.addinivalue_line("markers", "kilonova(hosts=4, seed=None): the options of the test's Kilonova cloud")
 
 
 @pytest.fixture(scope="session")
 def kilonova_process(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """The main cloud of a Kilonova process, which serves the clouds of all tests of this pytest process."""
+    """Start the Kilonova process that hosts the clouds of all tests in this session, and yield its main cloud."""
     from kilonova.testing.process import running
 
     with running(tmp_path_factory.mktemp("kilonova"), pytestconfig.getini("kilonova_config")) as main:
@@ -39,7 +39,7 @@ def kilonova_process(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempP
 
 @pytest.fixture
 def kilonova_lab(kilonova_process: Lab, request: pytest.FixtureRequest) -> Iterator[Lab]:
-    """The test's Kilonova cloud: its URL, credentials, faults and snapshots."""
+    """Create a Kilonova cloud for the test, and yield its `Lab`: URL, credentials, faults and snapshots."""
     markers = reversed(list(request.node.iter_markers("kilonova")))  # the closest one wins
     options = {name: value for marker in markers for name, value in marker.kwargs.items()}
     with kilonova_process.new_cloud(**options) as lab:
@@ -49,22 +49,22 @@ def kilonova_lab(kilonova_process: Lab, request: pytest.FixtureRequest) -> Itera
 @pytest.fixture
 def kilonova_env(kilonova_lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     """Point the OS_* variables at the test's Kilonova cloud, as the user demo, for code that connects by itself."""
-    wanted = kilonova_lab.environ()
-    for name in os.environ.keys() - wanted.keys():
+    variables = kilonova_lab.environ()
+    for name in os.environ.keys() - variables.keys():
         monkeypatch.delenv(name)
-    for name, value in wanted.items() - os.environ.items():
+    for name, value in variables.items() - os.environ.items():
         monkeypatch.setenv(name, value)
 
 
 @pytest.fixture
 def cloud(kilonova_lab: Lab) -> Iterator[Connection]:
-    """An openstacksdk connection to the test's Kilonova cloud, as the user demo."""
+    """Yield an openstacksdk connection to the test's Kilonova cloud, as the user demo."""
     with kilonova_lab.connect("demo") as connection:
         yield connection
 
 
 @pytest.fixture
 def admin_cloud(kilonova_lab: Lab) -> Iterator[Connection]:
-    """An openstacksdk connection to the test's Kilonova cloud, as the administrator."""
+    """Yield an openstacksdk connection to the test's Kilonova cloud, as the administrator."""
     with kilonova_lab.connect("admin") as connection:
         yield connection

@@ -1,4 +1,4 @@
-"""Runs `kilonova up` as a child process, which ends with its parent even if that is killed."""
+"""Runs `kilonova up` as a child process that exits with its parent, even if the parent is killed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from kilonova.testing.lab import Lab, LabError
 
 @contextmanager
 def running(directory: Path, config_files: Iterable[Path] = ()) -> Iterator[Lab]:
-    """A cloud on a free port for the time of the block. directory: an empty one for its files. Raises LabError."""
+    """Run `kilonova up` on a free port during the block, and yield its main cloud.
+
+    directory: an empty directory for the cloud's files. Raises LabError if the cloud does not start.
+    """
     state, errors = directory / "state", directory / "stderr.txt"
     command = [sys.executable, "-m", __name__, "up", "--port=0", f"--state-dir={state}"]
     command += [f"--config-file={path}" for path in config_files]
@@ -41,7 +44,7 @@ def running(directory: Path, config_files: Iterable[Path] = ()) -> Iterator[Lab]
 
 
 def main_cloud(state_dir: Path) -> Lab:
-    """Return the cloud that runs in a state directory."""
+    """Return a `Lab` client for the `kilonova up` process that is running in a state directory."""
     url = json.loads((state_dir / "process.json").read_bytes())["url"]
     secrets = Secrets(**json.loads((state_dir / "secrets.json").read_bytes()))
     return Lab(url, client_entries(url, secrets, None))

@@ -1,1 +1,1 @@
-"""Builds the image `tiny`, a small Linux, from packages of Debian or Ubuntu. `root/` has the guest's own files."""
+"""Builds `tiny`, a small Linux guest image, from Debian or Ubuntu packages. `root/` holds the guest's own files."""

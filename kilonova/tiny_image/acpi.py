@@ -19,9 +19,9 @@ _CHECKSUM: Final = 9
 
 
 def table() -> bytes:
-    """Return the table in ACPI's machine language."""
+    """Build the ACPI table (an SSDT) that precomputes the PCI interrupt routes, as AML bytecode."""
     branch = _NOT + _EXISTS + b"\\PICF" + _NO_TARGET + _COPY + _ROUTES + _ROUTES
     code = _IF + bytes([1 + len(branch)]) + branch
-    whole = bytearray(_HEADER.pack(b"SSDT", _HEADER.size + len(code), 1, 0, b"TINY", b"ROUTES", 1, b"TINY", 1) + code)
-    whole[_CHECKSUM] = -sum(whole) % 256
-    return bytes(whole)
+    ssdt = bytearray(_HEADER.pack(b"SSDT", _HEADER.size + len(code), 1, 0, b"TINY", b"ROUTES", 1, b"TINY", 1) + code)
+    ssdt[_CHECKSUM] = -sum(ssdt) % 256
+    return bytes(ssdt)

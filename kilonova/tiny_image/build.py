@@ -1,4 +1,4 @@
-"""Builds the image, and keeps it in the user's cache for further clouds."""
+"""Builds the `tiny` guest image and caches it in the user's cache directory, for use by later clouds."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ _PACKAGES: Final = (
 
 
 def cached() -> Path:
-    """Where the image is, once it is built. The name changes with the files of this package."""
+    """Return the path of the cached image, which may not exist yet. Its name has a hash of this package's files."""
     sources = (path for path in Path(__file__).parent.rglob("*") if path.is_file() and path.suffix != ".pyc")
     digest = hashlib.sha256(b"".join(map(Path.read_bytes, sorted(sources)))).hexdigest()
     return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "kilonova" / f"{NAME}-{digest[:12]}.qcow2"
 
 
 def build(target: Path) -> None:
-    """Write the image as qcow2, whole or not at all. Raises ImageNotBuilt."""
+    """Build the image and write it atomically as qcow2. Raises ImageNotBuilt if that fails."""
     work = target.absolute().with_suffix(".build")  # not in /tmp, which may forbid programs
     try:
         with files.locked(target):

@@ -1,4 +1,4 @@
-"""The guest's disk: a FAT partition that BIOS and UEFI boot from, and the root file system."""
+"""Writes the image's disk: a FAT boot partition for BIOS and UEFI, and the root file system."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _BOOTABLE, _EFI_SYSTEM, _LINUX = 0x80, 0xEF, 0x83
 
 
 def write(packages: Packages, root: Path, initrd: Path, disk: Path) -> None:
-    """Write a raw disk. root: a directory with the guest's files."""
+    """Write the raw disk image with its boot and root partitions. root: a directory with the guest's files."""
     code = (packages.files / "lib/syslinux/mbr/mbr.bin").read_bytes()
     table = _partition(_BOOTABLE, _EFI_SYSTEM, _BOOT) + _partition(0, _LINUX, _ROOT)
     disk.write_bytes(struct.pack("<446s64sH", code, table, 0xAA55))
@@ -27,10 +27,10 @@ def write(packages: Packages, root: Path, initrd: Path, disk: Path) -> None:
     _write_root(packages, root, disk)
 
 
-def _partition(flags: int, kind: int, place: range) -> bytes:
+def _partition(flags: int, kind: int, extent: range) -> bytes:
     no_geometry = b"\xfe\xff\xff"
     return struct.pack(
-        "<B3sB3sII", flags, no_geometry, kind, no_geometry, place.start // _SECTOR, len(place) // _SECTOR
+        "<B3sB3sII", flags, no_geometry, kind, no_geometry, extent.start // _SECTOR, len(extent) // _SECTOR
     )
 
 

@@ -1,4 +1,4 @@
-"""The guest's kernel: its options and its modules."""
+"""The kernel of the `tiny` image: its command line and its modules."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _SKIPPED: Final = (  # tracing, BPF's type information and statistics are slow t
     "bpf_tcp_ca_kfunc_init", "bpf_prog_test_run_init", "slab_sysfs_init", "crypto_kdf108_init", "init_ima", "init_evm",
 )  # fmt: skip
 _SKIPPING: Final = re.compile(r"vmlinuz-6\.(1|12)\..*-cloud-")
-"""The kernels that are known to start without those parts. Ubuntu's does not."""
+"""Matches the kernels that are known to boot without the initcalls in `_SKIPPED`. Ubuntu's does not."""
 _OPTIONS: Final = (
     "console=tty1 console=ttyS0,115200 quiet panic=5",
     "no_timer_check tsc=reliable nowatchdog",  # a busy host makes sound timers look broken
@@ -26,7 +26,7 @@ _OPTIONS: Final = (
     "scsi_mod.scan=sync",
 )
 DISK_MODULES: Final = ("virtio_pci", "virtio_blk", "virtio_scsi", "ata_piix", "ahci", "sd_mod")
-"""What may be needed to mount the root file system."""
+"""The modules that may be needed to mount the root file system."""
 MODULES: Final = (
     *DISK_MODULES,
     *("virtio_net", "virtio_balloon", "virtio_console", "virtio_rng", "e1000", "button", "evdev", "sr_mod"),
@@ -35,7 +35,7 @@ MODULES: Final = (
 
 
 def file(packages: Packages) -> Path:
-    """Return the kernel itself."""
+    """Return the path of the newest kernel image (vmlinuz) in the unpacked packages."""
     return max(packages.files.glob("boot/vmlinuz-*"))
 
 
@@ -46,18 +46,20 @@ def options(packages: Packages) -> str:
 
 
 def install_modules(packages: Packages, names: Iterable[str], root: Path) -> None:
-    """Copy modules and those that they need, uncompressed. Leaves out what the kernel has built in, or lacks."""
+    """Copy kernel modules and their dependencies into `root`, uncompressed. Skips built-in and missing modules."""
     version = file(packages).name.removeprefix("vmlinuz-")
     folder = Path("lib/modules", version)
     (root / folder).mkdir(parents=True)
-    left = {path.name.partition(".")[0].replace("-", "_"): path for path in (packages.files / folder).rglob("*.ko*")}
-    wanted = list(names)
-    while wanted:
-        name = wanted.pop().replace("-", "_")
-        if name in left:
-            content = _uncompressed(packages, left.pop(name))
+    available = {
+        path.name.partition(".")[0].replace("-", "_"): path for path in (packages.files / folder).rglob("*.ko*")
+    }
+    pending = list(names)
+    while pending:
+        name = pending.pop().replace("-", "_")
+        if name in available:
+            content = _uncompressed(packages, available.pop(name))
             (root / folder / f"{name}.ko").write_bytes(content)
-            wanted += b",".join(re.findall(rb"depends=([-\w,]+)\0", content)).decode().split(",")
+            pending += b",".join(re.findall(rb"depends=([-\w,]+)\0", content)).decode().split(",")
     run(packages.program("busybox"), "depmod", "-b", root, version)
 
 

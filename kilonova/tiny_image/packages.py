@@ -1,4 +1,4 @@
-"""Downloads and unpacks packages of the distribution, and runs their programs, without root and without installing."""
+"""Downloads and unpacks Debian packages and runs their programs, without root and without installing them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kilonova.core.errors import Unavailable
 LIBRARIES: Final = "lib/x86_64-linux-gnu"
 LOADER: Final = "ld-linux-x86-64.so.2"
 _FOLLOWED: Final = re.compile(r"^ +(?:Pre)?Depends: ((?:z?lib|linux-image-|linux-modules-|linux-binary-)\S+)", re.M)
-"""The dependencies that matter: libraries and the parts of a kernel. The others serve a package's installation."""
+"""Matches the dependencies to download: libraries and kernel packages. The others are only needed for installation."""
 
 
 class ImageNotBuilt(Unavailable):
@@ -26,17 +26,20 @@ class ImageNotBuilt(Unavailable):
 
 
 def run(*argv: str | Path, cwd: Path | None = None, given: str = "", env: Mapping[str, str] | None = None) -> str:
-    """What a program prints. given: its input. Raises ImageNotBuilt."""
+    """Run a program and return its standard output. Raises ImageNotBuilt if it fails.
+
+    stdin: the text for its standard input.
+    """
     environment = {**os.environ, "LC_ALL": "C", **(env or {})}
-    done = subprocess.run(argv, cwd=cwd, input=given, env=environment, capture_output=True, text=True)
-    if done.returncode:
-        said = " ".join(done.stderr.splitlines()[-2:]).rstrip(".")
-        raise ImageNotBuilt(reason=f"{Path(argv[0]).name} failed: {said}")
-    return done.stdout
+    result = subprocess.run(argv, cwd=cwd, input=given, env=environment, capture_output=True, text=True)
+    if result.returncode:
+        stderr = " ".join(result.stderr.splitlines()[-2:]).rstrip(".")
+        raise ImageNotBuilt(reason=f"{Path(argv[0]).name} failed: {stderr}")
+    return result.stdout
 
 
 class Packages:
-    """Packages in a temporary directory. All methods raise ImageNotBuilt and OSError."""
+    """Debian packages unpacked in a temporary directory. All methods may raise ImageNotBuilt or OSError."""
 
     def __init__(self, directory: Path) -> None:
         if not shutil.which("apt-get") or platform.machine() != "x86_64":
@@ -50,7 +53,10 @@ class Packages:
         (self.files / "usr").symlink_to(".")
 
     def fetch(self, choices: Iterable[Sequence[str]]) -> None:
-        """Unpack the first package of each choice that exists, with its libraries."""
+        """Download and unpack packages with their libraries.
+
+        Of each list of alternatives, the first available is used.
+        """
         try:
             self._download(choices)
         except ImageNotBuilt:  # the system's package lists may be old or missing, and only root can renew those
@@ -61,25 +67,25 @@ class Packages:
             script = 'set -o pipefail; dpkg-deb --fsys-tarfile "$0" | tar -x --keep-directory-symlink --no-same-owner'
             run("bash", "-c", script, package, cwd=self.files)
 
-    def _apt(self, program: str, *words: str) -> str:
-        return run(program, *self._options, *words, cwd=self._directory / "downloads")
+    def _apt(self, program: str, *arguments: str) -> str:
+        return run(program, *self._options, *arguments, cwd=self._directory / "downloads")
 
     def _download(self, choices: Iterable[Sequence[str]]) -> None:
         known = set(self._apt("apt-cache", "pkgnames").split())
         new = {next((name for name in choice if name in known), choice[0]) for choice in choices}
-        wanted: set[str] = set()
+        selected: set[str] = set()
         while new:
-            wanted |= new
+            selected |= new
             listing = self._apt("apt-cache", "depends", "--important", "-oAPT::Cache::ShowOnlyFirstOr=1", *new)
-            new = set(_FOLLOWED.findall(listing)) - wanted
-        self._apt("apt-get", "download", *sorted(wanted))
+            new = set(_FOLLOWED.findall(listing)) - selected
+        self._apt("apt-get", "download", *sorted(selected))
 
     def program(self, name: str) -> Path:
-        """Return the file of a program."""
-        found = shutil.which(name, path=f"{self.files}/bin:{self.files}/sbin:{self.files}/lib/openssh")
-        if found is None:
+        """Return the path of a program in the unpacked packages."""
+        path = shutil.which(name, path=f"{self.files}/bin:{self.files}/sbin:{self.files}/lib/openssh")
+        if path is None:
             raise ImageNotBuilt(reason=f"the packages have no program {name} that may run in {self.files}")
-        return Path(found)
+        return Path(path)
 
     def libraries(self, name: str) -> list[Path]:
         """Return the shared libraries that a program needs."""
@@ -89,8 +95,8 @@ class Packages:
     def _loader(self) -> list[str]:
         return [str(self.files / LIBRARIES / LOADER), "--library-path", str(self.files / LIBRARIES)]
 
-    def run(self, name: str, *words: str | Path, given: str = "", calls: Sequence[str] = ()) -> str:
-        """Run an unpacked program with the unpacked libraries. calls: the programs that it runs itself."""
+    def run(self, name: str, *arguments: str | Path, given: str = "", calls: Sequence[str] = ()) -> str:
+        """Run an unpacked program with the unpacked libraries. calls: other unpacked programs that it executes."""
         wrappers = self._directory / "wrappers"
         for program in (name, *calls):
             command = shlex.join([*self._loader(), str(self.program(program))])
@@ -101,4 +107,4 @@ class Packages:
             "GCONV_PATH": str(self.files / LIBRARIES / "gconv"),
             "MKE2FS_CONFIG": str(self.files / "etc/mke2fs.conf"),
         }
-        return run(wrappers / name, *words, given=given, env=environment)
+        return run(wrappers / name, *arguments, given=given, env=environment)

@@ -1,4 +1,4 @@
-"""The files of the guest: its root file system, and the initial one that mounts it."""
+"""Assembles the root file system and the initramfs of the `tiny` image."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PROGRAMS: Final = {
     "rsync": ("rsync",),
     "util-linux": ("blkid", "lsblk", "mkfs"),
 }
-"""What the guest has beside BusyBox, by package."""
+"""The programs that the guest has in addition to BusyBox, by package."""
 _FOLDERS: Final = ("dev", "etc/dropbear", "etc/ssl/certs", "mnt", "proc", "root/.ssh", "run", "sys", "tmp", "var/lib")
 _LINKS: Final = {
     "usr": ".", "sbin": "bin", "lib64": "lib", "var/run": "../run", "etc/mtab": "../proc/mounts",
@@ -28,7 +28,7 @@ _HERE: Final = Path(__file__).parent
 
 
 def make_root(packages: Packages, root: Path) -> None:
-    """Fill a new directory with the root file system."""
+    """Assemble the guest's root file system in a new directory."""
     for folder in _FOLDERS:
         (root / folder).mkdir(parents=True)
     for source in filter(Path.is_file, (_HERE / "root").rglob("*")):
@@ -49,7 +49,10 @@ def make_root(packages: Packages, root: Path) -> None:
 
 
 def make_initrd(packages: Packages, root: Path, archive: Path) -> None:
-    """Fill a new directory and pack it. An emulator reads the archive faster than it would decompress it."""
+    """Assemble the initramfs in a new directory and pack it as a cpio archive.
+
+    The archive is not compressed, because an emulator reads it faster than it would decompress it.
+    """
     _copy(_HERE / "init", root / "init")
     _copy(packages.program("busybox"), root / "bin/busybox")
     kernel.install_modules(packages, kernel.DISK_MODULES, root)
@@ -60,7 +63,7 @@ def make_initrd(packages: Packages, root: Path, archive: Path) -> None:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Installers may drop the modes of package files, so the content tells what is a program."""
+    """Copy a file, making it executable if it is a script or ELF binary, because installers may drop file modes."""
     content = source.read_bytes()
     target.parent.mkdir(parents=True, exist_ok=True)
     target.write_bytes(content)

@@ -1,1 +1,1 @@
-"""The web page at `/`: its files, and the sign-in. For everything else the page calls the public APIs."""
+"""The web UI at `/`: its static files and sign-in. For everything else the web UI calls the public APIs."""

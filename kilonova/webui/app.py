@@ -1,4 +1,4 @@
-"""The page in front of a process's APIs: its documents for browsers, and its files and operations below `/page`."""
+"""The WSGI application of the web UI: serves its HTML, and its static files and sign-in operations below `/page`."""
 
 from __future__ import annotations
 
@@ -75,15 +75,15 @@ _OPERATION_PATHS: Final = frozenset(f"/page{op.path}" for op in OPS)
 
 
 def make_app(page: PageContext, apis: WsgiApp, settings: middleware.MiddlewareSettings) -> WsgiApp:
-    """Return the application that serves the page, and passes all other requests to `apis`."""
+    """Build the WSGI application that serves the web UI and passes all other requests to `apis`."""
     service = HttpService("page", OPS, page, ComputeErrorFormat(media_types=("application/json",)))
     operations = mount({"page": middleware.pipeline(App(service), service="page", settings=settings)}, apis)
 
     def dispatch(environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
         path = environ.get("PATH_INFO") or "/"
-        others: WsgiApp = operations if path in _OPERATION_PATHS else apis
+        fallback: WsgiApp = operations if path in _OPERATION_PATHS else apis
         if environ["REQUEST_METHOD"] not in ("GET", "HEAD"):
-            return others(environ, start)
+            return fallback(environ, start)
         if path.startswith("/page/") and (name := path.removeprefix("/page/")) in files.names():
             return files.send(name, page.consoles, environ, start)
         if path.endswith("/openapi.json") and "HTTP_X_KILONOVA_PAGE" in environ:
@@ -92,7 +92,7 @@ def make_app(page: PageContext, apis: WsgiApp, settings: middleware.MiddlewareSe
             return apis(environ, lambda status, headers, *more: start(status, [*headers, ("Vary", "Accept")], *more))
         if (path.removesuffix("/") or "/") in files.DOCUMENTS:
             return _document(page, environ, start)
-        return others(environ, start)
+        return fallback(environ, start)
 
     return dispatch
 
@@ -103,11 +103,11 @@ def _is_browser(accept: str) -> bool:
 
 
 def _document(page: PageContext, environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
-    """Send a document. Its links are relative, so a path with a slash too few or too many is corrected first."""
+    """Send an HTML page of the web UI. Redirects first if the trailing slash is wrong, because links are relative."""
     path = environ.get("PATH_INFO", "")
     if path in files.DOCUMENTS:
         return files.send(files.DOCUMENTS[path], page.consoles, environ, start)
-    asked = environ.get("REQUEST_URI") or environ.get("SCRIPT_NAME", "")
-    prefix = quote(asked.partition("?")[0].rpartition("/")[2], safe="%")
+    uri = environ.get("REQUEST_URI") or environ.get("SCRIPT_NAME", "")
+    prefix = quote(uri.partition("?")[0].rpartition("/")[2], safe="%")
     start("302 Found", [("Location", f"..{path[:-1]}" if path else f"./{prefix}/"), ("Content-Length", "0")])
     return ()

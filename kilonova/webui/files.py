@@ -1,4 +1,4 @@
-"""The files in `browser/` as HTTP responses: compressed, with an ETag and a strict Content-Security-Policy."""
+"""Serves the web UI's static files from `browser/`, with gzip, ETags and a strict Content-Security-Policy."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 DOCUMENTS: Final = {"/": "index.html", "/docs": "index.html"}
-"""The paths that people open, with their files."""
+"""Maps the URL paths of the web UI's pages to their HTML files."""
 
 _FOLDER: Final = Path(__file__).with_name("browser")
 _TYPES: Final = {".css": "text/css", ".html": "text/html", ".js": "text/javascript", ".svg": "image/svg+xml"}
 _IMPORT_MAP: Final = re.compile(rb'<script type="importmap">(.*?)</script>', re.DOTALL)
 _REFUSED: Final = re.compile(r";\s*q=0(\.0*)?\s*$")
 _HEADERS: Final = (
-    ("Cache-Control", "no-cache"),  # browsers ask with the ETag, so they never mix the files of two releases
+    ("Cache-Control", "no-cache"),  # browsers revalidate by ETag, so they never mix files of two releases
     ("Vary", "Accept, Accept-Encoding"),
     ("Cross-Origin-Opener-Policy", "same-origin"),
     ("Referrer-Policy", "no-referrer"),
@@ -51,12 +51,12 @@ def _read(name: str) -> _File:
 
 
 def accepted(header: str) -> set[str]:
-    """Return the values that an Accept or Accept-Encoding header allows, without their parameters."""
+    """Parse an Accept or Accept-Encoding header into the set of accepted values, without their parameters."""
     return {part.partition(";")[0].strip() for part in header.lower().split(",") if not _REFUSED.search(part)}
 
 
 def _security_policy(document: bytes, consoles: Iterable[str]) -> str:
-    """Allow the page's own files, its import map, calls to its own origin, and frames of the console proxies."""
+    """Build the Content-Security-Policy: allow own files and requests, the import map, and console frames."""
     digests = [base64.b64encode(hashlib.sha256(text).digest()).decode() for text in _IMPORT_MAP.findall(document)]
     scripts = "".join(f" 'sha256-{digest}'" for digest in digests)
     origins = {
@@ -71,7 +71,10 @@ def _security_policy(document: bytes, consoles: Iterable[str]) -> str:
 
 
 def send(name: str, consoles: Iterable[str], environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
-    """Answer a GET or HEAD request with one of `names()`. consoles: the URLs of the console proxies."""
+    """Respond to a GET or HEAD request with a static file.
+
+    name: one of `list_names()`. consoles: the URLs of the console proxies.
+    """
     file = _read(name)
     headers = [*_HEADERS, ("ETag", file.etag)]
     if name in DOCUMENTS.values():
@@ -90,7 +93,7 @@ def send(name: str, consoles: Iterable[str], environ: dict[str, Any], start: Cal
 def send_compressed(
     app: Callable[..., Iterable[bytes]], environ: dict[str, Any], start: Callable[..., Any]
 ) -> Iterable[bytes]:
-    """Compress the response of an application. The OpenAPI documents shrink to less than a tenth."""
+    """Call a WSGI application and gzip its response. The OpenAPI documents shrink to less than a tenth."""
     if "gzip" not in accepted(environ.get("HTTP_ACCEPT_ENCODING", "")) or environ["REQUEST_METHOD"] != "GET":
         return app(environ, start)
     started: list[Any] = []

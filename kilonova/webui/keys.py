@@ -1,7 +1,7 @@
-"""One-time keys, with which a browser signs in as the administrator of a cloud of `kilonova up` on loopback.
+"""One-time keys that sign a browser in as administrator of a `kilonova up` cloud that listens on loopback.
 
-A key is an empty file in the state directory, named by the key's hash. So only the owner of the cloud can issue one,
-and of two requests with the same key only one can remove the file.
+A key is stored as an empty file in the state directory, named by the key's hash. So only the owner of the cloud can
+issue a key, and of two concurrent requests with the same key only one can remove the file.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _LIFETIME: Final = 24 * 3600  # seconds
 
 
 def is_loopback(host: str | None) -> bool:
-    """Return whether a name or an address can only mean this machine. No DNS server is asked, because it may lie."""
+    """Return whether a host is `localhost` or a loopback address. DNS is not used, because it can be spoofed."""
     try:
         return host == "localhost" or ipaddress.ip_address(host or "").is_loopback
     except ValueError:
@@ -28,7 +28,7 @@ def is_loopback(host: str | None) -> bool:
 
 
 def issue(state_dir: Path) -> str:
-    """Make a new key."""
+    """Create and return a new one-time sign-in key, and remove expired keys."""
     (state_dir / FOLDER).mkdir(mode=0o700, exist_ok=True)
     _remove_expired(state_dir)
     key = ids.secret_bytes(16).hex()
@@ -37,9 +37,9 @@ def issue(state_dir: Path) -> str:
 
 
 def page_url(state_dir: Path, base_url: str) -> str:
-    """Return the address of the page with a new key.
+    """Return the web UI's URL with a new one-time key in the fragment.
 
-    Browsers do not send the fragment, so the key is in no access log.
+    Browsers do not send the fragment, so the key appears in no access log.
     """
     return f"{base_url}/#key={issue(state_dir)}"
 
@@ -51,7 +51,7 @@ def is_valid(state_dir: Path, key: str) -> bool:
 
 
 def use_up(state_dir: Path, key: str) -> bool:
-    """Make a key invalid. Returns False if another request was faster."""
+    """Invalidate a one-time key. Return False if a concurrent request has already used it."""
     try:
         _file(state_dir, key).unlink()
     except FileNotFoundError:

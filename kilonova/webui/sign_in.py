@@ -1,6 +1,6 @@
-"""Gets a token for a browser: by password, by application credential, or by a one-time key.
+"""Gets a Keystone token for the web UI: by password, by application credential, or by a one-time key.
 
-This process asks the identity service in the browser's place, so that Keystone needs no CORS settings and the page
+This process calls the identity service on behalf of the browser, so that Keystone needs no CORS settings and the web UI
 connects to one origin only. Neither credentials nor tokens are stored here.
 """
 
@@ -18,7 +18,7 @@ from kilonova.core.errors import TryAgain, Unauthenticated
 from kilonova.webui import keys
 
 _AT_ONCE: Final = 2
-"""Requests that may wait for the identity service. Anybody can send them, so they must not take all workers."""
+"""Maximum concurrent requests to the identity service. They are unauthenticated, so they must not take all workers."""
 _WRONG: Final = "The credentials are wrong, or they give no access to this project."
 
 
@@ -32,7 +32,7 @@ class KeyRefused(Unauthenticated):
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """What one-time keys need: the directory that holds them, and the password of the user admin."""
+    """The data needed for sign-in by one-time key: the directory with the keys, and the password of user admin."""
 
     state_dir: Path
     admin_password: str = field(repr=False)
@@ -40,11 +40,11 @@ class Owner:
 
 @dataclass(frozen=True, slots=True)
 class PageContext:
-    """What the page knows about its cloud.
+    """The web UI's settings and its access to the identity service.
 
-    services: the APIs at the page's address. consoles: URLs of the console proxies. tokens_url: finds the identity
-    service's `/auth/tokens`. transport: reaches it for a client's address. service_user: the user of this process.
-    owner: None where one-time keys are not accepted.
+    services: the APIs served at the web UI's address. consoles: URLs of the console proxies. tokens_url: returns the
+    identity service's `/auth/tokens` URL. transport: returns the transport to it for a client's address. service_user:
+    this process's service user. owner: None if one-time keys are not accepted.
     """
 
     services: tuple[str, ...]
@@ -57,7 +57,10 @@ class PageContext:
 
 
 def by_password(page: PageContext, client: str, user: str, password: str, project: str, domain: str = "Default") -> Doc:
-    """Return the session of a user in a project. client: the browser's address. Raises SignInRefused."""
+    """Sign a user in to a project with a password, and return the session.
+
+    client: the browser's address. Raises SignInRefused if the credentials are rejected.
+    """
     if user.strip().casefold() == page.service_user.casefold():  # wrong passwords from here would lock this process out
         raise SignInRefused(reason=_WRONG)
     within = {"domain": {"name": domain}}
@@ -66,15 +69,19 @@ def by_password(page: PageContext, client: str, user: str, password: str, projec
 
 
 def by_credential(page: PageContext, client: str, credential: Doc) -> Doc:
-    """Return the session of an application credential, given by its id and secret. Raises SignInRefused."""
+    """Sign in with an application credential's id and secret, and return the session.
+
+    Raises SignInRefused if the credential is rejected.
+    """
     identity = {"methods": ["application_credential"], "application_credential": credential}
     return _session(page, client, {"identity": identity})
 
 
 def by_key(page: PageContext, client: str, host: str, key: str) -> Doc:
-    """The administrator's session, with the next key, by which the page replaces a token that has become invalid.
+    """Sign in as administrator with a one-time key; return the session with the next key.
 
-    host: the name by which the browser knows this server; after DNS rebinding it is a foreign one. Raises KeyRefused.
+    The web UI uses the next key to replace a token that has become invalid. host: the request's Host header, which must
+    be a loopback name to prevent DNS rebinding. Raises KeyRefused if the key or the host is not accepted.
     """
     owner = page.owner
     if owner is None or not keys.is_loopback(host) or not keys.is_valid(owner.state_dir, key):
@@ -86,7 +93,7 @@ def by_key(page: PageContext, client: str, host: str, key: str) -> Doc:
 
 
 def revoke(page: PageContext, client: str, token: str) -> None:
-    """Revoke a token. One that is invalid already is no error."""
+    """Revoke a token. An already invalid token is not an error."""
     _ask(page, client, "DELETE", {"X-Auth-Token": token, "X-Subject-Token": token})
 
 
@@ -107,9 +114,9 @@ def _session(page: PageContext, client: str, auth: Doc) -> Doc:
 def _ask(page: PageContext, client: str, method: str, headers: dict[str, Any], body: bytes | None = None) -> Response:
     if not page.slots.acquire(blocking=False):
         raise TryAgain
-    sent = {"Accept": "application/json", "X-Forwarded-For": client, "X-Kilonova-Page": "1", **headers}
+    all_headers = {"Accept": "application/json", "X-Forwarded-For": client, "X-Kilonova-Page": "1", **headers}
     try:
-        return Response(*page.transport(client).send(method, page.tokens_url(), sent, body))
+        return Response(*page.transport(client).send(method, page.tokens_url(), all_headers, body))
     except TransportError as error:
         raise RemoteUnavailable(service="identity", reason="it cannot be reached.") from error
     finally:

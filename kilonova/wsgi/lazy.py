@@ -37,10 +37,10 @@ def import_bus() -> None:
 
 
 class Lazy:
-    """The WSGI application. The first request builds it. If that fails, the answer is 503 and the next one tries again.
+    """A WSGI application that is built at the first request of each process.
 
-    build: makes the application from the loaded configuration. application: whose options to load, `compute` or
-    `placement`.
+    If building fails, the response is 503 and the next request tries again. build: creates the application from the
+    loaded configuration. application: whose options to load, `compute` or `placement`.
     """
 
     def __init__(self, name: str, build: Callable[[Any], WsgiApp], *, application: str = "compute") -> None:
@@ -76,7 +76,10 @@ class Lazy:
 
 
 def _refuse(name: str, error: Exception, start_response: Callable[..., Any]) -> Iterable[bytes]:
-    """Log the reason and answer 503 without it, because it may contain addresses of databases."""
+    """Log why the application cannot be built, and respond with 503.
+
+    The response omits the reason, because it may contain database addresses.
+    """
     if isinstance(error, ConfigError | errors.KilonovaError):
         LOG.error("%s cannot serve: %s", name, error)
     elif to_try_again(error):

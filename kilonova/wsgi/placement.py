@@ -1,4 +1,4 @@
-"""`application`: Placement for gunicorn, uWSGI and other WSGI servers."""
+"""The WSGI entry point (`application`) of Placement, for gunicorn, uWSGI and other WSGI servers."""
 
 from kilonova.wiring.placement import placement_app
 from kilonova.wsgi.lazy import Lazy

@@ -1,1 +1,1 @@
-"""Records the interfaces of a release, and finds what a later version has removed from them or changed."""
+"""Records the public interfaces of a release, and finds incompatible changes in later versions."""

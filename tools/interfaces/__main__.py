@@ -20,7 +20,10 @@ from tools.released import RELEASES, environment_of, export
 
 
 def describe_tree(tree: Path) -> str:
-    """Return the interfaces of the code in a directory, as JSON with one line for each entry. Raises Failure."""
+    """Return the public interfaces of the code in a directory, as JSON with one line per entry.
+
+    Raises Failure if they cannot be read.
+    """
     command = [sys.executable, str(Path(__file__).with_name("describe.py"))]
     environment = os.environ | environment_of(tree)
     done = subprocess.run(command, input=json.dumps(AREAS), cwd=tree, env=environment, capture_output=True, text=True)
@@ -36,7 +39,7 @@ def describe_tree(tree: Path) -> str:
 
 
 def main(commit: str | None = None) -> None:
-    """Write the record."""
+    """Write interfaces.json for a commit, or by default for the working tree."""
     try:
         with tempfile.TemporaryDirectory() as folder:
             text = describe_tree(export(commit, Path(folder).resolve()) if commit else ROOT)

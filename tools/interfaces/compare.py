@@ -1,4 +1,4 @@
-"""Finds the changes since a release that break programs written for it. Additions break nothing."""
+"""Finds backward-incompatible changes to the interfaces of a release. Additions are compatible."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _MISSING = object()
 
 
 def describe_imported(paths: Iterable[str]) -> dict[str, Facts]:
-    """Describe what these released paths give when they are imported today, wherever it is defined."""
+    """Import the released `module:name` paths from the current code, following aliases, and describe them."""
     found: dict[str, Facts] = {}
     for path in paths:
         if "." not in path.partition(":")[2] and (value := _imported(path)) is not _MISSING:
@@ -23,7 +23,7 @@ def describe_imported(paths: Iterable[str]) -> dict[str, Facts]:
 
 
 def find_breaks(released: Description, current: Description) -> list[str]:
-    """Return one sentence for each entry of a release that is gone or has changed incompatibly."""
+    """Return one sentence for each interface of a release that was removed or changed incompatibly."""
     return [f"{name} {problem}" for name, old in released.items() for problem in _problems(name, old, current)]
 
 
@@ -50,7 +50,11 @@ def _imported(path: str) -> Any:
 
 
 class _Signature(NamedTuple):
-    """positional, keywords: the names that can be passed so. defaults: by name, "" if required. rest: `*`, `**`."""
+    """A parsed function signature.
+
+    positional, keywords: the parameters that can be passed by position and by keyword. defaults: by name, "" if
+    required. rest: contains `*` and `**` if the function has such parameters.
+    """
 
     positional: list[str]
     keywords: set[str]
@@ -75,7 +79,7 @@ def _parse(words: list[str]) -> _Signature:
 
 
 def _accepts_old_calls(before: list[str] | None, now: list[str] | None) -> bool:
-    """Return whether each call that was valid binds the same values to the same parameters."""
+    """Return whether every call valid for the old signature binds the same values to the same parameters now."""
     if before is None or now is None:
         return before is None
     old, new = _parse(before), _parse(now)
@@ -92,7 +96,7 @@ def _accepts_old_calls(before: list[str] | None, now: list[str] | None) -> bool:
 
 
 def _covers(before: list[Any], now: list[Any]) -> bool:
-    """Return whether the ranges of microversions include all earlier ones. They are sorted, and both ends count."""
+    """Return whether the current microversion ranges include all earlier ones. Ranges are sorted and inclusive."""
     merged: list[list[Any]] = []
     for first, last in now:
         if merged and first <= merged[-1][1] + 1:

@@ -1,7 +1,8 @@
-"""Describes the interfaces of the `kilonova` that can be imported: Python names, commands, options and routes.
+"""Describes the public interfaces of the importable `kilonova`: Python names, commands, options and routes.
 
-As a script it reads the areas of the public API as JSON from standard input, and prints the description. It runs with
-the code of earlier releases too, so it imports from the repository only within functions, and only what all have.
+As a script it reads the areas of the public API as JSON from standard input, and prints the description. It also runs
+against earlier releases, so it imports from the repository only inside functions, and only names that all releases
+have.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _OPERATORS = frozenset(("__call__", "__or__", "__bool__", "__iter__", "__len__",
 
 
 def public_names(module: ModuleType, declared: Sequence[str]) -> list[str]:
-    """Return the declared names that a module has; without any, all that it defines without a leading underscore."""
+    """Return a module's public names: the `declared` names that exist, or by default all without an underscore."""
     if declared or hasattr(module, "__all__"):
         return [name for name in declared or module.__all__ if hasattr(module, name)]
     names = []
@@ -88,7 +89,7 @@ def _is_plain(default: Any) -> bool:
 
 
 def _members(cls: type) -> Entries:
-    """Fields, attributes that `__init__` sets, properties and methods, inherited ones of Kilonova's classes too."""
+    """Yield a class's public fields, attributes, properties and methods, including those of Kilonova's bases."""
     names: set[str] = set()
     for base in cls.__mro__:
         if base.__module__.startswith("kilonova."):
@@ -114,7 +115,7 @@ def _python(areas: Sequence[Any]) -> Entries:
 
 
 def entry_points(areas: Sequence[Any]) -> Entries:
-    """The groups that Kilonova loads from, its own entry points, and the settings that its pytest plugin adds."""
+    """Yield the entry-point groups that Kilonova loads, its own entry points, and its pytest plugin's settings."""
     yield from ((f"group {group}", {}) for _, _, groups, _ in areas for group in groups)
     project = tomllib.loads((_root() / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     for group, points in {"console_scripts": project["scripts"], **project.get("entry-points", {})}.items():
@@ -128,12 +129,12 @@ def entry_points(areas: Sequence[Any]) -> Entries:
 
 
 def _named(method: str) -> int:
-    """How many arguments of a call to pytest name the setting."""
+    """Return how many leading arguments of a pytest registration method identify the setting."""
     return 2 if method == "addinivalue_line" else 1
 
 
 def commands() -> Entries:
-    """Return the commands, each with its positional arguments and required flags, and their flags."""
+    """Yield each CLI command with its required arguments, and each of its arguments and flags."""
     main = importlib.import_module("kilonova.cmd.main")
     for name in main.COMMANDS:
         yield from _command("kilonova", main._parser(name), only=name)
@@ -161,7 +162,7 @@ def _command(words: str, parser: argparse.ArgumentParser, only: str | None = Non
 
 
 def options() -> Entries:
-    """Return the options of configuration files, under their deprecated names too."""
+    """Yield every configuration option, also under its deprecated names."""
     for application, groups in importlib.import_module("kilonova.conf.load").APPLICATIONS.items():
         for group, rows in groups.items():
             for option in rows:
@@ -177,7 +178,7 @@ def options() -> Entries:
 
 
 def routes() -> Entries:
-    """Return the operations of all HTTP services, with the ranges of the minor numbers of their microversions."""
+    """Yield every HTTP operation with its microversion ranges, given as minor numbers."""
     found: dict[str, list[Any]] = {}
     reference = importlib.import_module("tools.reference")
     for _, prefix, module in reference.SERVICES:

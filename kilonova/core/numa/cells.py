@@ -50,19 +50,19 @@ def _evenly(cpus: int, memory_mb: int, count: int) -> tuple[tuple[int, ...], tup
     return tuple(((1 << share) - 1) << (share * number) for number in range(count)), (memory_mb // count,) * count
 
 
-def _check(full_mask: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
-    seen = 0
+def _check(vcpus: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
+    used = 0
     for number, mask in enumerate(masks):
-        if seen & mask:
-            raise CellsInvalid(why=f"CPUs {text(seen & mask)} are in two NUMA cells.")
+        if used & mask:
+            raise CellsInvalid(why=f"CPUs {text(used & mask)} are in two NUMA cells.")
         if not mask:
             raise CellsInvalid(why=f"NUMA cell {number} has no CPU.")
-        seen |= mask
-    if seen & ~full_mask:
+        used |= mask
+    if used & ~vcpus:
         raise CellsInvalid(
-            why=f"CPUs {text(seen & ~full_mask)} of the NUMA cells are not among the flavor's {full_mask.bit_count()}."
+            why=f"CPUs {text(used & ~vcpus)} of the NUMA cells are not among the flavor's {vcpus.bit_count()}."
         )
-    if seen != full_mask:
-        raise CellsInvalid(why=f"CPUs {text(full_mask & ~seen)} are in no NUMA cell.")
+    if used != vcpus:
+        raise CellsInvalid(why=f"CPUs {text(vcpus & ~used)} are in no NUMA cell.")
     if sum(sizes) != memory_mb:
         raise CellsInvalid(why=f"The NUMA cells have {sum(sizes)} MiB of memory, the flavor {memory_mb}.")

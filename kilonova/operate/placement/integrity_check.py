@@ -163,14 +163,14 @@ def _capacity(row: Any) -> int:
 
 
 def _trees(providers: dict[int, Any]) -> Iterator[Finding]:
-    root_ids = roots({row.id: row.parent_id for row in providers.values()})
+    tops = roots({row.id: row.parent_id for row in providers.values()})
     for row in providers.values():
         subject = f"{row.name} ({row.uuid})"
-        if row.id not in root_ids:
+        if row.id not in tops:
             yield Finding(TREE, subject, "it is its own ancestor: give it another parent through the API")
-        elif row.root_id != root_ids[row.id]:
-            stored_root = providers.get(row.root_id)
-            text = f"its root is {stored_root.name if stored_root else 'none'}, its topmost ancestor {providers[root_ids[row.id]].name}"
+        elif row.root_id != tops[row.id]:
+            root = providers.get(row.root_id)
+            text = f"its root is {root.name if root else 'none'}, its topmost ancestor {providers[tops[row.id]].name}"
             yield Finding(TREE, subject, text, key=row.id)
 
 
