@@ -1,6 +1,7 @@
-"""Assembles processes from their parts. Only this package decides which are real, embedded, local or remote.
+"""Dependency injection: assembles each service process from its components.
 
-There is a module per process, so that each imports only the code that it runs.
+Only this package decides whether a component is real, embedded, local or remote. There is one module per process, so
+that each process imports only the code that it runs.
 """
 
 from typing import TYPE_CHECKING, Any

@@ -1,4 +1,4 @@
-"""An agent as a process of its own. It knows no database."""
+"""Assembly of the standalone agent process, which has no access to the control plane's databases."""
 
 from __future__ import annotations
 
@@ -18,23 +18,26 @@ from kilonova.wiring.service_users import ServiceUsers
 
 
 def agent(conf: Any) -> Cloud:
-    """Return an agent with the configured driver. It calls its cell's bus, Placement and the image service."""
+    """Assemble an agent process with the configured driver.
+
+    The agent talks to its cell's message bus, Placement and the image service.
+    """
     directory = Path(conf.state_path)
     directory.mkdir(parents=True, exist_ok=True)
     bus = open_bus(conf)
     users = ServiceUsers(conf)
-    capacity, images = users.rest("placement"), HttpImages(users.rest("glance"))
+    placement_client, images = users.rest("placement"), HttpImages(users.rest("glance"))
     driver = open_driver(conf, directory, AgentSources(bus, images))
     settings, identity = AgentSettings.from_conf(conf), load_agent_id(directory, conf.host)
-    one = Agent(identity, bus, driver, HttpPlacement(capacity), settings, directory)
+    host_agent = Agent(identity, bus, driver, HttpPlacement(placement_client), settings, directory)
 
     def stop() -> None:
-        one.stop()
+        host_agent.stop()
         driver.close()
         bus.close()
 
     def start() -> None:
         bus.connect()
-        one.start()
+        host_agent.start()
 
     return process([Part(start, stop)], [])

@@ -1,4 +1,4 @@
-"""The message bus of a process."""
+"""Creation of a process's connection to the message broker."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ class NeedsSetting(Invalid):
 
 
 def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) -> Bus:
-    """Open the bus at a transport URL, by default that of the configuration. Raises NeedsSetting if there is none.
+    """Open the message bus at a transport URL, by default the configured one.
 
-    for_clients: calls fail after about two seconds without a broker, because clients of the API wait for them.
+    for_clients: fail calls after about two seconds without a broker, because API clients are waiting. Raises
+    RequiredOptionMissing if there is no URL.
     """
     address = url or conf.transport_url
     if not address:

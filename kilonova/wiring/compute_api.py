@@ -1,4 +1,4 @@
-"""The Compute API as a process of its own, or as a WSGI application for another HTTP server."""
+"""Assembly of the Compute API, as a standalone process or as a WSGI application for another HTTP server."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ LOG = logging.getLogger(__name__)
 
 
 def api(conf: Any, host: str, port: int) -> Cloud:
-    """Return the process of the Compute API."""
+    """Assemble the Compute API process, listening on `host` and `port`."""
     shared = region(conf, for_clients=True)
     try:
         shared.bus.connect()  # before the first request, which may need it
@@ -43,7 +43,7 @@ def api(conf: Any, host: str, port: int) -> Cloud:
 
 
 def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
-    """Return the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
+    """Create the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
     shared = shared or region(conf, for_clients=True)
     derived_table_checks.correct_at_start(derived_tables.list_all_tables(shared.cells))
     policy, scheduler_policy = Policy(compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
@@ -56,18 +56,18 @@ def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
         )
     options = middleware.settings(conf)
 
-    def behind(service: str, rules: Policy) -> Callable[[WsgiApp], WsgiApp]:
+    def with_middleware(service: str, rules: Policy) -> Callable[[WsgiApp], WsgiApp]:
         return lambda app: middleware.pipeline(app, service=service, settings=options, auth=auth, policy=rules)
 
     compute = compute_app(
         api,
         policy,
         auth_uri=auth_uri(conf),
-        behind=behind("compute", policy),
+        behind=with_middleware("compute", policy),
         link_prefix=conf.api.compute_link_prefix,
     )
     scheduler = scheduler_api.make_app(
-        api, scheduler_policy, auth_uri=auth_uri(conf), behind=behind("scheduler", scheduler_policy)
+        api, scheduler_policy, auth_uri=auth_uri(conf), behind=with_middleware("scheduler", scheduler_policy)
     )
     apps = {"compute": compute, "scheduler": scheduler}
     apis = with_request_log(mounted(apps, lambda: True, otherwise=compute))

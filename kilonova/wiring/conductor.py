@@ -1,4 +1,4 @@
-"""A conductor as a process of its own."""
+"""Assembly of the standalone conductor process."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ from kilonova.workflows.recorder import ServerRecorder
 
 
 class CellZeroMissing(Unavailable):
-    """Servers for which no host is found are stored in cell0, so conductors need it."""
+    """cell0 is not registered. Conductors need it to store servers for which no host is found."""
 
     code, message = "cell0_missing", "The registry has no cell0 yet: run `kilonova cell map_cell0`."
 
 
 def conductor(conf: Any, instance: int = 1) -> Cloud:
-    """The process of a conductor. It runs workflows of its cell, if `[database]` names one, and of the API database, if
-    its broker is the region's.
+    """Assemble a conductor process.
 
-    instance: distinguishes several conductors on one host; each keeps its number after a restart.
+    It runs the workflows of its cell, if `[database]` names one, and those of the API database, if it uses the region's
+    broker. instance: distinguishes several conductors on one host; each keeps its number across restarts.
     """
     shared = region(conf, of_cell=True)
     try:
@@ -56,16 +56,16 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
         raise
     api = shared.api(journals)
     notifier = shared.notifier
-    me = conf.host if instance == 1 else f"{conf.host}:{instance}"
+    conductor_name = conf.host if instance == 1 else f"{conf.host}:{instance}"
     engine = Conductor(
         api,
         WORKFLOWS,
         ServerRecorder(ActionNotifications(api)),
-        me=me,
+        me=conductor_name,
         host=conf.host,
         on_events=NetworkCache(api).handle_events,
     )
-    more: dict[str, Any] = {}
+    handlers: dict[str, Any] = {}
     parts: list[Any] = [notifier, RoleCheck(shared.users)]
     if cell is not None:
         database = shared.cells.database(cell)
@@ -80,8 +80,8 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
             shared.directory,
             resume_guests=api.settings.resume_guests_state_on_host_boot,
         )
-        more = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
-        parts.append(Heartbeat(database, me, CONDUCTOR, conf.report_interval))
+        handlers = reports.handlers() | config_drive.build_handlers(api, metadata_settings.from_conf(conf))
+        parts.append(Heartbeat(database, conductor_name, CONDUCTOR, conf.report_interval))
         if conf.instance_usage_audit:
             parts.append(UsageAuditor(database, api.settings.usage_audit_period, notifier))
         if conf.volume_usage_poll_interval > 0:
@@ -89,8 +89,8 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
     process_meters = meters(conf)
     reconcilers = ReconcilerLoop(api, meters=process_meters)
     if API in journals:
-        more |= reconcilers.handlers()
-    parts.append(Part(lambda: engine.start(shared.bus, more), engine.close))
+        handlers |= reconcilers.handlers()
+    parts.append(Part(lambda: engine.start(shared.bus, handlers), engine.close))
     if API in journals:
         parts.append(reconcilers)
     return _process(conf, instance, [Part(shared.bus.connect, shared.disconnect), *parts], shared, process_meters)
@@ -109,7 +109,7 @@ def _process(conf: Any, instance: int, parts: list[Any], shared: Region, process
 
 
 def _region_journals(shared: Region) -> list[str]:
-    """Return the API database and cell0, after a check that cell0 has its tables."""
+    """Return the names of the region's workflow journals, the API database and cell0, after checking cell0."""
     cell0 = next((cell for cell in shared.cells.list_all() if cell.uuid == CELL0), None)
     if cell0 is None:
         raise CellZeroMissing

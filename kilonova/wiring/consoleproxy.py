@@ -1,4 +1,4 @@
-"""The console proxy, as a process of its own or below a path of `kilonova up`."""
+"""Assembly of the console proxy, as a standalone process or mounted inside `kilonova up`."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from kilonova.wiring.parts import Cloud, Part, mounted
 from kilonova.wiring.region import region
 
 OWN_PATH = "/console"
-"""The path of the proxy of a cloud in one process."""
+"""The URL path of the console proxy in an all-in-one cloud."""
 
 
 def consoleproxy(conf: Any, host: str, port: int) -> Cloud:
-    """Return the process of the console proxy."""
+    """Assemble the console proxy process, listening on `host` and `port`."""
     shared = region(conf, for_clients=True)
     try:
         proxy = console_proxy(conf, shared.api())
@@ -38,12 +38,12 @@ def consoleproxy(conf: Any, host: str, port: int) -> Cloud:
 
 
 def console_proxy(conf: Any, api: ApiContext) -> ConsoleProxy:
-    """Return the ASGI application."""
+    """Create the console proxy's ASGI application."""
     return ConsoleProxy(partial(remote_consoles.find_console, api), from_conf(conf))
 
 
 def own_proxy_options(base_url: str) -> dict[str, str]:
-    """Return the options that lead all consoles to the proxy of the cloud in one process at this URL."""
+    """Return option overrides that point all console URLs at the all-in-one cloud's built-in proxy."""
     return {
         "vnc.novncproxy_base_url": f"{base_url}{OWN_PATH}/vnc_auto.html",
         "spice.html5proxy_base_url": f"{base_url}{OWN_PATH}/spice_auto.html",

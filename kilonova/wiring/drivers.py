@@ -1,7 +1,7 @@
-"""The hypervisor driver of an agent: `[DEFAULT] compute_driver` names one of ours, an installed one, or a factory.
+"""Loading of the hypervisor driver that `[DEFAULT] compute_driver` names.
 
-A factory takes the configuration, a directory for what the driver keeps, and the agent's sources, and answers the
-driver. Packages offer theirs by an entry point of the group `kilonova.drivers`.
+The option names a built-in driver, an entry point in the group `kilonova.drivers`, or the import path of a factory. A
+factory takes the configuration, a directory for the driver's state and the agent's `Sources`, and returns the driver.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def _simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
 
 
 def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
-    """Return the driver for the system's libvirt on this host."""
+    """Create the libvirt driver for this host's system libvirtd."""
     from kilonova.virt.libvirt.driver import LibvirtDriver
     from kilonova.virt.libvirt.host import python_binding
     from kilonova.virt.libvirt.host.connection import Connection
@@ -68,7 +68,7 @@ OURS: Final[Mapping[str, Factory]] = {"simulated": _simulated, "libvirt.LibvirtD
 
 
 def open_driver(conf: Any, directory: Path, sources: Sources) -> Driver:
-    """Return the configured driver. ConfigError when there is none of that name, or it cannot be loaded or opened."""
+    """Create the configured driver. Raises ConfigError if it is unknown or cannot be loaded or opened."""
     name = conf.compute_driver or "simulated"
     factory = _factory(name)
     try:
@@ -76,7 +76,7 @@ def open_driver(conf: Any, directory: Path, sources: Sources) -> Driver:
     except KilonovaError:
         raise
     except Exception as error:
-        LOG.debug("the factory of the driver failed", exc_info=True)
+        LOG.debug("The driver's factory failed", exc_info=True)
         raise ConfigError(f"[DEFAULT] compute_driver = {name} failed: {type(error).__name__}: {error}") from error
 
 
@@ -97,10 +97,10 @@ def _factory(name: str) -> Factory:
     raise ConfigError(f"[DEFAULT] compute_driver = {name} is no driver. {_known(installed.names)}")
 
 
-def _callable(name: str, found: Any) -> Factory:
-    if not callable(found):
-        raise ConfigError(f"[DEFAULT] compute_driver = {name} is a {type(found).__name__}, which makes no driver.")
-    factory: Factory = found
+def _callable(name: str, loaded: Any) -> Factory:
+    if not callable(loaded):
+        raise ConfigError(f"[DEFAULT] compute_driver = {name} is a {type(loaded).__name__}, which makes no driver.")
+    factory: Factory = loaded
     return factory
 
 

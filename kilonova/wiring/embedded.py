@@ -1,7 +1,7 @@
-"""The embedded services (identity, images, network, volumes), each behind its URL prefix.
+"""Assembly of the embedded identity, image, network and volume services, each under its URL prefix.
 
-They run in the process of the Compute API or in their own, all or some of them. If identity is not among them, tokens
-are those of the Keystone in `[keystone_authtoken]`.
+All or some of them run in the Compute API's process or in a separate one. If identity is not among them, tokens come
+from the Keystone in `[keystone_authtoken]`.
 """
 
 from __future__ import annotations
@@ -54,10 +54,11 @@ from kilonova.wiring.www_authenticate import auth_uri
 
 @dataclass(frozen=True)
 class EmbeddedSettings:
-    """URLs, directories and databases of the embedded services, and the resources that the first start creates.
+    """Settings of the embedded services: URLs, directories, databases and initial resources.
 
-    open: opens the database of a service. urls: catalogue endpoints of services that run elsewhere, by type. services:
-    those to serve. direct: issue and check the tokens of services without HTTP. cheap_hashes: see `Verifier`.
+    open: opens a service's database. urls: catalogue endpoints of services that run elsewhere, by type. services: the
+    services to run. direct: issue and validate service tokens without HTTP. cheap_hashes: hash passwords with less work
+    (see `Verifier`).
     """
 
     base_url: str
@@ -74,9 +75,9 @@ class EmbeddedSettings:
     starter_images: bool = True
     cheap_hashes: bool = False
     wired: bool = False
-    """See `NetworkContext`."""
+    """Whether a data plane implements the networks for real guests (see `NetworkContext`)."""
     volume_dir: Path | None = None
-    """Where volumes have their files. None: they have no data."""
+    """The directory of volume files; None if volumes hold no data."""
 
     @property
     def identity_url(self) -> str:
@@ -84,7 +85,7 @@ class EmbeddedSettings:
         return f"{self.base_url}/identity"
 
     def login(self, username: str) -> dict[str, str]:
-        """Credentials of a service user."""
+        """Return the Keystone credentials of a service user."""
         return {
             "auth_url": self.identity_url,
             "username": username,
@@ -95,14 +96,14 @@ class EmbeddedSettings:
 
 @cache
 def streamed_operations(*prefixes: str) -> Router:
-    """Return the operations that read their request body as a stream, by their whole path below each prefix."""
+    """Return a router of the operations that stream their request body, by full path under each prefix."""
     services: dict[str, tuple[AnyOp, ...]] = {"image": images.OPS, "lab": comparisons.OPS}
     rows = [(f"/{name}{op.path}", op) for name, ops in services.items() for op in ops if op.stream]
     return Router(replace(op, path=prefix + path) for prefix in prefixes for path, op in rows)
 
 
 class _EmbeddedIdentity:
-    """The embedded identity service. It works once this object exists, because the other services need its tokens."""
+    """The embedded identity service. It is usable on construction, because the other services need tokens."""
 
     def __init__(self, settings: EmbeddedSettings, database: Database, conf: Any, transport: Transport) -> None:
         self._settings, self._conf, self._transport, self.url = settings, conf, transport, settings.identity_url
@@ -154,7 +155,7 @@ class _EmbeddedIdentity:
 
 
 class _ExternalIdentity:
-    """An external Keystone. Resources of the first start belong to the project of the service users."""
+    """An external Keystone in place of embedded identity. The service project owns the initial resources."""
 
     def __init__(self, conf: Any) -> None:
         self.auth, self.url = Auth(conf), auth_uri(conf)
@@ -172,10 +173,10 @@ class _ExternalIdentity:
 
 
 class Embedded:
-    """The embedded services.
+    """The embedded services of one process.
 
-    `identity` works from the start, because the others need its tokens; `build` makes the rest. route: wraps a
-    transport, so that requests to these services stay in the process.
+    Identity works right after construction, because the others need its tokens; `build` creates the rest. route: wraps
+    a transport so that requests to these services stay in the process.
     """
 
     def __init__(
@@ -191,17 +192,17 @@ class Embedded:
         """Operations that read their request body themselves, as a stream."""
 
     def tokens(self, username: str) -> ServiceAccount:
-        """Tokens of a service user."""
+        """Return the token source of a service user."""
         return self._identity.tokens(username)
 
     def clients(self) -> Clients:
-        """Compute's clients of other services."""
+        """Create the clients with which compute calls other services."""
         return clients_over(ServiceUsers(self._conf, self._route, self.tokens("nova")).rest)
 
     def behind(self, service: str, policy: Policy | None = None) -> Callable[[WsgiApp], WsgiApp]:
-        """Return a function that puts middleware before a service.
+        """Return a function that wraps a service's WSGI application in the middleware pipeline.
 
-        policy: decides who is an administrator; default: compute's.
+        policy: decides who is an administrator; by default compute's policy.
         """
         options = middleware.settings(self._conf, meters=self.settings.meters, streamed=self.streamed)
         return lambda app: middleware.pipeline(
@@ -209,10 +210,10 @@ class Embedded:
         )
 
     def build(self, clients: Clients, compute_url: str) -> tuple[dict[str, WsgiApp], list[Any]]:
-        """Return the applications by prefix, and parts that need to be started.
+        """Create the services; return their WSGI applications by URL prefix and the components to start.
 
-        clients: images reads project limits from identity, volumes reads images. compute_url: where network and volumes
-        send events. Raises RemoteUnavailable if an external Keystone does not answer.
+        clients: the image service reads project limits from identity, and the volume service reads images. compute_url:
+        where network and volumes send events. Raises RemoteUnavailable if an external Keystone is unreachable.
         """
         admin, demo = self._identity.owners()
         apps, parts = self._identity.apps(), []

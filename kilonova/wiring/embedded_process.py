@@ -1,4 +1,4 @@
-"""The embedded services, all or some of them, as a process of their own."""
+"""Assembly of the `kilonova embedded` process, which runs all or some of the embedded services."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ WARNING: Final = (
     " Use it only with simulated hosts, and Neutron and Cinder with real ones."
 )
 HEADER: Final = "X-Kilonova-Embedded"
-"""In each response of this process, so that `kilonova doctor` recognises it."""
+"""Header added to each response of this process, so that `kilonova doctor` recognises it."""
 
 
 def embedded(conf: Any) -> Cloud:
-    """Return the process of the embedded services."""
+    """Assemble the process that runs the embedded services listed in `[embedded] services`."""
     options = conf.embedded
     if not options.services:
         raise NeedsSetting(group="embedded", name="services")

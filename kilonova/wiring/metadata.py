@@ -1,4 +1,4 @@
-"""The metadata service as a process of its own, or as a WSGI application for another HTTP server."""
+"""Assembly of the metadata service, as a standalone process or as a WSGI application for another server."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LOG = logging.getLogger(__name__)
 
 
 def metadata(conf: Any, host: str, port: int) -> Cloud:
-    """Return the process of the metadata service."""
+    """Assemble the metadata service's process, listening on `host` and `port`."""
     shared = region(conf, for_clients=True)
     try:
         app = metadata_app(conf, shared)
@@ -35,7 +35,7 @@ def metadata(conf: Any, host: str, port: int) -> Cloud:
 
 
 def metadata_app(conf: Any, shared: Region | None = None) -> WsgiApp:
-    """Return the WSGI application, at `/` and `/metadata`."""
+    """Create the metadata service's WSGI application, served at `/` and `/metadata`."""
     settings = metadata_settings.from_conf(conf)
     if settings.proxy and not settings.secret:
         LOG.warning(

@@ -1,4 +1,4 @@
-"""All declared metrics, and the meters of a process."""
+"""The list of all Prometheus metrics, and creation of a process's metric registry."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TABLES: Final = {
 
 
 def meters(conf: Any) -> Meters:
-    """Return the meters of a process, enabled by `[prometheus]`. Raises MetricsDirectoryMissing."""
-    made = Meters((row for rows in TABLES.values() for row in rows), on=conf.prometheus.enabled)
-    made.watch(process_metrics.read)
-    return made
+    """Create a process's metric registry, enabled by `[prometheus]`. Raises MetricsDirectoryMissing."""
+    registry = Meters((row for rows in TABLES.values() for row in rows), on=conf.prometheus.enabled)
+    registry.watch(process_metrics.read)
+    return registry

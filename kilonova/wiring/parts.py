@@ -1,4 +1,4 @@
-"""Parts of every deployment: clients, the life cycle of a process, and several applications on one port."""
+"""Building blocks of every service process: API clients, start and stop order, and WSGI routing by prefix."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """The clients of a process."""
+    """A process's HTTP clients of the other OpenStack services."""
 
     images: HttpImages
     network: HttpNetwork
@@ -43,7 +43,10 @@ class Clients:
 
 
 def clients_over(rest: Callable[[str], RestClient]) -> Clients:
-    """Make the clients. rest: returns the REST client for an option group."""
+    """Create the clients of all other services.
+
+    rest: returns the REST client for an option group such as `glance`.
+    """
     return Clients(
         HttpImages(rest("glance")),
         HttpNetwork(rest("neutron")),
@@ -57,11 +60,10 @@ def clients_over(rest: Callable[[str], RestClient]) -> Clients:
 
 
 class Cloud:
-    """A process with its parts, databases and HTTP server; with `kilonova up`, a whole cloud.
+    """A service process with its components, databases and HTTP server; for `kilonova up`, a whole cloud.
 
-    app: everything that it serves, as one WSGI application; None without an HTTP server. mounted: ASGI applications
-    that it serves too, by the prefix of their paths. reload: reads the data again that was read at the start; None if
-    the process cannot.
+    app: all its HTTP APIs as one WSGI application; None without an HTTP server. mounted: additional ASGI applications
+    by path prefix. reload: reloads the data that was read at start-up; None if unsupported.
     """
 
     def __init__(self, base_url: str, parts: list[Any], databases: list[Database], http: HttpServer | None) -> None:
@@ -78,7 +80,7 @@ class Cloud:
         return all(database.dialect == "sqlite" for database in self._databases)
 
     def start(self, *, listen: bool = True) -> None:
-        """Start the HTTP server, then the parts in order. A port that is in use is noticed before any part runs.
+        """Start the HTTP server, then the components in order, so that a port conflict is detected first.
 
         listen: False if another HTTP server serves `app`.
         """
@@ -90,7 +92,7 @@ class Cloud:
         self.ready = True
 
     def stop(self) -> None:
-        """Stop the parts in reverse order, and close the databases. Running work can finish."""
+        """Stop the components in reverse order, letting running work finish, and close the databases."""
         self.ready = False
         if self._http is not None:
             self._http.stop()
@@ -103,21 +105,21 @@ class Cloud:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """Gives any two functions the names `start` and `stop`."""
+    """A process component that consists of a `start` function and a `stop` function."""
 
     start: Callable[[], Any]
     stop: Callable[[], Any]
 
 
 def process(parts: list[Any], databases: list[Database], reload: Callable[[], None] | None = None) -> Cloud:
-    """Return a process without an HTTP server."""
-    made = Cloud("", parts, databases, None)
-    made.reload = reload
-    return made
+    """Create a service process that has no HTTP server."""
+    service = Cloud("", parts, databases, None)
+    service.reload = reload
+    return service
 
 
 class LateApp:
-    """A WSGI application that can be passed on before it exists; `app` is set later."""
+    """A placeholder that forwards to a WSGI application, which is assigned to `app` later."""
 
     def __init__(self) -> None:
         self.app: WsgiApp | None = None
@@ -128,21 +130,21 @@ class LateApp:
 
 
 class ComputeForEmbedded:
-    """The Compute API for the embedded services, which call it as Neutron and Cinder do."""
+    """The Compute API calls that the embedded network and volume services make, as Neutron and Cinder do."""
 
     def __init__(self, compute: HttpCompute) -> None:
         self._compute = compute
 
     def send(self, events: list[dict[str, Any]]) -> None:
-        """Send the events. Raises an error if compute does not accept them."""
+        """Send external server events to compute. Raises an error if compute rejects them."""
         self._compute.send_external_events(events)
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
-        """Have compute copy the data of a volume that a server uses to a new one. Raises an error if it refuses."""
+        """Ask compute to copy an attached volume's data to a new volume. Raises an error if compute refuses."""
         self._compute.swap_volume(server, old, new)
 
     def get_attachment_id(self, server: str, volume: str) -> str | None:
-        """Return the id of the attachment by which a server has a volume; None if it does not have it."""
+        """Return the id of a volume's attachment to a server, or None if it is not attached."""
         return self._compute.get_attachment_id(server, volume)
 
 
@@ -153,9 +155,9 @@ def mounted(
     meters: Meters = OFF,
     base_url: str | None = None,
 ) -> WsgiApp:
-    """Return one WSGI application for several, each below its name, with `/healthz` and, if enabled, `/metrics`.
+    """Combine WSGI applications, each under `/<name>`, and add `/healthz` and, if enabled, `/metrics`.
 
-    otherwise: handles all other paths. base_url: for links in responses; None for that of the request.
+    otherwise: handles all other paths. base_url: the base of links in responses; None to use the request's.
     """
     services = sorted(apps)
 
@@ -189,7 +191,7 @@ def mounted(
 
 
 def below(prefix: str, app: WsgiApp) -> WsgiApp:
-    """Remove a prefix from the path of each request. The application's links have it from its base URL."""
+    """Wrap a WSGI application to strip a prefix from each request path. Links get it from the base URL."""
     if not prefix:
         return app
 
@@ -201,9 +203,9 @@ def below(prefix: str, app: WsgiApp) -> WsgiApp:
 
 
 def refuse(start_response: Callable[..., Any], error: KilonovaError) -> Iterable[bytes]:
-    """Return the response to a request that reaches no service."""
-    shown = {"code": error.status, "title": REASONS[error.status], "message": error.text}
-    return answer(start_response, f"{error.status} {shown['title']}", {"error": shown})
+    """Send a JSON error response to a request that is rejected before it reaches a service."""
+    details = {"code": error.status, "title": REASONS[error.status], "message": error.text}
+    return answer(start_response, f"{error.status} {details['title']}", {"error": details})
 
 
 def answer(start_response: Callable[..., Any], status: str, document: dict[str, Any]) -> Iterable[bytes]:

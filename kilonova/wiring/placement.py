@@ -1,4 +1,4 @@
-"""Placement as a process of its own, or as a WSGI application for another HTTP server."""
+"""Assembly of Placement, as a standalone process or as a WSGI application for another HTTP server."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ from kilonova.wiring.www_authenticate import auth_uri
 
 
 def placement_app(conf: Any, database: Database | None = None) -> WsgiApp:
-    """Return the WSGI application, at `/` and `/placement`. conf: options of the application `placement`.
+    """Create Placement's WSGI application, served at `/` and `/placement`.
 
-    database: Placement's, with its tables. Without it, the configured one is opened, and the process takes over its
-    clock.
+    conf: the options of the application `placement`. database: Placement's database, with its tables. If omitted, the
+    configured database is opened and the process uses that database's clock.
     """
     if database is None:
         database = _prepared(conf)
@@ -46,7 +46,10 @@ def placement_app(conf: Any, database: Database | None = None) -> WsgiApp:
 
 
 def placement_service(conf: Any, host: str, port: int) -> Cloud:
-    """Return the process of Placement. Raises NeedsSetting and NoAuthElsewhere."""
+    """Assemble the Placement process.
+
+    Raises RequiredOptionMissing without a database, and NoAuthElsewhere for noauth on a non-loopback address.
+    """
     if not conf.placement_database.connection:
         raise NeedsSetting(group="placement_database", name="connection")
     if conf.api.auth_strategy == NOAUTH and not is_loopback(host):

@@ -15,15 +15,15 @@ _UNKNOWN_PROVIDER: Final = "00000000-0000-0000-0000-000000000000"
 
 
 class Placement(Protocol):
-    """The call that the check makes."""
+    """The part of the Placement client that the start-up check uses."""
 
     def list_providers(self, *, uuid: str) -> list[Doc]: ...
 
 
 def check_placement(placement: Placement) -> None:
-    """Log a warning if Placement does not answer, because it may start later.
+    """Check that Placement accepts the scheduler's credentials. Raises CredentialsUnusable if not.
 
-    Raises CredentialsUnusable if it refuses the credentials.
+    An unreachable Placement is only logged as a warning, because it may start later.
     """
     try:
         placement.list_providers(uuid=_UNKNOWN_PROVIDER)

@@ -1,4 +1,4 @@
-"""Databases, buses and clients of the processes of compute, opened as the configuration says.
+"""Opens the databases, message buses and API clients that a control plane process is configured to use.
 
 It reads `[api_database]`, `[database]` (for processes that belong to a cell), `transport_url`, and the credentials and
 endpoints of other services.
@@ -49,9 +49,9 @@ class CellNotMapped(Invalid):
 
 @dataclass(frozen=True)
 class Region:
-    """Databases, buses and clients of a process.
+    """The open databases, message buses and API clients of a control plane process.
 
-    of_region: its bus is that of the region, and not only that of a cell.
+    of_region: whether the process's own broker is the region's (top-level) broker rather than only a cell's.
     """
 
     conf: Any
@@ -66,11 +66,14 @@ class Region:
 
     @cached_property
     def notifier(self) -> notifications.Notifications:
-        """Of this process, which starts and stops it if it has something to tell."""
+        """The process's notification sender. A process that emits notifications starts and stops it."""
         return notifications.from_conf(self.conf)
 
     def api(self, journals: Sequence[str] | None = None) -> ApiContext:
-        """Return the context of use cases and workflows. journals: the databases whose workflows this process runs."""
+        """Create the ApiContext that API operations and workflows use.
+
+        journals: the databases whose workflows this process runs.
+        """
         clients = self.clients
         return ApiContext(
             cells=self.cells,
@@ -92,34 +95,37 @@ class Region:
         )
 
     def disconnect(self) -> None:
-        """Close everything except the databases."""
+        """Close the message buses and stop the shared clock, but leave the databases open."""
         self.bus.close()
         self.clock.stop()
 
     def close(self) -> None:
-        """Close everything, after a failed start."""
+        """Close the message buses and the databases, after a failed start."""
         self.disconnect()
         for database in self.databases:
             database.dispose()
 
 
 class RegionUnknown(Unavailable):
-    """A conductor must know the region's broker, because it runs the workflows of the API database if it is its own."""
+    """No process has published the region's broker URL yet.
+
+    A conductor needs that URL: it runs the workflows of the API database only if it uses the same broker.
+    """
 
     code = "region_unknown"
     message = "Where the region's broker is, its first API or scheduler process tells, and none has been started yet."
 
 
 def region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> Region:
-    """Open the databases, buses and clients that the configuration names.
+    """Open the databases, message buses and API clients that the configuration names.
 
-    The tables of the API database must be those of this version. Raises DatabaseEmpty or DatabaseOlder until `kilonova
-    db sync` was run, and DatabaseNewer. From now on, the process uses the clock of the API database.
+    The API database's schema must match this release: raises DatabaseEmpty or DatabaseOlder until `kilonova db sync`
+    has run, or DatabaseNewer. From then on the process uses the API database's clock.
 
-    for_clients: bus calls fail after about two seconds without a broker, because clients of the API wait for them.
+    for_clients: fail bus calls after about two seconds without a broker, because API clients are waiting.
+
     of_cell: the process belongs to the cell in `[database]`, if that is set, and `transport_url` is the cell's broker.
-    Other processes store their `transport_url` as that of the region. Raises RegionUnknown until one of them has done
-    so.
+    Other processes publish their `transport_url` as the region's; raises RegionBrokerUnknown until one has done so.
     """
     opened: list[Database] = []
     open_cell = databases.opener(conf)
@@ -149,15 +155,15 @@ def region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> Re
         urls.cell_of_agent(cells),
     )
     users = ServiceUsers(conf)
-    made = Region(
+    connections = Region(
         conf, opened, cells, bus, clients_over(users.rest), directory, SharedClock(api), region_url is None, users
     )
     try:
-        made.clock.start()
+        connections.clock.start()
     except BaseException:
-        made.close()
+        connections.close()
         raise
-    return made
+    return connections
 
 
 def _connected_bus(conf: Any, url: str) -> Bus:
@@ -178,7 +184,7 @@ def _connected_bus(conf: Any, url: str) -> Bus:
 
 
 def _other_region_url(conf: Any, api: Database) -> str | None:
-    """The transport URL of the region if the process belongs to a cell with a broker of its own; otherwise None."""
+    """Return the region's transport URL if this process's cell has a different broker, otherwise None."""
     stored = stored_region.get_transport_url(api)
     if stored is None:
         if sum(row.uuid != CELL0 for row in cell_mappings.list_all(api)) > 1:
@@ -188,9 +194,9 @@ def _other_region_url(conf: Any, api: Database) -> str | None:
 
 
 class _TransportUrls:
-    """Transport URLs of cells and of the region, and the cell of each agent.
+    """A cached lookup of the transport URLs of cells and of the region, and of each agent's cell.
 
-    own: the URL of this process. region: that of the region, None if it is the same.
+    own: this process's URL. region: the region's URL, or None if it is the same.
     """
 
     def __init__(self, api: Database, own: str, region: str | None) -> None:
@@ -198,7 +204,7 @@ class _TransportUrls:
         self._known: dict[str, str] = {}
 
     def of(self, database: str) -> str | None:
-        """Return the transport URL for a cell or `api`; None if it is that of this process."""
+        """Return the transport URL of a cell or of `api`, or None if it is this process's own URL."""
         if database == API:
             return self._region
         if database not in self._known:
@@ -209,7 +215,7 @@ class _TransportUrls:
         return None if place(address) == self._own else address
 
     def cell_of_agent(self, cells: Cells) -> Callable[[str], str | None]:
-        """Return a function that finds the cell of an agent by its id. It remembers each for a minute."""
+        """Return a function that finds an agent's cell by the agent's id, caching results for a minute."""
         known: dict[str, tuple[str, float]] = {}
 
         def find(agent: str) -> str | None:
@@ -225,9 +231,9 @@ class _TransportUrls:
 
 
 def own_cell(conf: Any, cells: Cells) -> str | None:
-    """Return the cell whose database the configuration names; None if it names none.
+    """Return the UUID of the cell whose database `[database]` names, or None if the option is not set.
 
-    Raises CellNotMapped, and the errors of `region` if the cell's tables are not those of this version.
+    Raises CellNotMapped, or the schema errors of `open_region` if the cell's schema does not match this release.
     """
     if not conf.database.connection:
         return None

@@ -1,4 +1,4 @@
-"""A scheduler as a process of its own."""
+"""Assembly of the standalone scheduler process."""
 
 from __future__ import annotations
 
@@ -19,47 +19,47 @@ from kilonova.wiring.scheduler_core import make_scheduler
 
 
 def scheduler(conf: Any, instance: int = 1) -> Cloud:
-    """Return the process of a scheduler. Any number of them can share the work."""
+    """Assemble a scheduler process. Any number of schedulers can share the work."""
     shared = region(conf)
-    first = next(iter(shared.cells), None)
+    first_cell = next(iter(shared.cells), None)
     try:
-        if first is not None:
-            require_cell(first.database)
+        if first_cell is not None:
+            require_cell(first_cell.database)
     except BaseException:
         shared.close()
         raise
-    me = conf.host if instance == 1 else f"{conf.host}:{instance}"
-    others = ExternalServices(shared.clients.identity, shared.clients.network, shared.clients.placement)
-    scheduling = make_scheduler(conf, shared.cells, shared.clients.placement, others, me)
+    scheduler_name = conf.host if instance == 1 else f"{conf.host}:{instance}"
+    external_services = ExternalServices(shared.clients.identity, shared.clients.network, shared.clients.placement)
+    scheduling = make_scheduler(conf, shared.cells, shared.clients.placement, external_services, scheduler_name)
     serving = _Serving(shared.bus, "scheduler", scheduling.handlers)
     placement = shared.clients.placement
     parts: list[Any] = [Part(shared.bus.connect, shared.disconnect), Part(lambda: check_placement(placement), _nothing)]
     parts += [*scheduling.parts, serving]
-    if first is not None:
-        parts.append(Heartbeat(first.database, me, SCHEDULER, conf.report_interval))
+    if first_cell is not None:
+        parts.append(Heartbeat(first_cell.database, scheduler_name, SCHEDULER, conf.report_interval))
     if (interval := conf.scheduler.discover_hosts_in_cells_interval) > 0:
         down_time = liveness.down_after(conf.report_interval, conf.service_down_time)
         opener = databases.opener(conf)
-        parts.append(HostDiscovery(shared.cells, opener, me, interval=interval, down_time=down_time))
+        parts.append(HostDiscovery(shared.cells, opener, scheduler_name, interval=interval, down_time=down_time))
     return process(parts, shared.databases, scheduling.reload)
 
 
 def _nothing() -> None:
-    """The check of Placement has nothing to stop."""
+    """Do nothing; the stop function of the Placement start-up check."""
 
 
 class _Serving:
-    """Serves a topic on the bus between start and stop."""
+    """A process component that serves an RPC topic on the bus between `start` and `stop`."""
 
     def __init__(self, bus: Bus, topic: str, handlers: dict[str, Any]) -> None:
         self._bus, self._topic, self._handlers = bus, topic, handlers
         self._end: Callable[[], None] | None = None
 
     def start(self) -> None:
-        """Start serving."""
+        """Start consuming RPC requests from the topic."""
         self._end = self._bus.serve(self._topic, self._handlers)
 
     def stop(self) -> None:
-        """Stop serving."""
+        """Stop consuming RPC requests from the topic."""
         if self._end is not None:
             self._end()

@@ -1,4 +1,4 @@
-"""The scheduler with the recorder and the notifications of its decisions, for every process that schedules."""
+"""Assembly of the scheduler with its decision recorder and notifier, for standalone and all-in-one use."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from kilonova.scheduler.trace import RecentTraces
 
 @dataclass(frozen=True)
 class SchedulerCore:
-    """handlers: for bus calls. parts: to start before serving them. reload: reads cells and hosts again."""
+    """An assembled scheduler.
+
+    handlers: its RPC handlers. parts: the components to start before serving them. reload: reloads cells and hosts.
+    """
 
     handlers: dict[str, Any]
     parts: tuple[Any, ...]
@@ -28,7 +31,10 @@ class SchedulerCore:
 
 
 def make_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalServices, me: str) -> SchedulerCore:
-    """Assemble a scheduler. me: the name under which it records decisions."""
+    """Assemble a scheduler.
+
+    me: the name under which it records its decisions.
+    """
     retention = Retention.from_conf(conf)
     recorder = Recorder(cells.api, retention, me) if retention.number else None
     notifier = notifications.from_conf(conf)

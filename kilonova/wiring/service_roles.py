@@ -1,4 +1,4 @@
-"""The roles that service users need, and their check at the start of a conductor."""
+"""A conductor's start-up check that the service users have the Keystone roles that they need."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from kilonova.wiring.service_users import ServiceUsers
 LOG = logging.getLogger(__name__)
 
 OF_CALLERS: Final = ("admin", "service")
-"""The roles of a user that calls other services."""
+"""The roles that a service user needs to call other services."""
 RETRY_SECONDS: Final = 10.0
 
 
 class Lack(NamedTuple):
-    """What a user lacks, and the commands that grant it."""
+    """A description of the roles that a user lacks, and the commands that grant them."""
 
     details: str
     commands: str
@@ -38,9 +38,10 @@ def lack(tokens: ServiceTokens, needed: Collection[str]) -> Lack | None:
 
 
 class RoleCheck:
-    """Logs an error for each service user that lacks a role. Cinder shows such a user no attachments of other projects.
+    """A background check that logs an error for each service user that lacks a required role.
 
-    It runs in a thread, because the identity service may start later than this process.
+    Cinder hides other projects' attachments from such a user. The check runs in a thread, because the identity service
+    may start later than this process.
     """
 
     def __init__(self, users: ServiceUsers) -> None:
@@ -55,7 +56,7 @@ class RoleCheck:
         self._stopping.set()
 
     def run(self) -> None:
-        """Check each user once. Returns when all have logged in, or after `stop`."""
+        """Check each service user once, retrying until all could log in or `stop` is called."""
         while True:
             self._groups = [group for group in self._groups if not self._check(group)]
             if not self._groups or self._stopping.wait(RETRY_SECONDS):
@@ -63,9 +64,9 @@ class RoleCheck:
 
     def _check(self, group: str) -> bool:
         try:
-            found = lack(self._users.tokens(group), OF_CALLERS)
+            missing = lack(self._users.tokens(group), OF_CALLERS)
         except RemoteUnavailable:
             return False
-        if found:
-            LOG.error("The service user of [%s] cannot work for other projects: %s Run: %s", group, *found)
+        if missing:
+            LOG.error("The service user of [%s] cannot work for other projects: %s Run: %s", group, *missing)
         return True

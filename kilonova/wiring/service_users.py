@@ -1,4 +1,4 @@
-"""The service users of a process, and its clients of other services, as the configuration describes them."""
+"""Creation of service user tokens and of REST clients for other services, from the configuration."""
 
 from __future__ import annotations
 
@@ -20,13 +20,14 @@ from kilonova.http.transport import socket_transport
 LOG = logging.getLogger(__name__)
 
 CREDENTIALS: Final = ("service_user", "keystone_authtoken")
-"""The first of these groups with credentials gives the service token, and serves all groups without credentials."""
+"""The first of these groups with credentials provides the service token, and is the fallback for other groups."""
 
 
 class ServiceUsers:
-    """Tokens and clients by option group. Each user logs in with the TLS options and the timeout of its own group.
+    """A factory of token sources and REST clients, by option group such as `glance` or `neutron`.
 
-    route: wraps each transport, to keep some requests in the process. default: takes the place of `CREDENTIALS`.
+    Each user logs in with the TLS options and the timeout of its own group. route: wraps each transport, to keep some
+    requests in the process. default: a service account to use instead of the groups in `CREDENTIALS`.
     """
 
     def __init__(
@@ -41,15 +42,15 @@ class ServiceUsers:
             LOG.warning("[service_user] send_service_user_token = false has no effect: a service token is always sent.")
 
     def credentials_of(self, group: str) -> str | None:
-        """Return the group whose credentials apply to a group; None if none has any."""
+        """Return the option group whose credentials `group` uses: its own, a fallback's, or None without any."""
         return next((name for name in (group, *CREDENTIALS) if has_credentials(self._conf, name)), None)
 
     def transport(self, group: str) -> Transport:
-        """Return a transport with the TLS options and the timeout of a group."""
+        """Create an HTTP transport with the TLS options and the timeout of an option group."""
         return self._route(socket_transport(connection_options(self._conf, group)))
 
     def tokens(self, group: str = CREDENTIALS[0]) -> ServiceTokens:
-        """Return the tokens of the credentials that apply to a group. Raises CredentialsUnusable."""
+        """Return the cached token source for an option group's credentials. Raises CredentialsUnusable."""
         owner = self.credentials_of(group) or group
         if owner not in self._tokens:
             groups = tuple(dict.fromkeys((owner, *CREDENTIALS)))
@@ -57,9 +58,9 @@ class ServiceUsers:
         return self._tokens[owner]
 
     def rest(self, group: str) -> RestClient:
-        """Return a client of the service that a group describes.
+        """Create a REST client, which sends a service token, for the service that an option group configures.
 
-        It sends a service token. Raises CredentialsUnusable.
+        Raises CredentialsUnusable.
         """
         if self._default is not None:
             service = self._default

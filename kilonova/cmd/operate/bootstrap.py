@@ -39,7 +39,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     text = "an administrator's cloud in clouds.yaml (default: OS_CLOUD, or the OS_* variables)"
     add("--os-cloud", metavar="NAME", help=text)
     for service, (_, example) in _SERVICES.items():
-        text = f"endpoint, such as {example}; with INTERFACE= only the public, internal or admin one; repeatable"
+        text = (
+            f"endpoint to register, such as {example}; INTERFACE is public, internal or admin (default all); repeatable"
+        )
         add(f"--{service}-url", type=_address, action="append", default=[], metavar="[INTERFACE=]URL", help=text)
     add("--region", help="region of the endpoints (default: that of the credentials, or RegionOne)")
     add("--domain", default="default", help="domain of the service users, by id or name (default %(default)s)")

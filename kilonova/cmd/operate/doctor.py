@@ -29,7 +29,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     seconds: dict[str, Any] = {"type": configuration.seconds, "metavar": "SECONDS"}
     add(
         "--config-file",
-        help=f"configuration file of the controller or agent to check; repeatable (default {configuration.DEFAULT_FILE})",
+        help=f"controller's or agent's configuration file; repeatable (default {configuration.DEFAULT_FILE})",
         **file,
     )
     add(

@@ -1,4 +1,4 @@
-"""Prints scheduling decisions and capacity in a terminal, from the JSON of the scheduler's API."""
+"""Terminal output of scheduling decisions and capacity, rendered from the JSON of the scheduler's API."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ def paragraph(text: str) -> None:
 
 
 def decision(doc: Doc, *, stages: bool, note: str = "") -> None:
-    """Print the answer, then where hosts were rejected, or else all stages. note: follows the answer."""
+    """Print a scheduling decision: its summary, then either the host counts after each filter or all stages.
+
+    stages: print all stages. note: an extra line after the summary.
+    """
     console = _console()
     console.print(Text(doc["answer"], "bold" if doc["outcome"] == "placed" else "bold red"))
     if note:
@@ -58,7 +61,7 @@ def capacity(doc: Doc) -> None:
 
 
 def comparison(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
-    """Print a table of two results."""
+    """Print a table that compares two replay results; print nothing if it has no rows."""
     if rows:
         _console().print(_table(head, rows))
 
@@ -68,7 +71,10 @@ def _console() -> Console:
 
 
 def _funnel(doc: Doc) -> Iterator[RenderableType]:
-    """The numbers of hosts after each stage that rejected some; for a failure, those of the server without a host."""
+    """Yield a line with the number of hosts left after each stage that rejected any.
+
+    For a failed request, the numbers are those of the server that found no host.
+    """
     stages = {stage["name"]: stage for stage in doc["stages"]}
     total, offered = stages["candidates"]["all_hosts"], stages["host states"]["hosts"]
     steps = [] if total is None else [f"{total:,} in the cloud", f"{offered:,} offered by Placement"]
@@ -147,15 +153,15 @@ def _filters(stage: Doc) -> Iterator[RenderableType]:
     for row in stage["rounds"]:
         if len(stage["rounds"]) > 1:
             yield Text(f"for server {row['server']}", "dim")
-        for each in row["filters"]:
-            yield from _filter(each)
+        for filter_row in row["filters"]:
+            yield from _filter(filter_row)
 
 
 def _filter(row: Doc) -> Iterator[RenderableType]:
-    fell = row["before"] - row["after"]
-    style = "bold red" if row["before"] and not row["after"] else "yellow" if fell else ""
+    rejected = row["before"] - row["after"]
+    style = "bold red" if row["before"] and not row["after"] else "yellow" if rejected else ""
     yield Text.assemble(
-        (f"{row['name']}: {row['before']} → {row['after']}", style), f", {fell} rejected" if fell else ""
+        (f"{row['name']}: {row['before']} → {row['after']}", style), f", {rejected} rejected" if rejected else ""
     )
     for reason in row["reasons"]:
         yield Text(f"  {counted(reason['hosts'], 'host')}: {reason['text']}")

@@ -1,7 +1,7 @@
-"""Access to the APIs of a running cloud: the scheduler's, Compute's and the laboratory's.
+"""API clients and shared command-line options for commands that call a running cloud.
 
-Credentials come from --os-cloud, the OS_* variables, or else from the state directory of `kilonova up`. After
-`kilonova env` they come from its state directory too, so that `openstack` acts as demo and these commands as admin.
+Credentials come from --os-cloud, the OS_* variables, or else from the state directory of `kilonova up`. After `kilonova
+env` they come from its state directory too, so that `openstack` acts as demo and these commands as admin.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _TIMEOUTS = {"lab": 3600}  # seconds; a snapshot copies the disks of real guests
 
 
 class NoServerDescribed(Invalid):
-    """The command does not say which server is to be scheduled."""
+    """None of --flavor, --server and --spec was given, so there is no server to schedule."""
 
     code, message = "no_server_described", "Describe the server with --flavor, --server or --spec."
 
@@ -65,13 +65,13 @@ def cloud_options(parser: argparse.ArgumentParser) -> None:
 
 
 def same_cloud(arguments: argparse.Namespace) -> str:
-    """Return the `cloud_options` that the user gave, each after a space, for a command that a message suggests."""
+    """Format the cloud selection options that the user gave, to append them to a suggested command."""
     given = {"state-dir": arguments.state_dir, "os-cloud": arguments.os_cloud, "region": arguments.region}
     return "".join(f" --{name} {shlex.quote(str(value))}" for name, value in given.items() if value)
 
 
 def decision_options(parser: argparse.ArgumentParser) -> None:
-    """Add the options that show more of a decision."""
+    """Add --all and --host, which show more details of a scheduling decision."""
     parser.add_argument("--all", action="store_true", help="also show every stage of the decision")
     parser.add_argument("--host", metavar="NAME", help="also show why this host was chosen or rejected")
 
@@ -79,22 +79,22 @@ def decision_options(parser: argparse.ArgumentParser) -> None:
 def server_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that describe a server to schedule."""
     add = parser.add_argument
-    add("--flavor", metavar="FLAVOR", help="id or name")
-    add("--image", metavar="IMAGE", help="id or name")
+    add("--flavor", metavar="FLAVOR", help="flavor of the server to schedule, by id or name")
+    add("--image", metavar="IMAGE", help="image of the server to schedule, by id or name")
     add("--az", metavar="ZONE[:HOST[:NODE]]", help="availability zone, optionally with a host to force")
     add("--hint", metavar="KEY=VALUE", action="append", default=[], help="scheduler hint; repeatable")
     add("--project", metavar="ID", help="the project that would own the server (default: yours)")
-    add("--server", metavar="UUID", help="start from this server's request; other options override it")
-    add("--spec", metavar="FILE", type=Path, help="start from the request spec in this JSON file")
+    add("--server", metavar="UUID", help="use this server's request spec; other options override its fields")
+    add("--spec", metavar="FILE", type=Path, help="use the request spec in this JSON file")
     for verb in ("enable", "disable"):
         text = f"{verb} a filter or request filter for this command only; repeatable"
         add(f"--{verb}-filter", metavar="NAME", action="append", default=[], help=text)
 
 
 def body(arguments: argparse.Namespace) -> dict[str, Any]:
-    """Return the request body from the options of `server_options`.
+    """Build the request body that describes the server to schedule, from the command-line options.
 
-    Raises NoServerDescribed, HintMalformed, FileUnusable.
+    Raises ServerSpecMissing, HintMalformed or FileUnusable.
     """
     if not (arguments.flavor or arguments.server or arguments.spec):
         raise NoServerDescribed
@@ -135,17 +135,17 @@ def read_json(path: Path) -> Any:
 
 
 def client(arguments: argparse.Namespace) -> RestClient:
-    """Return a client of the scheduler's API. Raises the errors of `credentials`."""
+    """Create a client of the selected cloud's scheduler API. Raises the errors of `credentials`."""
     return _client(arguments, "scheduler", _endpoint)
 
 
 def compute(arguments: argparse.Namespace) -> RestClient:
-    """Return a client of the Compute API in the same cloud."""
+    """Create a client of the selected cloud's Compute API."""
     return _client(arguments, "compute", _compute_endpoint)
 
 
 def in_catalog(arguments: argparse.Namespace, kind: str) -> RestClient:
-    """Return a client of another service in the same cloud. kind: its type in the catalogue."""
+    """Create a client of the selected cloud's service whose catalogue type is `kind`."""
     from kilonova.clients.auth import build_endpoint_lookup
 
     def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
@@ -155,7 +155,7 @@ def in_catalog(arguments: argparse.Namespace, kind: str) -> RestClient:
 
 
 def beside_compute(arguments: argparse.Namespace, name: str) -> RestClient:
-    """A client of an API that the catalogue does not list, and that has `/<name>` where Compute has `/compute`."""
+    """Create a client of an API at `/<name>` next to Compute's `/compute`, without a catalogue entry of its own."""
 
     def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
         return lambda: urljoin(_compute_endpoint(tokens, region, interfaces)(), f"../{name}")
@@ -164,14 +164,17 @@ def beside_compute(arguments: argparse.Namespace, name: str) -> RestClient:
 
 
 def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Call an API; returns the body. Raises NotAdministrator and the errors of `clients.rest`."""
+    """Call an API and return the response body.
+
+    Raises AdminRequired for a 403 response, and otherwise the errors of `clients.rest`.
+    """
     from kilonova.clients.rest import RemoteForbidden
 
     try:
-        found: dict[str, Any] = api.call(method, path, json=body)
+        response: dict[str, Any] = api.call(method, path, json=body)
     except RemoteForbidden as error:
         raise NotAdministrator from error
-    return found
+    return response
 
 
 def _client(
@@ -184,7 +187,7 @@ def _client(
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
     login = selected_login(arguments)
-    login.session.additional_headers["X-Kilonova-Page"] = "1"  # as with the page, no fault on demand hits this login
+    login.session.additional_headers["X-Kilonova-Page"] = "1"  # exempt from injected faults, like the web UI
     tokens = ServiceTokens(login.session.auth, login.session)
     transport = credentials.transport(login, _TIMEOUTS.get(service))
     return RestClient(service, endpoint(tokens, arguments.region or login.region, login.interfaces), transport, tokens)
@@ -197,7 +200,7 @@ def _compute_endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ..
 
 
 def _endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
-    """Return the scheduler's endpoint in the catalogue, or else `/scheduler` at the address of the compute service."""
+    """Return a function that finds the scheduler's endpoint: in the catalogue, or at Compute's `/scheduler`."""
     from kilonova.clients.auth import build_endpoint_lookup
     from kilonova.clients.rest import EndpointNotFound
 
@@ -211,7 +214,10 @@ def _endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> C
 
 
 def selected_login(arguments: argparse.Namespace) -> Login:
-    """Return the credentials that the options of `cloud_options` select. Raises the errors of `credentials`."""
+    """Return the credentials that the command line and the environment select.
+
+    Raises the errors of `credentials`.
+    """
     in_variables = os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL")
     elsewhere = arguments.os_cloud or (in_variables and not credentials.selected_by_env(os.environ))
     if arguments.state_dir is None and elsewhere:

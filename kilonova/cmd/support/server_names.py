@@ -1,4 +1,4 @@
-"""Finds a server by its name, for the commands that take a name or an id."""
+"""Lookup of a server's id by its name, for commands that accept either."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class SeveralServers(Conflict):
 def id_of(arguments: argparse.Namespace, name: str) -> str | None:
     """Return the id of the server with this name, or None.
 
-    Administrators search all projects. Raises SeveralServers.
+    Administrators search all projects. Raises ServerNameAmbiguous if several servers have the name.
     """
     compute, path = scheduler_api.compute(arguments), "/servers?" + urlencode({"name": f"^{re.escape(name)}$"})
     try:

@@ -1,4 +1,4 @@
-"""Runs a service for its command: reads the configuration, waits for databases, and serves until a signal."""
+"""The main loop of the service commands: load the configuration, wait for dependencies, serve until a signal."""
 
 from __future__ import annotations
 
@@ -31,23 +31,32 @@ class AddressUnusable(errors.Conflict):
 
 
 def options(parser: argparse.ArgumentParser, *, port: int | None = None, instances: bool = False) -> None:
-    """Add the options. port: default port, if the service listens. instances: allow several processes on one host."""
+    """Add the command-line options that all services share.
+
+    port: the default port, if the service listens. instances: add --instance, for several processes on one host.
+    """
     add = parser.add_argument
     add(
-        "--config-file", type=Path, action="append", default=[], metavar="FILE", help="a configuration file; repeatable"
+        "--config-file",
+        type=Path,
+        action="append",
+        default=[],
+        metavar="FILE",
+        help="configuration file to read; repeatable",
     )
     if port is not None:
         add("--host", default="127.0.0.1", metavar="ADDRESS", help="address to listen on (default %(default)s)")
         add("--port", type=int, default=port, help="port to listen on (default %(default)s)")
     if instances:
-        text = "number of this process among several on this host, the same at every start (default %(default)s)"
+        text = "number that distinguishes several such processes on one host; keep it across restarts (default %(default)s)"
         add("--instance", type=int, default=1, metavar="N", help=text)
 
 
 def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud], *, reloads: bool = False) -> int:
-    """Run a service until SIGTERM or SIGINT. build: assembles it from the loaded configuration.
+    """Run a service until SIGTERM or SIGINT, and return the exit code.
 
-    reloads: SIGHUP makes the service read its data again; without this, SIGHUP ends the process.
+    build: assembles the service from the loaded configuration. reloads: SIGHUP makes the service reload its data
+    instead of ending the process.
     """
     from kilonova.conf.load import ConfigError, load, warn_without_effect
     from kilonova.core import log
@@ -83,7 +92,7 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
 
 
 def reloading(reload: Callable[[], None], reload_requested: SignalEvent) -> None:
-    """Call `reload` each time the event is set. After a failure, which is logged, the service keeps its old data."""
+    """Call `reload` each time the event is set. A failure is logged, and the service keeps its old data."""
     while reload_requested.wait():
         reload_requested.clear()
         try:
@@ -95,10 +104,10 @@ def reloading(reload: Callable[[], None], reload_requested: SignalEvent) -> None
 
 
 def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: SignalEvent) -> Cloud | None:
-    """Start the service when everything that it needs is available. Returns None if a signal came first.
+    """Build and start the service, retrying while a dependency is down. Return None if a signal comes first.
 
-    Raises BadConfiguration, AddressUnusable, errors of databases and credentials that do not pass by waiting, and the
-    error of a thread that fails during the start.
+    Raises BadConfiguration, AddressUnusable, permanent database and credential errors, and the error of any thread that
+    fails during the start.
     """
     from kilonova.conf.load import ConfigError
     from kilonova.sql.connectivity import format_error
@@ -127,7 +136,7 @@ def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: Signa
 
 
 def _start(service: Cloud) -> Cloud:
-    """Start the service, or stop the parts that have started if another one fails. Raises AddressUnusable."""
+    """Start the service; on failure, stop the parts that have already started. Raises AddressUnusable."""
     try:
         threads.guard_start_up(partial(_start_parts, service))
     except BaseException:

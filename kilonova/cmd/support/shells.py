@@ -11,7 +11,7 @@ from typing import Final
 
 @dataclass(frozen=True)
 class Shell:
-    """Format strings that set a variable, remove one, and run the output of `kilonova env`."""
+    """One shell's syntax: format strings to set a variable, unset it and evaluate a command's output."""
 
     export: str
     unset: str
@@ -33,5 +33,5 @@ SHELLS: Final = {
 
 
 def applied(command: str) -> str:
-    """Return the line that applies a `kilonova env` command in the user's login shell."""
+    """Return the command line that evaluates the output of `command` in the user's login shell."""
     return SHELLS.get(os.path.basename(os.environ.get("SHELL", "")), _POSIX).apply.format(command)

@@ -1,4 +1,4 @@
-"""Waits for a signal in the main thread, the only one in which Python runs signal handlers."""
+"""An event that lets the main thread wait for a signal. Python runs signal handlers only in that thread."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ class SignalEvent:
         return self._is_set
 
     def wait(self, seconds: float = math.inf) -> bool:
-        """Wait until the event is set, and return whether it is.
+        """Wait until the event is set or `seconds` have passed, and return whether it is set.
 
-        The kernel may deliver a signal to another thread, which does not wake this one. So it checks every second.
+        Polls every second, because the kernel may deliver a signal to another thread, which does not wake this thread.
         """
         while not self._is_set and seconds > 0:
             with suppress(Empty):

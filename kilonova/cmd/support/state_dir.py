@@ -1,4 +1,4 @@
-"""The state directory of a cloud in one process: its path, its lock, and the files that later starts need.
+"""The state directory of an all-in-one cloud: its path, its lock, and the files that later starts need.
     lock          held (flock) as long as a process uses the directory
     state.json    format of the directory, version of the program, and options of the first start
     secrets.json  generated passwords, readable by the owner only
@@ -98,7 +98,7 @@ class StateDir:
         (self.path / name).unlink(missing_ok=True)
 
     def clear(self) -> None:
-        """End the cloud's real guests, and delete all its files."""
+        """Destroy the cloud's real guests and delete all its files."""
         if (self.path / YARD_DIR).exists():
             from kilonova.rootless.client import RootlessNamespace
 
@@ -115,18 +115,18 @@ class StateDir:
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the option --state-dir."""
-    text = f"the cloud's directory (default: ${VARIABLE}, or ~/.local/share/kilonova)"
+    text = f"directory with the cloud's data (default: ${VARIABLE}, or ~/.local/share/kilonova)"
     parser.add_argument("--state-dir", type=Path, metavar="DIR", help=text)
 
 
 def chosen(arguments: argparse.Namespace) -> Path:
-    """Return the directory in the option --state-dir, or the default one."""
+    """Return the absolute path of the state directory: --state-dir if given, otherwise the default."""
     path: Path = arguments.state_dir or default_path()
     return path.absolute()
 
 
 def require_running(path: Path) -> dict[str, Any]:
-    """Return the contents of process.json. Raises NotRunning."""
+    """Return the running cloud's process.json (pid, URL). Raises NotRunning if no cloud is running."""
     process = running(path)
     if not process:
         raise NotRunning(path=str(path), option=option_for(path))
@@ -144,7 +144,10 @@ def down_command(path: Path) -> str:
 
 
 def option_for(path: Path) -> str:
-    """` --state-dir PATH` for a command in a message; empty if this and a new terminal choose the directory anyway."""
+    """Return ` --state-dir PATH` to append to a suggested command, or "" if the path is the default.
+
+    The option is omitted only if both this terminal and a new one would choose the directory.
+    """
     with suppress(StateDirUnusable):  # there is no default one
         if path == default_path() == _in_data_directory():
             return ""
@@ -152,12 +155,12 @@ def option_for(path: Path) -> str:
 
 
 def default_path() -> Path:
-    """Return the directory of commands without --state-dir."""
+    """Return the state directory that commands use without --state-dir."""
     return Path(os.environ.get(VARIABLE) or _in_data_directory())
 
 
 def _in_data_directory() -> Path:
-    """`kilonova` in the user's data directory (XDG base directory specification)."""
+    """Return the `kilonova` directory in the user's XDG data directory."""
     data = os.environ.get("XDG_DATA_HOME", "")
     try:
         return (Path(data) if os.path.isabs(data) else Path.home() / ".local" / "share") / "kilonova"
@@ -167,9 +170,10 @@ def _in_data_directory() -> Path:
 
 
 def hold(path: Path, *, fresh: bool = False) -> StateDir:
-    """Lock a state directory for this process, and create it if it does not exist. fresh: delete its contents first.
+    """Lock a state directory for this process, creating it if needed.
 
-    Raises StateDirInUse, StateDirNewer, StateDirForeign and StateDirUnusable, and then leaves the directory as it was.
+    fresh: delete its contents first. Raises StateDirInUse, StateDirNewer, StateDirForeign or StateDirUnusable, leaving
+    the directory unchanged.
     """
 
     def prepare(directory: StateDir) -> None:
@@ -177,23 +181,26 @@ def hold(path: Path, *, fresh: bool = False) -> StateDir:
             directory.clear()
         _check_format(path)
         directory.remove("process.json")  # left by a process that was killed
-        known = directory.read("state.json") or {}
-        if known.get("program") != __version__:
-            directory.write("state.json", known | {"format": FORMAT, "program": __version__})
+        stored = directory.read("state.json") or {}
+        if stored.get("program") != __version__:
+            directory.write("state.json", stored | {"format": FORMAT, "program": __version__})
 
     return _locked(path, _refuse_foreign, prepare)
 
 
 def hold_empty(path: Path) -> StateDir:
-    """Lock a directory that contains no cloud, and create it if it does not exist.
+    """Lock a directory that contains no cloud, creating it if needed.
 
-    Raises StateDirInUse, StateDirNotEmpty and StateDirUnusable, and then leaves the directory as it was.
+    Raises StateDirInUse, StateDirNotEmpty or StateDirUnusable, leaving the directory unchanged.
     """
     return _locked(path, lambda _path: None, lambda directory: _refuse_full(directory.path))
 
 
 def _locked(path: Path, before: Callable[[Path], None], prepare: Callable[[StateDir], None]) -> StateDir:
-    """Lock a directory. before: checks the path before anything is created. prepare: called with the lock held."""
+    """Create and lock a state directory.
+
+    before: checks the path before anything is created. prepare: called with the lock held.
+    """
     try:
         before(path)
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -214,9 +221,9 @@ def _locked(path: Path, before: Callable[[Path], None], prepare: Callable[[State
 
 
 def running(path: Path) -> dict[str, Any] | None:
-    """Facts about the process that holds the directory, such as pid and url; None if there is none.
+    """Return process.json (pid, URL) of the process that holds the directory's lock, or None if none does.
 
-    Empty while that process starts.
+    The result is empty while that process is starting.
     """
     try:
         lock = os.open(path / "lock", os.O_RDWR | os.O_CLOEXEC)
@@ -234,22 +241,21 @@ def running(path: Path) -> dict[str, Any] | None:
 
 
 def secrets(directory: StateDir, *, admin_password: str | None, cloud_exists: bool = False) -> Secrets:
-    """The passwords of the cloud: stored ones, the given one for admin, and new ones where they are missing. Writes
-    nothing.
+    """Return the cloud's passwords: the stored ones, with missing ones generated. Writes nothing.
 
-    cloud_exists: it has its passwords, so that new passwords would not work. Raises StateDirDamaged if the file is
-    missing then.
+    admin_password: replaces the stored password of admin. cloud_exists: the cloud already uses its passwords, so a
+    missing secrets.json raises StateDirDamaged.
     """
-    known = directory.read("secrets.json")
-    if known is None and cloud_exists:
+    stored = directory.read("secrets.json")
+    if stored is None and cloud_exists:
         raise StateDirDamaged(path=str(directory.path / "secrets.json"), reason="it is missing")
-    known = known or {}
+    stored = stored or {}
     names = ("admin_password", "demo_password", "alt_demo_password", "service_password", "metadata_secret")
-    wanted = {name: known.get(name) or ids.new_password(20) for name in names}
-    wanted["password_key"] = known.get("password_key") or ids.new_key()
+    values = {name: stored.get(name) or ids.new_password(20) for name in names}
+    values["password_key"] = stored.get("password_key") or ids.new_key()
     if admin_password is not None:
-        wanted["admin_password"] = admin_password
-    return Secrets(**wanted)
+        values["admin_password"] = admin_password
+    return Secrets(**values)
 
 
 def write_private(path: Path, text: str) -> None:
@@ -260,7 +266,7 @@ def write_private(path: Path, text: str) -> None:
 
 @contextmanager
 def private_file(path: Path) -> Iterator[BinaryIO]:
-    """A new file, readable by its owner only. It gets its name when its content is on the disk."""
+    """Yield a new owner-only file, which is synced and atomically renamed to `path` on success."""
     draft = path.with_name(f".{path.name}.new")
     draft.unlink(missing_ok=True)
     with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
@@ -293,15 +299,15 @@ def _refuse_full(path: Path) -> None:
 
 
 def _check_format(path: Path) -> None:
-    known = _read_json(path, "state.json")
-    if known is not None and int(known.get("format", 0)) > FORMAT:
-        raise StateDirNewer(path=str(path), program=known.get("program", "?"), ours=__version__)
+    stored = _read_json(path, "state.json")
+    if stored is not None and int(stored.get("format", 0)) > FORMAT:
+        raise StateDirNewer(path=str(path), program=stored.get("program", "?"), ours=__version__)
 
 
 def _empty(path: Path) -> None:
     """Delete the cloud's files.
 
-    state.json comes last, so that a half-emptied directory is still known as Kilonova's.
+    state.json is deleted last, so that a half-emptied directory is still recognised as Kilonova's.
     """
     for entry in sorted(path.iterdir(), key=lambda entry: entry.name == "state.json"):
         if entry.name in _NOT_CLEARED:

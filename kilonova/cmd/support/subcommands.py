@@ -1,4 +1,4 @@
-"""The actions of a command, such as `save` in `kilonova snapshot save`."""
+"""An argparse helper for commands with actions, such as `save` in `kilonova snapshot save`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 
 class Subcommands:
-    """Adds subcommands to a parser. The parsed arguments have the function of the chosen one as `handler`."""
+    """A builder of argparse subcommands. The chosen subcommand's function is parsed into `handler`."""
 
     def __init__(self, parser: argparse.ArgumentParser) -> None:
         self._parsers = parser.add_subparsers(metavar="ACTION", required=True)

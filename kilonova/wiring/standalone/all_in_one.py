@@ -1,4 +1,4 @@
-"""A whole cloud in one process: a bus of threads, embedded services, and simulated or real hypervisors.
+"""Assembly of a whole cloud in one process: in-memory bus, embedded services, simulated or real hypervisors.
 
 Databases are SQLite files unless the configuration names others. Services of the process call each other through the
 production clients, but without a socket.
@@ -85,14 +85,17 @@ _STEP_THREADS = 3
 requests: with eight clients that create servers, by a third.
 """
 _QUIET_ENGINE = EngineSettings(threads=_STEP_THREADS, lease_s=180.0, renew_s=60.0, poll_s=20.0)
-"""Wakes rarely: there may be hundreds of lab clouds, and with a seed a poll could start new workflows out of order."""
-_LAB_INCIDENTS_EACH = 10.0  # seconds between the looks of a lab cloud for orders of `kilonova guest`
+"""Polls rarely: there may be hundreds of lab clouds, and with a seed a poll could start new workflows out of order."""
+_LAB_INCIDENTS_EACH = 10.0  # seconds between a lab cloud's polls for `kilonova guest` incidents
 _READY_TIMEOUT = 30.0  # seconds that the start waits for the hosts to be registered
 
 
 @dataclass(frozen=True)
 class Assembly:
-    """The parts of one cloud. cloud: starts and stops them. app: all its services, for paths without its prefix."""
+    """The assembled components of one all-in-one cloud.
+
+    cloud: starts and stops them. app: all its services as one WSGI application, for paths without the cloud's prefix.
+    """
 
     cloud: Cloud
     app: WsgiApp
@@ -106,7 +109,7 @@ class Assembly:
 def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, controls: Controls) -> Assembly:
     """Assemble a cloud without starting it. Raises ConfigError for an invalid configuration.
 
-    This runs at each reset and for each lab cloud, so what is expensive to build belongs in `Shared`.
+    This runs at each reset and for each lab cloud, so anything expensive to build belongs in `SharedResources`.
     """
     root = LateApp()
     route = partial(RoutedTransport, {settings.base_url: WsgiTransport(below(settings.prefix, root))})
@@ -114,10 +117,10 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     process_meters = meters(conf)
     embedded = Embedded(_embedded_settings(settings, dbs, process_meters), conf, route, policy)
     clients = embedded.clients()
-    seal = PasswordCipher((*conf.password_keys, settings.secrets.password_key))
+    cipher = PasswordCipher((*conf.password_keys, settings.secrets.password_key))
     # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
     in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
-    api, cell1, directory = _api_context(conf, dbs, clients, seal, LocalBus(in_order))
+    api, cell1, directory = _api_context(conf, dbs, clients, cipher, LocalBus(in_order))
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
     auth_uri = embedded.settings.identity_url
     apps["placement"] = _placement(dbs, embedded, auth_uri, shared.placement_policy)
@@ -137,7 +140,7 @@ def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, cont
     parts = [
         *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], conductor, process_meters),
         Part(lambda: None, consoles.close),
-        *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases late answers
+        *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases delayed responses
         dbs,
     ]
     for database in dbs.opened:
@@ -227,11 +230,12 @@ def _metadata_secret(conf: Any, settings: AllInOne) -> str:
 
 
 def _metadata(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -> WsgiApp:
-    """All guests have the same address here, so requests need a signature: with the configured secret, or a generated
-    one.
+    """Create the metadata application, which requires requests to be signed with `secret`.
+
+    All guests have the same source address here, so the address cannot identify them.
     """
-    found = metadata_settings.from_conf(conf)
-    app = MetadataApp(api, replace(found, proxy=True, secret=secret))
+    configured = metadata_settings.from_conf(conf)
+    app = MetadataApp(api, replace(configured, proxy=True, secret=secret))
     return middleware.pipeline(app, service="metadata", settings=middleware.settings(conf, meters=process_meters))
 
 
@@ -244,10 +248,13 @@ def _control_plane(
     conductor: Conductor,
     process_meters: Meters,
 ) -> list[Any]:
-    """Return the scheduler and the conductor of the only cell, and then `used`, the parts that workflows call."""
+    """Return the control plane's components in start order: scheduler, conductor, then `used`.
+
+    used: the components that workflows call.
+    """
     cells, bus = api.cells, api.bus
-    others = ExternalServices(api.identity, api.network, api.placement)
-    scheduling = make_scheduler(conf, cells, api.placement, others, conf.host)
+    external_services = ExternalServices(api.identity, api.network, api.placement)
+    scheduling = make_scheduler(conf, cells, api.placement, external_services, conf.host)
     notifier = api.notifications
     reports = AgentReports(
         cells.database(cell1),
@@ -260,19 +267,19 @@ def _control_plane(
         resume_guests=api.settings.resume_guests_state_on_host_boot,
     )
     drives = config_drive.build_handlers(api, metadata_settings.from_conf(conf))
-    polled = conf.volume_usage_poll_interval
+    poll_interval = conf.volume_usage_poll_interval
     period, reconcilers = api.settings.usage_audit_period, ReconcilerLoop(api, meters=process_meters)
-    more = reports.handlers() | drives | reconcilers.handlers()
+    handlers = reports.handlers() | drives | reconcilers.handlers()
     return [
         notifier,
         Heartbeat(cells.database(cell1), conf.host, CONDUCTOR | SCHEDULER, conf.report_interval),
         *scheduling.parts,
         Part(lambda: bus.serve("scheduler", scheduling.handlers), bus.close),
         Part(lambda: journaled_call.release_all(api), lambda: None),  # no other process serves requests
-        Part(lambda: conductor.start(bus, more), conductor.close),
+        Part(lambda: conductor.start(bus, handlers), conductor.close),
         reconcilers,
         *([UsageAuditor(cells.database(cell1), period, notifier)] if conf.instance_usage_audit else []),
-        *([VolumeUsagePoller(api, cells.database(cell1), notifier, polled)] if polled > 0 else []),
+        *([VolumeUsagePoller(api, cells.database(cell1), notifier, poll_interval)] if poll_interval > 0 else []),
         *used,
         Part(conductor.engine.poll, lambda: None),  # workflows that were journaled just before the last process ended
     ]
@@ -287,7 +294,7 @@ def _real_hosts(conf: Any, settings: AllInOne, api: ApiContext, embedded: Embedd
 
 
 def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext, real: RealHosts | None) -> tuple[Agent, Part]:
-    """Return an agent for the hypervisors, and the part that runs it."""
+    """Create the agent of all hypervisors, and the component that starts and stops it."""
     directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary or real is not None
     driver = real.driver if real else open_driver(conf, directory, AgentSources(api.bus, api.images))
     if settings.temporary and isinstance(driver, SimulatedDriver):
@@ -298,7 +305,7 @@ def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext, real: RealHosts
 
 
 def _start_agent(agent: Agent, all_hosts: bool) -> None:
-    """all_hosts: wait until Placement has all hosts, and not only the first ones."""
+    """Start the agent and wait until it is ready; with `all_hosts`, until Placement knows every host."""
     deadline = clock.monotonic() + _READY_TIMEOUT
     agent.start()
     if not agent.wait_ready(_READY_TIMEOUT):

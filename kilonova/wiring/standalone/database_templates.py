@@ -28,7 +28,10 @@ _SCHEMAS: Final = {
 
 
 def create_missing(path: Path, schema: str, *, durable: bool) -> None:
-    """Create a database file unless it exists. durable: wait until it is on the disk. Raises OSError."""
+    """Create an SQLite file from the schema's template, unless it exists.
+
+    durable: sync the file to disk. Raises OSError.
+    """
     if path.exists() or path.with_name(f"{path.name}-wal").exists():
         return
     draft = path.with_name(f".{path.name}.new")

@@ -1,4 +1,4 @@
-"""The databases of a cloud in one process: checks their files, and opens them."""
+"""Integrity checks and opening of an all-in-one cloud's databases."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class DirectoryUnusable(Conflict):
 
 
 class Databases:
-    """Databases at the URLs in the configuration, or else in files of the state directory. Each is opened once."""
+    """The databases of an all-in-one cloud: at their configured URLs, or else SQLite files in the state directory."""
 
     def __init__(self, settings: AllInOne, conf: Any, placement_conf: Any) -> None:
         self.conf, self._settings, self._placement_conf = conf, settings, placement_conf
@@ -49,21 +49,21 @@ class Databases:
     # -- files
 
     def check(self) -> None:
-        """Check directories and files before anything is opened, created or changed.
+        """Check the cloud's directories and database files before anything is opened, created or changed.
 
-        Raises DiskFull, DirectoryUnusable, DatabaseFileUnusable, and DatabaseFileDamaged, also for a file that is
-        missing or belongs to another cloud.
+        Raises DiskFull, DirectoryUnusable, DatabaseFileUnusable or DatabaseFileDamaged; the last also for a file that
+        is missing or belongs to another cloud.
         """
         self._check_directories()
         files = self._files()
         existing = [path for path in files if path.is_file() and path.stat().st_size]
-        marks = {path: file_integrity.read_cloud_id(path) for path in existing}
-        if files[-1].exists() or any(marks.values()):  # the first start was completed, so all files must exist
+        cloud_ids = {path: file_integrity.read_cloud_id(path) for path in existing}
+        if files[-1].exists() or any(cloud_ids.values()):  # the first start was completed, so all files must exist
             for path in files:
                 file_integrity.read_cloud_id(path)
-        known = Counter(filter(None, marks.values())).most_common()
-        self._cloud_id = known[0][0] if known else int(ids.new_hex()[:7], 16) + 1
-        for path, number in marks.items():
+        by_frequency = Counter(filter(None, cloud_ids.values())).most_common()
+        self._cloud_id = by_frequency[0][0] if by_frequency else int(ids.new_hex()[:7], 16) + 1
+        for path, number in cloud_ids.items():
             if number not in (0, self._cloud_id):
                 raise DatabaseFileDamaged(path=str(path), problem="belongs to another cloud")
             if path.stat().st_size <= file_integrity.SMALL_FILE:
@@ -78,20 +78,20 @@ class Databases:
             self._thread = threads.start("database-check", lambda: _check_files(large))
 
     def stop(self) -> None:
-        """Does nothing: a check that still runs changes nothing."""
+        """Do nothing, because a background check that is still running only reads."""
 
     def retire(self) -> None:
-        """Close the databases for good, because their files are about to be replaced or deleted."""
+        """Close the databases permanently, because their files are about to be replaced or deleted."""
         for database in self.opened:
             database.retire()
 
     def elsewhere(self) -> list[str]:
-        """Return the addresses of the databases that are not files in the cloud's own directory of databases."""
+        """Return the masked URLs of the open databases that are not files in the cloud's database directory."""
         own = set(self._settings.database_dir.absolute().glob("*.db"))
-        return [mask_password(one.url) for one in self.opened if Path(one.url.database or "") not in own]
+        return [mask_password(database.url) for database in self.opened if Path(database.url.database or "") not in own]
 
     def _files(self) -> list[Path]:
-        """Return all SQLite files of the cloud. The last one is that which a first start creates last."""
+        """Return all SQLite files of the cloud. The list ends with the file that a first start creates last."""
         conf, directory = self.conf, self._settings.state_dir
         urls = [
             databases.address(conf, "api_database"),
@@ -125,7 +125,7 @@ class Databases:
         return self._open(databases.embedded_address(self.conf, service), service, self.conf, "database")
 
     def open_placement(self) -> tuple[Database, Any]:
-        """Open Placement's database; returns it with Placement's configuration, which is separate."""
+        """Open Placement's database, and return it with Placement's separate configuration."""
         conf = self._placement_conf
         return self._open(databases.address(conf, "placement_database"), "placement", conf, "placement_database"), conf
 
@@ -138,7 +138,10 @@ class Databases:
         return self._open(url, "cell", self.conf, "database")
 
     def _open(self, url: str, schema: str, conf: Any, group: str) -> Database:
-        """Pool options apply to database servers only. Connections to files are cheap, so more of them stay open."""
+        """Open a database by its URL.
+
+        Pool options apply to database servers only. SQLite connections are cheap, so more of them stay open.
+        """
         if url.startswith("sqlite"):
             self.opened.append(self._open_file(url, schema))
         else:

@@ -1,4 +1,4 @@
-"""The laboratory of a cloud in one process. It exists only if the cloud listens on a loopback address."""
+"""Assembly of an all-in-one cloud's lab (fault injection, call recording, snapshots), on loopback only."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _OPERATIONS: Final[Operations] = {
 def laboratory(
     settings: AllInOne, api: ApiContext, agent: Agent, directory: AgentDirectory, controls: Controls
 ) -> LabContext | None:
-    """Return the laboratory of a cloud that has not started yet; None if other machines can reach the cloud."""
+    """Create the lab of a cloud that has not started yet; return None if other machines can reach the cloud."""
     if not is_loopback(settings.host):
         return None
     return LabContext(
@@ -56,7 +56,7 @@ def laboratory(
 
 
 def _replay(settings: AllInOne, recording: Recording) -> Replay:
-    """Return a replay calls the cloud through its socket, so that faults and seeds treat it as any other client."""
+    """Create a replay that calls the cloud through its socket, so faults and seeds apply as to any client."""
     authority, secrets = settings.certificate.authority if settings.certificate else None, settings.secrets
     passwords = {"admin": secrets.admin_password, "demo": secrets.demo_password, "alt_demo": secrets.alt_demo_password}
     transport = SocketTransport(cafile=str(authority) if authority else None)
@@ -64,14 +64,14 @@ def _replay(settings: AllInOne, recording: Recording) -> Replay:
 
 
 def lab_apps(lab: LabContext | None, embedded: Embedded) -> dict[str, WsgiApp]:
-    """Return the laboratory's API under its prefix, if there is a laboratory."""
+    """Return the lab's WSGI application by its URL prefix, or an empty dict if the cloud has no lab."""
     if lab is None:
         return {}
     return {"lab": make_app(lab, auth_uri=embedded.settings.identity_url, behind=embedded.behind("lab"))}
 
 
 def instrumented(apis: WsgiApp, lab: LabContext | None) -> WsgiApp:
-    """Wrap the APIs of a cloud with the request log, and with the laboratory's faults and recorder."""
+    """Wrap a cloud's APIs with the request log and, if it has a lab, with fault injection and call recording."""
     if lab is None:
         return with_request_log(apis)
     return with_request_log(with_faults(apis, lab.faults.active), lab.recorder.add)
