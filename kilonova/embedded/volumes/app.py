@@ -256,7 +256,7 @@ def make_app(
                 images,
                 emit=emit,
                 swap=_reject_swap if compute is None else compute.swap_volume,
-                get_attachment_id=(lambda _server, _volume: None) if compute is None else compute.attachment_of,
+                get_attachment_id=(lambda _server, _volume: None) if compute is None else compute.get_attachment_id,
                 backend=backend,
                 image_service=files.images if files else None,
             ),

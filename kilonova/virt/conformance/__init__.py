@@ -12,7 +12,7 @@ from kilonova.core import aliases
 from kilonova.virt.conformance.harness import DriverHarness, Rule, Skipped
 from kilonova.virt.conformance.rules import RULES
 
-__all__ = ["RULES", "DriverHarness", "Skipped", "Rule"]
+__all__ = ["RULES", "DriverHarness", "Rule", "Skipped"]
 
 
 aliases.install(globals())

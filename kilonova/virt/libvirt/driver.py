@@ -185,4 +185,4 @@ class LibvirtDriver:
 
     console_output = _wrap_call(consoles.console_output)
     console_address = _wrap_call(consoles.console_address)
-    diagnostics = _wrap_call(diagnostics.diagnostics)
+    diagnostics = _wrap_call(diagnostics.get_diagnostics)

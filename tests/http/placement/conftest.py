@@ -111,7 +111,7 @@ class Client:
         )
         assert put.status == 200, put.body
 
-    def get_aggregates(self, uuid: str, *wanted: str) -> None:
+    def aggregates(self, uuid: str, *wanted: str) -> None:
         put = self(
             "PUT",
             f"/resource_providers/{uuid}/aggregates",

@@ -70,7 +70,7 @@ def test_conditions_choose_hosts(client: Client) -> None:
     a, b, c = (client.provider(name, VCPU=8) for name in "abc")
     client.traits(a, "HW_CPU_X86_AVX2", "CUSTOM_GOLD")
     client.traits(b, "HW_CPU_X86_AVX2")
-    client.get_aggregates(b, AGG)
+    client.aggregates(b, AGG)
 
     def hosts(query: str) -> set[str]:
         return {host for hosts in _hosts(client, "1.39", "resources=VCPU:1&" + query) for host in hosts}
@@ -104,8 +104,8 @@ def test_a_tree_a_shared_pool_and_groups(client: Client) -> None:
     numa = [client.provider(f"numa{n}", root, VCPU=4) for n in range(2)]
     pool = client.provider("pool", DISK_GB=100)
     client.traits(pool, "MISC_SHARES_VIA_AGGREGATE")
-    client.get_aggregates(root, AGG)
-    client.get_aggregates(pool, AGG)
+    client.aggregates(root, AGG)
+    client.aggregates(pool, AGG)
     found = client("GET", "/allocation_candidates?resources=MEMORY_MB:512,VCPU:2,DISK_GB:5").json
     assert sorted(sorted(one["allocations"]) for one in found["allocation_requests"]) == sorted(
         sorted([root, one, pool]) for one in numa

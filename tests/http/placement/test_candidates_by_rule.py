@@ -88,7 +88,7 @@ def _settle(client: Client, api: list[ProviderRecord]) -> None:
             },
         )
         client.traits(uuid, *(TRAITS[trait] for trait in facts.traits))
-        client.get_aggregates(uuid, *map(uuid_of, facts.aggregates))
+        client.aggregates(uuid, *map(uuid_of, facts.aggregates))
 
 
 def _stock(client: Client, uuid: str, inventories: dict[str, Any]) -> None:

@@ -205,8 +205,8 @@ def test_the_list_filters(client: Client) -> None:
     c = client.provider("c")
     client.traits(a, "HW_CPU_X86_AVX2", "CUSTOM_GOLD")
     client.traits(b, "HW_CPU_X86_AVX2")
-    client.get_aggregates(a, AGG_1)
-    client.get_aggregates(b, AGG_1, AGG_2)
+    client.aggregates(a, AGG_1)
+    client.aggregates(b, AGG_1, AGG_2)
 
     def names(query: str) -> list[str]:
         found = client("GET", f"/resource_providers?{query}")
@@ -407,7 +407,7 @@ def test_an_aggregate_is_answered_and_found_as_it_was_sent(client: Client) -> No
     spelled = (AGG_1, AGG_1.replace("-", ""), "ABCDEF00-1111-4111-8111-111111111111")
     hosts = {client.provider(f"host{n}", VCPU=1): text for n, text in enumerate(spelled)}
     for uuid, text in hosts.items():
-        client.get_aggregates(uuid, text)
+        client.aggregates(uuid, text)
     for uuid, text in hosts.items():
         assert client("GET", f"/resource_providers/{uuid}/aggregates").json["aggregates"] == [text]
         found = client("GET", f"/resource_providers?member_of={text}").json["resource_providers"]
@@ -419,7 +419,7 @@ def test_an_aggregate_is_answered_and_found_as_it_was_sent(client: Client) -> No
 def test_an_aggregate_with_more_around_it_than_hyphens_is_answered_and_found_without(client: Client) -> None:
     uuid = client.provider("host")
     for text in (f"urn:uuid:{AGG_1}", f"{{{AGG_1}}}", AGG_1):
-        client.get_aggregates(uuid, text)
+        client.aggregates(uuid, text)
         assert client("GET", f"/resource_providers/{uuid}/aggregates").json["aggregates"] == [AGG_1]
         assert client("GET", f"/resource_providers?member_of={text}").json["resource_providers"]
 
