@@ -22,13 +22,13 @@ def app(request: pytest.FixtureRequest, shared: Shared, tmp_path: Path) -> Any:
 def test_nobody_takes_the_id_of_a_deleted_image(app: Any) -> None:
     admin, stranger = Client(app, "padmin", ("admin", "member", "reader")), Client(app, "pother")
     golden = admin.create(visibility="public", name="golden")["id"]
-    assert stranger.ask("POST", "/v2/images", {"id": golden}).status == 409
-    assert admin.ask("DELETE", f"/v2/images/{golden}").status == 204
+    assert stranger.request("POST", "/v2/images", {"id": golden}).status == 409
+    assert admin.request("DELETE", f"/v2/images/{golden}").status == 204
     for caller in (stranger, admin):
-        answer = caller.ask("POST", "/v2/images", {"id": golden.upper(), "visibility": "community"})
+        answer = caller.request("POST", "/v2/images", {"id": golden.upper(), "visibility": "community"})
         assert answer.status == 409
         assert golden in answer.body["message"]
-    assert stranger.ask("GET", f"/v2/images/{golden}").status == 404
+    assert stranger.request("GET", f"/v2/images/{golden}").status == 404
 
 
 def test_nobody_takes_the_id_of_an_image_while_it_is_deleted(app: Any) -> None:
@@ -39,11 +39,11 @@ def test_nobody_takes_the_id_of_an_image_while_it_is_deleted(app: Any) -> None:
 
         def take(image: str = image, together: Any = together, answers: list[int] = answers) -> None:
             together.wait()
-            answers.extend(stranger.ask("POST", "/v2/images", {"id": image}).status for _ in range(3))
+            answers.extend(stranger.request("POST", "/v2/images", {"id": image}).status for _ in range(3))
 
         thread = threading.Thread(target=take)
         thread.start()
         together.wait()
-        assert owner.ask("DELETE", f"/v2/images/{image}").status == 204
+        assert owner.request("DELETE", f"/v2/images/{image}").status == 204
         thread.join()
         assert answers == [409, 409, 409]

@@ -18,8 +18,9 @@ from typing import Any, Final
 
 from kilonova.clients.rest import TransportError
 from kilonova.embedded.volumes.volumes import POOLS
-from tests.http.compute.cloud import Answer, Client
+from tests.http.compute.cloud import Client
 from tests.scenario.stage import VOLUME, image, network
+from tests.support.api_client import Response
 
 GONE: Final = "gone"
 _BACK_WITHIN: Final = 60.0  # seconds
@@ -198,11 +199,11 @@ class User:
         is_idle = shown.get("status") == "ACTIVE" and shown["OS-EXT-STS:task_state"] is None
         return shown["OS-EXT-SRV-ATTR:host"] if is_idle else None
 
-    def _insist(self, method: str, path: str, body: Any = None, **more: Any) -> Answer:
+    def _insist(self, method: str, path: str, body: Any = None, **more: Any) -> Response:
         """An administrator repeats a request until it is answered."""
         for _ in _tries(f"no answer to {method} {path}"):
             with suppress(TransportError):
-                if (answer := self._admin.ask(method, path, body, **more)).status not in _LOST:
+                if (answer := self._admin.request(method, path, body, **more)).status not in _LOST:
                     break
         return answer
 
@@ -251,7 +252,7 @@ class User:
                     return
             time.sleep(0.05)
 
-    def _given(self, thing: Owned, to: str, answer: Answer | None) -> None:
+    def _given(self, thing: Owned, to: str, answer: Response | None) -> None:
         """Remember what an order to a thing means for its state."""
         if answer is None:
             thing.may_be.update(to.split(" "))
@@ -260,10 +261,10 @@ class User:
 
     def _ask(
         self, order: str, method: str, path: str, body: Any = None, *, admin: bool = False, **more: Any
-    ) -> Answer | None:
+    ) -> Response | None:
         """The answer, or None where nobody knows what became of the order."""
         try:
-            answer = (self._admin if admin else self._client).ask(method, path, body, **more)
+            answer = (self._admin if admin else self._client).request(method, path, body, **more)
         except TransportError:
             answer = None
         if answer is None or answer.status in _LOST:

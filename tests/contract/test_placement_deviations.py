@@ -1,4 +1,4 @@
-"""Where two things are wrong with a request and the release says the other one first (`placement_deviations.json`)."""
+"""Where two things are wrong with a request and the release says the other one first (`placement_deviations.body`)."""
 
 from __future__ import annotations
 

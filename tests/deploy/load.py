@@ -97,7 +97,7 @@ def patient(
     said: list[Any] = []
     while True:
         try:
-            answer = client.ask(method, path, body)
+            answer = client.request(method, path, body)
         except TransportError as error:
             said.append(str(error))
         else:

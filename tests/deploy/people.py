@@ -15,8 +15,9 @@ import sqlalchemy as sa
 from kilonova.db.queries.journal import LIVE
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import Deployment
-from tests.http.compute.cloud import COMPUTE, Answer, Client
+from tests.http.compute.cloud import COMPUTE, Client
 from tests.scenario.stage import NETWORK, PLACEMENT, VOLUME
+from tests.support.api_client import Response
 from tests.support.waiting import until
 
 FLAVOR = {"name": "m1.nano", "id": "42", "ram": 192, "disk": 1, "vcpus": 1}
@@ -36,12 +37,12 @@ class Account(Client):
 
     log_in: Callable[[], Client] | None = None
 
-    def ask(self, method: str, path: str, body: Any = None, *, service: str = COMPUTE, **headers: str) -> Answer:
-        answer = super().ask(method, path, body, service=service, **headers)
+    def request(self, method: str, path: str, body: Any = None, *, service: str = COMPUTE, **headers: str) -> Response:
+        answer = super().request(method, path, body, service=service, **headers)
         if answer.status != 401 or self.log_in is None:
             return answer
         object.__setattr__(self, "token", self.log_in().token)
-        return super().ask(method, path, body, service=service, **headers)
+        return super().request(method, path, body, service=service, **headers)
 
 
 @dataclass(frozen=True)

@@ -39,7 +39,7 @@ class Api:
     transport: Transport
     url: str
 
-    def ask(self, method: str, path: str, body: Any = None, version: str = "1.39") -> tuple[Any, str | None]:
+    def request(self, method: str, path: str, body: Any = None, version: str = "1.39") -> tuple[Any, str | None]:
         """The document of a success, and when it was changed last."""
         headers = {"X-Auth-Token": "admin", "OpenStack-API-Version": f"placement {version}"}
         headers |= {"Accept": "application/json"} | ({} if body is None else {"Content-Type": "application/json"})
@@ -51,19 +51,19 @@ class Api:
     def provider(self, name: str, parent: str | None = None, **totals: int) -> str:
         """A provider with inventories."""
         body = {"name": name, "uuid": ids.new_uuid()} | ({"parent_provider_uuid": parent} if parent else {})
-        uuid = str(self.ask("POST", "/resource_providers", body)[0]["uuid"])
+        uuid = str(self.request("POST", "/resource_providers", body)[0]["uuid"])
         if totals:
             self.stock(uuid, **totals)
         return uuid
 
     def generation(self, uuid: str) -> int:
-        return int(self.ask("GET", f"/resource_providers/{uuid}")[0]["generation"])
+        return int(self.request("GET", f"/resource_providers/{uuid}")[0]["generation"])
 
     def stock(self, uuid: str, **totals: int) -> None:
         """Inventories with a ratio that single precision cannot hold."""
         stock = {name: {"total": total, "allocation_ratio": 1.15, "reserved": 1} for name, total in totals.items()}
         body = {"inventories": stock, "resource_provider_generation": self.generation(uuid)}
-        self.ask("PUT", f"/resource_providers/{uuid}/inventories", body)
+        self.request("PUT", f"/resource_providers/{uuid}/inventories", body)
 
     def claim(self, amounts: dict[str, dict[str, int]], kind: str = "INSTANCE", consumer: str = "", **more: Any) -> str:
         """Allocations of a new consumer, or another set of one that is there."""
@@ -76,14 +76,14 @@ class Api:
             "consumer_type": kind,
             **more,
         }
-        self.ask("PUT", f"/allocations/{consumer}", body)
+        self.request("PUT", f"/allocations/{consumer}", body)
         return consumer
 
     def old_claim(self, provider: str, version: str, **more: str) -> str:
         """Allocations as old clients write them."""
         consumer = ids.new_uuid()
         rows = [{"resource_provider": {"uuid": provider}, "resources": {"VCPU": 1}}]
-        self.ask("PUT", f"/allocations/{consumer}", {"allocations": rows, **more}, version)
+        self.request("PUT", f"/allocations/{consumer}", {"allocations": rows, **more}, version)
         return consumer
 
 
@@ -102,7 +102,7 @@ class Move:
 
     def same(self, consumers: list[str]) -> int:
         """Ask both everything; how many questions."""
-        rows = self.theirs.ask("GET", "/resource_providers")[0]["resource_providers"]
+        rows = self.theirs.request("GET", "/resource_providers")[0]["resource_providers"]
         paths = ["/resource_providers", "/traits?associated=true", "/resource_classes"]
         paths.append("/usages?project_id=p1&consumer_type=all")  # without a type theirs breaks on PostgreSQL
         paths += [f"/allocations/{consumer}" for consumer in consumers]
@@ -111,7 +111,7 @@ class Move:
             paths += [own, *(f"{own}/{part}" for part in PARTS)]
         paths += ["/allocation_candidates?resources=VCPU:1,CUSTOM_SLOT:1", "/allocation_candidates?resources=VCPU:5"]
         for path in paths:
-            (left, then), (right, now) = self.theirs.ask("GET", path), self.ours.ask("GET", path)
+            (left, then), (right, now) = self.theirs.request("GET", path), self.ours.request("GET", path)
             assert _sorted(left) == _sorted(right), path
             if not TIMELESS.search(path) and not _bare(left):
                 assert then == now, path
@@ -166,16 +166,16 @@ def move(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Move]:
 
 def test_ours_answers_as_the_real_one_did_and_follows_it(move: Move) -> None:
     there = move.theirs
-    there.ask("PUT", "/resource_classes/CUSTOM_SLOT")
-    there.ask("PUT", "/traits/CUSTOM_RED")
+    there.request("PUT", "/resource_classes/CUSTOM_SLOT")
+    there.request("PUT", "/traits/CUSTOM_RED")
     host, other = there.provider("host", VCPU=101, MEMORY_MB=2048), there.provider("other", VCPU=20)
     numa = there.provider("numa", host, CUSTOM_SLOT=4)
     pool = there.provider("pool", DISK_GB=1000)
     for uuid, traits in ((host, ["CUSTOM_RED", "HW_CPU_X86_AVX2"]), (pool, ["MISC_SHARES_VIA_AGGREGATE"])):
         body: dict[str, Any] = {"traits": traits, "resource_provider_generation": there.generation(uuid)}
-        there.ask("PUT", f"/resource_providers/{uuid}/traits", body)
+        there.request("PUT", f"/resource_providers/{uuid}/traits", body)
         body = {"aggregates": [AGGREGATE], "resource_provider_generation": there.generation(uuid)}
-        there.ask("PUT", f"/resource_providers/{uuid}/aggregates", body)
+        there.request("PUT", f"/resource_providers/{uuid}/aggregates", body)
     consumers = [
         there.claim({host: {"VCPU": 4, "MEMORY_MB": 512}, numa: {"CUSTOM_SLOT": 1}, pool: {"DISK_GB": 10}}),
         there.claim({host: {"VCPU": 2}}, "MIGRATION"),
@@ -187,9 +187,9 @@ def test_ours_answers_as_the_real_one_did_and_follows_it(move: Move) -> None:
     assert move.same(consumers) > 20
     first, second, third, *_ = consumers
     there.claim({other: {"VCPU": 5}}, consumer=first, consumer_generation=1)
-    there.ask("DELETE", f"/allocations/{second}")
-    there.ask("PUT", f"/resource_providers/{numa}", {"name": "renamed", "parent_provider_uuid": other})
-    there.ask("DELETE", f"/resource_providers/{pool}")
+    there.request("DELETE", f"/allocations/{second}")
+    there.request("PUT", f"/resource_providers/{numa}", {"name": "renamed", "parent_provider_uuid": other})
+    there.request("DELETE", f"/resource_providers/{pool}")
     there.stock(host, VCPU=50)
     consumers.append(there.claim({there.provider("new", host, VCPU=8): {"VCPU": 1}, host: {"VCPU": 1}}))
     move.bring()

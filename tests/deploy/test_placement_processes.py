@@ -32,7 +32,7 @@ class Side:
     def connected(self) -> http.client.HTTPConnection:
         return http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
 
-    def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+    def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         connection = self.connected()
         data = None if body is None else json.dumps(body)
         headers = HEADERS | ({} if data is None else {"Content-Type": "application/json"})
@@ -45,7 +45,7 @@ class Side:
         return answer.status, json.loads(text) if text else None
 
     def ok(self, method: str, path: str, body: Any = None) -> Any:
-        status, document = self.ask(method, path, body)
+        status, document = self.request(method, path, body)
         assert status < 300, (method, path, status, document)
         return document
 
@@ -60,7 +60,7 @@ class Side:
         return uuid
 
     def claim(self, consumer: str, amounts: dict[str, int], generation: int | None = None) -> tuple[int, Any]:
-        return self.ask(
+        return self.request(
             "PUT",
             f"/allocations/{consumer}",
             {
@@ -178,7 +178,7 @@ def test_every_kind_of_write_through_one_process_is_seen_through_the_other_at_on
         assert found(there, f"in_tree={child}") == 0
         there.ok("DELETE", f"/resource_providers/{child}")
         here.ok("DELETE", f"/traits/{trait}")
-        assert there.ask("GET", f"/allocation_candidates?resources=VCPU:1&required={trait}")[0] == 400
+        assert there.request("GET", f"/allocation_candidates?resources=VCPU:1&required={trait}")[0] == 400
 
 
 def test_a_request_made_to_be_slow_keeps_nobody_waiting(sides: tuple[Side, Side]) -> None:

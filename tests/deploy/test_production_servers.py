@@ -47,7 +47,7 @@ def servers_come_and_go(people: People, count: int = 40, *, patient: bool = Fals
     """Four clients create servers at the same time, and delete them. patient: they obey Retry-After."""
 
     def send(method: str, path: str, body: Any = None) -> int:
-        answer = people.demo.ask(method, path, body)
+        answer = people.demo.request(method, path, body)
         return send(method, path, body) if patient and "retry-after" in answer.headers else answer.status
 
     image = people.demo.get("/images", service="/image/v2")["images"][0]["id"]
@@ -73,7 +73,7 @@ def test_galera_with_one_writer_serves_and_recovers_from_a_node_that_is_not_read
             with pymysql.connect(host="127.0.0.1", port=writer, user="root") as administrator:
                 administrator.query("SET GLOBAL wsrep_reject_queries = ALL")
                 try:
-                    answer = people.demo.ask("GET", "/servers")
+                    answer = people.demo.request("GET", "/servers")
                 finally:
                     administrator.query("SET GLOBAL wsrep_reject_queries = NONE")
             assert (answer.status, "retry-after" in answer.headers) == (503, True)

@@ -14,8 +14,9 @@ import pytest
 
 from kilonova.sql.engine import Database
 from tests.faults.trouble import ask_all_the_time, cloud, survived, usual
-from tests.http.compute.cloud import BASE, Answer
+from tests.http.compute.cloud import BASE
 from tests.scenario.stage import IMAGE, image
+from tests.support.api_client import Response
 
 pytestmark = pytest.mark.background_errors
 
@@ -37,9 +38,9 @@ def test_a_cloud_outlives_a_lack_of_file_descriptors(tmp_path: Path) -> None:
     with cloud(tmp_path / "state") as here:
         picture = f"{BASE}{IMAGE}/images/{image(here.demo)}/file"
 
-        def download() -> Answer:
+        def download() -> Response:
             status, headers, _ = here.demo.transport.send("GET", picture, {"X-Auth-Token": here.demo.token}, None)
-            return Answer(status, None, headers)
+            return Response(status, headers, b"")
 
         asks = usual(here) | {"download": download}
         with survived(here):

@@ -16,8 +16,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kilonova.http.transport import WsgiTransport
-from tests.http.compute.cloud import Answer, login
+from tests.http.compute.cloud import login
 from tests.scenario.stage import Stage, becomes, delete, image, stage
+from tests.support.api_client import Response
 from tests.support.waiting import until
 
 SECONDS = float(os.environ.get("KILONOVA_TEST_FAULT_SECONDS", "3"))
@@ -28,7 +29,7 @@ ANSWERED_WITHIN = 4.0 if TIMED else math.inf  # seconds: two, and as much for a 
 SOUND_WITHIN = 10.0 if TIMED else 120.0
 BUILT_WITHIN = 120.0  # seconds for all the servers that were ordered meanwhile
 
-Ask = Callable[[], Answer]
+Ask = Callable[[], Response]
 
 
 @contextmanager
@@ -46,9 +47,9 @@ def usual(here: Stage) -> dict[str, Ask]:
     user = {"name": "demo", "domain": {"id": "default"}, "password": "opensesame"}
     identity = {"auth": {"identity": {"methods": ["password"], "password": {"user": user}}}}
     return {
-        "read": lambda: demo.ask("GET", "/servers"),
-        "write": lambda: demo.ask("POST", "/servers", body),
-        "login": lambda: demo.ask("POST", "/v3/auth/tokens", identity, service="/identity"),
+        "read": lambda: demo.request("GET", "/servers"),
+        "write": lambda: demo.request("POST", "/servers", body),
+        "login": lambda: demo.request("POST", "/v3/auth/tokens", identity, service="/identity"),
     }
 
 
@@ -57,7 +58,7 @@ class Asked(NamedTuple):
 
     kind: str
     seconds: float
-    answer: Answer
+    answer: Response
 
 
 class Seen(list[Asked]):
@@ -89,7 +90,7 @@ def ask_all_the_time(kinds: Mapping[str, Ask], seconds: float = SECONDS) -> Seen
             try:
                 answer = kinds[kind]()
             except Exception as error:  # a connection that is broken off, over HTTP
-                answer = Answer(0, traceback.format_exception(error), {})
+                answer = Response(0, {}, "".join(traceback.format_exception(error)).encode())
             seen.append(Asked(kind, time.monotonic() - began, answer))
             number += 1
             time.sleep(PAUSE)

@@ -9,9 +9,10 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -20,6 +21,7 @@ from kilonova.rootless.client import RootlessNamespace
 from tests.http.compute.cloud import BASE, Client, login
 from tests.scenario import stage
 from tests.scenario.stage import NETWORK
+from tests.support.waiting import until
 
 T = TypeVar("T")
 PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "120"))
@@ -28,14 +30,8 @@ KILONOVA = (sys.executable, "-m", "kilonova.cmd.main")
 _SSH_OPTIONS = ("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
 
 
-def eventually(look: Callable[[], T | None], explain: Callable[[], object] = str) -> T:
-    """The first true value. Looks less and less often, since the guests need the processors."""
-    started = time.monotonic()
-    while not (found := look()):
-        waited = time.monotonic() - started
-        assert waited < PATIENCE, f"Waited in vain. {explain()}"
-        time.sleep(0.05 + min(waited / 20, 1))
-    return found
+eventually = partial(until, seconds=PATIENCE, backoff=1)
+"""`wait_until` with a timeout and polling intervals that suit real guests."""
 
 
 def output(command: Sequence[str | Path]) -> str:
@@ -171,7 +167,7 @@ class Guest:
             assert status == "ERROR" or shown["status"] != "ERROR", shown.get("fault")
             return shown["status"] == status and shown["OS-EXT-STS:task_state"] is None
 
-        eventually(reached, self.show)
+        eventually(reached, explain=self.show)
         return self
 
     def act(self, action: str, value: Any = None, then: str = "ACTIVE") -> Guest:
@@ -181,18 +177,18 @@ class Guest:
 
     def console(self) -> str:
         """What the guest has written to its serial port; empty while the server has no console."""
-        answer = self.cloud.demo.ask("POST", f"/servers/{self.id}/action", {"os-getConsoleOutput": {}})
+        answer = self.cloud.demo.request("POST", f"/servers/{self.id}/action", {"os-getConsoleOutput": {}})
         return str(answer.body["output"]) if answer.status == 200 else ""
 
     def says(self, pattern: str, times: int = 1) -> Any:
         """Wait until a regular expression occurs so often on the console; its last match, as `re.findall` has it."""
-        return eventually(lambda: re.findall(pattern, self.console())[times - 1 :], self.console)[-1]
+        return eventually(lambda: re.findall(pattern, self.console())[times - 1 :], explain=self.console)[-1]
 
     def booted(self, status: str = "ACTIVE") -> Guest:
         """Wait for the end of a boot that no earlier call has seen."""
         self.becomes(status)
         ready = re.compile(r"GUEST: ready .* boot id ([-\w]{36})")
-        self._boot_ids |= eventually(lambda: set(ready.findall(self.console())) - self._boot_ids, self.console)
+        self._boot_ids |= eventually(lambda: set(ready.findall(self.console())) - self._boot_ids, explain=self.console)
         return self
 
     def ssh(self, command: str) -> list[str]:
@@ -221,8 +217,8 @@ class Guest:
 
     def delete(self) -> None:
         """Delete the server, if it exists, and wait until it is gone."""
-        self.cloud.demo.ask("DELETE", f"/servers/{self.id}")
-        eventually(lambda: self.cloud.demo.status("GET", f"/servers/{self.id}") == 404, self.show)
+        self.cloud.demo.request("DELETE", f"/servers/{self.id}")
+        eventually(lambda: self.cloud.demo.status("GET", f"/servers/{self.id}") == 404, explain=self.show)
 
 
 def _greets(address: str, port: int) -> bool:

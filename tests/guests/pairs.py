@@ -147,7 +147,7 @@ class LiveMove:
 
     def under_way(self) -> LiveMove:
         """Return when a part of the memory has been sent."""
-        eventually(lambda: (amounts := self.look().amounts) and amounts.memory_processed, self.look)
+        eventually(lambda: (amounts := self.look().amounts) and amounts.memory_processed, explain=self.look)
         return self
 
     def steer(self, how: Intervention) -> None:
@@ -156,7 +156,7 @@ class LiveMove:
     def finish(self) -> int:
         """Complete it, which must leave nothing on the source; the guest's power state."""
         driver, server = self.pair.driver, self.spec.uuid
-        eventually(lambda: self.look().phase == "left", self.look)
+        eventually(lambda: self.look().phase == "left", explain=self.look)
         landed = answered(lambda: driver.land(self.to, server, self.id, self.look().handover))
         assert driver.withdraw(self.source, server, self.id, self.spec.disks)
         assert self.pair.remains(self.source) == []

@@ -140,7 +140,7 @@ class Site:
         self.settle()
 
     def delete(self, noun: str, resource: Doc) -> None:
-        assert self.api.ask("DELETE", f"/{noun}s/{resource['id']}")[0] == 204
+        assert self.api.call("DELETE", f"/{noun}s/{resource['id']}")[0] == 204
         self.settle()
 
     def status(self, port: Doc) -> str:
@@ -153,7 +153,7 @@ class Site:
     def router(self, *subnets: Doc, external: Doc | None = None) -> Doc:
         router = self.api.make("router", external_gateway_info=external and {"network_id": external["id"]})
         for subnet in subnets:
-            self.api.ask("PUT", f"/routers/{router['id']}/add_router_interface", {"subnet_id": subnet["id"]})
+            self.api.call("PUT", f"/routers/{router['id']}/add_router_interface", {"subnet_id": subnet["id"]})
         return router
 
     def group(self, *rules: Doc, **values: Any) -> Doc:

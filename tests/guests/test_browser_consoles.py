@@ -22,6 +22,6 @@ def test_what_is_typed_in_a_browser_runs_in_the_guest(cloud: GuestCloud, tmp_pat
         shows(browser, TERMINAL, "49999")
 
         browser.open(open_console(cloud.demo, guest.show(), "vnc", "novnc"))
-        eventually(lambda: "1" in (browser.evaluate(PIXELS) or ""), lambda: browser.evaluate(STATUS))
+        eventually(lambda: "1" in (browser.evaluate(PIXELS) or ""), explain=lambda: browser.evaluate(STATUS))
         browser.type("\npoweroff\n")
         guest.becomes("SHUTOFF")

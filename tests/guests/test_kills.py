@@ -30,12 +30,12 @@ LONGEST_COMMAND = 0.4  # seconds, on an idle machine
 
 def attach_volume(guest: Guest) -> None:
     body = {"volumeAttachment": {"volumeId": stage.volume(guest.cloud.demo), "delete_on_termination": True}}
-    guest.cloud.demo.at("2.79").ask("POST", f"/servers/{guest.id}/os-volume_attachments", body)
+    guest.cloud.demo.at("2.79").request("POST", f"/servers/{guest.id}/os-volume_attachments", body)
 
 
 def attach_port(guest: Guest) -> None:
     body = {"interfaceAttachment": {"net_id": stage.network(guest.cloud.demo)}}
-    guest.cloud.demo.ask("POST", f"/servers/{guest.id}/os-interface", body)
+    guest.cloud.demo.request("POST", f"/servers/{guest.id}/os-interface", body)
 
 
 def resize(guest: Guest) -> None:
@@ -44,7 +44,7 @@ def resize(guest: Guest) -> None:
 
 def confirm(guest: Guest) -> None:
     guest.act("resize", {"flavorRef": "larger"}, then="VERIFY_RESIZE")
-    guest.cloud.demo.ask("POST", f"/servers/{guest.id}/action", {"confirmResize": None})
+    guest.cloud.demo.request("POST", f"/servers/{guest.id}/action", {"confirmResize": None})
 
 
 def revert(guest: Guest) -> None:
@@ -57,7 +57,7 @@ def migrate(guest: Guest) -> None:
 
 
 def delete(guest: Guest) -> None:
-    guest.cloud.demo.ask("DELETE", f"/servers/{guest.id}")
+    guest.cloud.demo.request("DELETE", f"/servers/{guest.id}")
 
 
 OPERATIONS: dict[str, tuple[Callable[[Guest], None] | None, tuple[str, ...]]] = {
@@ -114,7 +114,7 @@ def hold(cloud: GuestCloud, operation: str, call: str) -> Guest:
     if begin:  # some requests are answered only at the end, or never
         threading.Thread(target=begin, args=(guest,), daemon=True).start()
     guest = guest or create(cloud)
-    eventually(lambda: cloud.admin.get("/faults", service=LAB)["faults"][0]["hits"], guest.show)
+    eventually(lambda: cloud.admin.get("/faults", service=LAB)["faults"][0]["hits"], explain=guest.show)
     return guest
 
 
@@ -140,12 +140,12 @@ def is_finished(guest: Guest) -> bool:
 def comes_to_rest(cloud: GuestCloud) -> None:
     def at_rest() -> bool:
         for server in cloud.demo.get("/servers?status=VERIFY_RESIZE")["servers"]:
-            cloud.demo.ask("POST", f"/servers/{server['id']}/action", {"confirmResize": None})
+            cloud.demo.request("POST", f"/servers/{server['id']}/action", {"confirmResize": None})
         with suppress(HypervisorUnreachable, libvirt.libvirtError, OSError):
             return not census.differences(cloud, HOSTS)
         return False
 
-    eventually(at_rest, lambda: census.differences(cloud, HOSTS))
+    eventually(at_rest, explain=lambda: census.differences(cloud, HOSTS))
 
 
 @pytest.mark.parametrize(("operation", "call"), STEPS)
@@ -163,7 +163,7 @@ def test_a_kill_leaves_nothing_half_done(
     if operation == "delete":
         stage.server_gone(cloud.demo, guest.id, PATIENCE)
         return
-    eventually(lambda: is_finished(guest), guest.show)
+    eventually(lambda: is_finished(guest), explain=guest.show)
     comes_to_rest(cloud)
     if victim not in ("all", "qemu", "libvirtd"):
         assert guest.show()["status"] == "ACTIVE", guest.show()

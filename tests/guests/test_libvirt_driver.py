@@ -54,7 +54,7 @@ def test_a_blank_disk_runs_and_its_bounded_console_says_that_nothing_boots(hosts
     driver.start(HOST, spec)
     host = driver.hypervisor(HOST)
     log = host.get_directory(spec.uuid).console_log
-    eventually(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid), log.read_bytes)
+    eventually(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid), explain=log.read_bytes)
     with log.open("ab") as file:
         file.write(b"x" * consoles.MAX_LOG_BYTES + b"\x1b[2Jend")
     eventually(lambda: log.stat().st_size < consoles.MAX_OUTPUT_BYTES)
@@ -170,7 +170,7 @@ def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
         time.sleep(delay)
         os.kill(daemon, signal.SIGKILL)
     eventually(started)
-    eventually(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid), lambda: driver.guests(HOST))
+    eventually(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid), explain=lambda: driver.guests(HOST))
     assert len(list(processes.find_pids(spec.uuid))) == 1
     driver.remove(HOST, spec.uuid, ())
     assert not any(processes.find_pids(spec.uuid))

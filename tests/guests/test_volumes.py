@@ -24,7 +24,7 @@ class Volume:
         return dict(self.cloud.admin.get(f"/volumes/{self.id}", service=VOLUME)["volume"])
 
     def has(self, **values: Any) -> None:
-        eventually(lambda: values.items() <= self.show().items(), self.show)
+        eventually(lambda: values.items() <= self.show().items(), explain=self.show)
 
     def act(self, action: str, **values: Any) -> Any:
         client = self.cloud.admin if action == "os-migrate_volume" else self.cloud.demo

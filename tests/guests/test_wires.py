@@ -161,7 +161,7 @@ def test_a_router_of_another_project_forges_no_address_of_a_shared_network(site:
     subnet = tenant.make("subnet", network_id=tenant.make("network")["id"], cidr="10.66.0.0/24", ip_version=4)
     router, port = tenant.make("router"), tenant.make("port", network_id=site.private["id"])
     for interface in ({"subnet_id": subnet["id"]}, {"port_id": port["id"]}):
-        assert tenant.ask("PUT", f"/routers/{router['id']}/add_router_interface", interface)[0] == 200
+        assert tenant.call("PUT", f"/routers/{router['id']}/add_router_interface", interface)[0] == 200
     guest = site.guest(subnet, security_groups=[], port_security_enabled=False)
     guest.sh("ip address add 10.0.0.222/32 dev eth0")
     assert peer.pings(port["fixed_ips"][0]["ip_address"])
@@ -363,9 +363,9 @@ def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Si
         site.wires.reconcile()
         assert (site.status(peer.port), peer.pings(METADATA)) == (status, up)
     with site.stopped():
-        site.api.ask("PUT", f"/routers/{router['id']}/remove_router_interface", {"subnet_id": subnet["id"]})
+        site.api.call("PUT", f"/routers/{router['id']}/remove_router_interface", {"subnet_id": subnet["id"]})
         for path in (f"/routers/{router['id']}", f"/ports/{port['id']}", f"/networks/{subnet['network_id']}"):
-            assert site.api.ask("DELETE", path)[0] == 204
+            assert site.api.call("DELETE", path)[0] == 204
     assert everything() == before
 
 

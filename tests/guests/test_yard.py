@@ -30,7 +30,7 @@ def test_only_killed_processes_are_started_again(yard: RootlessNamespace, victim
         yard.repair()
         return {name for name, pid in yard.get_pids().items() if pid != before[name]}
 
-    eventually(lambda: replaced() == set(victims.split()), replaced)
+    eventually(lambda: replaced() == set(victims.split()), explain=replaced)
     assert yard.get_identity() == identity
     assert uplink.DEVICE in yard.run(["ip", "route", "show", "default"])
     assert uplink.DEVICE not in yard.run(["ip", "link"], netns="tenant")

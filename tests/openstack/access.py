@@ -2,7 +2,7 @@
 
 import os
 import subprocess
-import time
+from functools import partial
 from pathlib import Path
 
 from keystoneauth1 import adapter, session
@@ -10,6 +10,7 @@ from keystoneauth1.identity import v3
 
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import show
+from tests.support.waiting import until
 
 CLOUD = Path(__file__).with_name("cloud")
 ETC = Path(os.environ.get("KILONOVA_TEST_OPENSTACK", "")) / "etc"
@@ -17,14 +18,8 @@ HOSTS = ("host1", "host2")
 PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "300"))
 
 
-def eventually(look, explain=str):
-    """Return the first true value. Looks less and less often, since the services need the processors."""
-    started = time.monotonic()
-    while not (found := look()):
-        waited = time.monotonic() - started
-        assert waited < PATIENCE, f"Waited in vain. {explain()}"
-        time.sleep(0.3 + min(waited / 20, 2))
-    return found
+eventually = partial(until, seconds=PATIENCE, interval=0.3, backoff=2)
+"""`wait_until` with a timeout and polling intervals that suit real guests."""
 
 
 def output(*command):

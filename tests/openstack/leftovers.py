@@ -13,7 +13,7 @@ INVENTORY = (
 
 def assert_no_leftovers(project):
     """Wait until nothing is left over or missing: the services finish some work in the background."""
-    eventually(lambda: not differences(project), lambda: "\n" + "\n".join(differences(project)))
+    eventually(lambda: not differences(project), explain=lambda: "\n" + "\n".join(differences(project)))
 
 
 def differences(project):

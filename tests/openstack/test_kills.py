@@ -67,7 +67,7 @@ class Lives:
                 return True
             return False
 
-        eventually(attempt, send)
+        eventually(attempt, explain=send)
 
     def act(self, action, value, then, user=None):
         compute, path = (user or self.project.member).compute, self.server.path

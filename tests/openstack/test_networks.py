@@ -101,7 +101,7 @@ def test_a_guest_takes_a_new_mtu_at_a_hard_reboot_and_keeps_it_and_its_port_in_l
 def test_a_port_that_neutron_cannot_bind_is_named_and_released(project):
     port = own_port(project, **{"binding:vnic_type": "smart-nic"})
     server = project.create(networks=[{"port": port}, {"uuid": project.network}])
-    eventually(lambda: server.show()["status"] == "ERROR", server.show)
+    eventually(lambda: server.show()["status"] == "ERROR", explain=server.show)
     assert f"Binding failed for port {port}" in project.member.compute.get(server.path)["server"]["fault"]["message"]
     assert project.member.network.get(f"/ports?device_id={server.id}")["ports"] == []
 
@@ -125,5 +125,5 @@ def test_the_reconciler_repairs_what_failed_workflows_leave_in_neutron(project):
         output("kilonova", "reconcile", "ports")
         return not differences(project)
 
-    eventually(repaired, lambda: differences(project))
+    eventually(repaired, explain=lambda: differences(project))
     assert port_of(project, port["id"])["binding:profile"] == port["binding:profile"]

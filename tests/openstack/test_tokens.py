@@ -75,7 +75,7 @@ def test_a_build_whose_user_is_deleted_fails_and_gives_its_volume_back(project):
         assert project.volume(volume)["status"] == "reserved"
         identity.delete(f"/users/{user}")
         forget_tokens()
-    eventually(lambda: server.show()["status"] == "ERROR", server.show)
+    eventually(lambda: server.show()["status"] == "ERROR", explain=server.show)
     assert "no longer accepts the token" in server.show()["fault"]["message"]
     project.await_volume(volume, status="available")
 

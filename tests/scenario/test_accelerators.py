@@ -97,7 +97,7 @@ def test_an_accelerator_service_that_is_away_is_said_to_be_as_any_other_is(tmp_p
         said = here.demo.at("2.37").refused(500, "POST", "/servers", {"server": values})
         assert said.startswith("The accelerator service does not answer: ")
         asked = {"capacity": {"flavor": values["flavorRef"]}}
-        assert here.admin.ask("POST", "/capacity", asked, service=SCHEDULER).status == 503
+        assert here.admin.request("POST", "/capacity", asked, service=SCHEDULER).status == 503
         assert here.demo.get("/servers")["servers"] == []
 
 

@@ -146,7 +146,7 @@ def apply_pending(here, reconciler):
     """Apply the repairs that wait for an operator: those of ports and allocations that are newer than a cell's dump."""
 
     def reconcile(**body):
-        return here.admin.ask("POST", f"/reconcilers/{reconciler}", {"reconcile": body}, service="/scheduler").body
+        return here.admin.request("POST", f"/reconcilers/{reconciler}", {"reconcile": body}, service="/scheduler").body
 
     for finding in reconcile(dry_run=True)["reconciled"]["left"]:
         if finding["reason"] and finding["repairable"]:

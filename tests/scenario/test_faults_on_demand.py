@@ -73,7 +73,7 @@ def test_an_operation_fails_n_times_in_the_format_of_its_service(
     add_fault(cloud, "api-error", operation=operation, status=429, times=2, retry_after=7)
     path, prefix = "/" + operation.rpartition("/")[2], prefix.format(project=cloud.admin.project)
     assert cloud.admin.status("GET", path, service=prefix, X_Kilonova_Page="1") == 200
-    answers = [cloud.admin.ask("GET", path, service=prefix, Accept="application/json") for _ in range(3)]
+    answers = [cloud.admin.request("GET", path, service=prefix, Accept="application/json") for _ in range(3)]
     assert [answer.status for answer in answers] == [429, 429, 200]
     assert key in answers[0].body
     assert answers[0].headers["retry-after"] == "7"

@@ -148,7 +148,7 @@ def test_the_request_id_of_a_create_stands_in_the_log_lines_of_every_service_tha
     with stage(tmp_path / "state") as here:
         nets = [{"uuid": network(here.demo)}]
         server = {"name": "s", "flavorRef": "42", "imageRef": image(here.demo), "networks": nets}
-        answer = here.demo.at("2.96").ask("POST", "/servers", {"server": server})
+        answer = here.demo.at("2.96").request("POST", "/servers", {"server": server})
         request_id = answer.headers["x-openstack-request-id"]
         assert answer.headers["x-compute-request-id"] == request_id
         becomes(here.demo.at("2.96"), answer.body["server"]["id"], "ACTIVE")
@@ -170,13 +170,13 @@ CHOSEN = "req-11111111-2222-4333-8444-555555555555"
 class _Named(Client):
     """A client that names its requests."""
 
-    def ask(self, method: str, path: str, body: Any = None, **more: Any) -> Any:
-        return super().ask(method, path, body, X_OpenStack_Request_ID=CHOSEN, **more)
+    def request(self, method: str, path: str, body: Any = None, **more: Any) -> Any:
+        return super().request(method, path, body, X_OpenStack_Request_ID=CHOSEN, **more)
 
 
 def test_guests_have_a_console_log_with_their_name(tmp_path: Path) -> None:
     with stage(tmp_path / "state", hosts=1) as here:
         made = boot(here.demo.at("2.96"), name="talkative")
-        answer = here.demo.ask("POST", f"/servers/{made['id']}/action", {"os-getConsoleOutput": {}})
+        answer = here.demo.request("POST", f"/servers/{made['id']}/action", {"os-getConsoleOutput": {}})
         assert answer.status == 200
         assert "talkative login:" in answer.body["output"]

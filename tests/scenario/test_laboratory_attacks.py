@@ -57,7 +57,7 @@ def test_a_stranger_cannot_put_commands_into_a_curl_line(cloud: Stage, shell: st
     if not shutil.which(shell):
         pytest.skip(f"{shell} is not installed")
     hostile = r"""\'$(echo ran)\'\\ \" \\"""
-    replace(cloud.demo, token="").ask("GET", "/servers", Accept=hostile)
+    replace(cloud.demo, token="").request("GET", "/servers", Accept=hostile)
     line = latest_call(cloud.admin)["curl"].replace("curl", r"printf '%s\n'", 1)
     assert f"Accept: {hostile}" in subprocess.check_output([shell, "-c", line], text=True).splitlines()
 
@@ -73,14 +73,14 @@ def test_the_log_hides_key_pairs_and_credentials_from_other_users_of_the_project
 
 def test_the_header_of_the_page_hides_a_login_but_no_change(cloud: Stage) -> None:
     new_credential(cloud.demo, "back-door", X_Kilonova_Page="1")
-    cloud.demo.ask("POST", "/auth/tokens", {}, service=IDENTITY, X_Kilonova_Page="1")
+    cloud.demo.request("POST", "/auth/tokens", {}, service=IDENTITY, X_Kilonova_Page="1")
     assert "back-door" in latest_call(cloud.admin)["curl"]
 
 
 @pytest.mark.parametrize(("method", "depth"), [("M-SEARCH", 1), ("POST", 250)])
 def test_a_stranger_cannot_make_a_recording_unreadable(cloud: Stage, method: str, depth: int) -> None:
     cloud.admin.ok("POST", "/recording", service=LAB)
-    replace(cloud.demo, token="").ask(method, "/servers", json.loads("[" * depth + "]" * depth))
+    replace(cloud.demo, token="").request(method, "/servers", json.loads("[" * depth + "]" * depth))
     saved = cloud.admin.get("/recording/calls", service=LAB)
     assert cloud.admin.ok("POST", "/recording/diff", saved, service=LAB) == {"differences": []}
 

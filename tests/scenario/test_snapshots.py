@@ -85,7 +85,7 @@ def test_older_microversions_answer_with_a_location_and_count_metadata(here: Sta
         ({"createBackup": backup | {"rotation": "1"}}, True),
         ({"createBackup": backup | {"rotation": 0}}, False),
     ):
-        answer = demo.at("2.44").ask("POST", path, body)
+        answer = demo.at("2.44").request("POST", path, body)
         assert (answer.status, answer.body, "/images/" in answer.headers.get("location", "")) == (202, None, located)
         becomes(demo, server, "ACTIVE")
     assert names(demo, server) == ["picture"]

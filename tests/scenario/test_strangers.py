@@ -36,7 +36,7 @@ def enter(transport: WsgiTransport, password: str, **headers: str) -> int:
     user = {"name": "admin", "domain": {"name": "Default"}, "password": password}
     body = {"auth": {"identity": {"methods": ["password"], "password": {"user": user}}}}
     nobody = Client(transport, "", "", "")
-    return nobody.ask("POST", "/v3/auth/tokens", body, service="/identity", **headers).status
+    return nobody.request("POST", "/v3/auth/tokens", body, service="/identity", **headers).status
 
 
 def test_guessing_the_administrators_password_ends_and_the_administrator_goes_on(cloud: Stage) -> None:
@@ -75,7 +75,7 @@ def test_no_answer_repeats_the_host_that_a_client_invents(cloud: Stage, host: st
     nobody = replace(cloud.admin, token="")
     for service, path in asked:
         for client in (cloud.admin, nobody):
-            answer = client.ask("GET", path, service=service, Host=host)
+            answer = client.request("GET", path, service=service, Host=host)
             assert answer.status != 500
             assert "evil" not in f"{answer.body} {answer.headers}", (service, path)
 

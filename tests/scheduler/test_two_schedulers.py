@@ -41,7 +41,7 @@ class Region:
         made = SchedulerSettings(**options)  # type: ignore[arg-type]
         self.schedulers = [Scheduler(self.cloud, client, made) for _ in range(2)]
 
-    def ask(
+    def request(
         self, number: int, servers: int, group: GroupSpec | None = None
     ) -> tuple[tuple[str, ...], tuple[tuple[Selection, ...], ...]]:
         """The servers of one request and where they go; nowhere when there is no room."""
@@ -75,7 +75,7 @@ def test_what_two_schedulers_promise_is_what_placement_holds_and_no_more(
         region = Region(directory, client, slots, ram_weight_multiplier=-1.0 if packing else 1.0)
         try:
             with ThreadPoolExecutor(WRITERS) as threads:
-                answers = list(threads.map(region.ask, range(len(requests)), requests))
+                answers = list(threads.map(region.request, range(len(requests)), requests))
             promised = {
                 server: row[0].provider_uuid for mine, rows in answers for server, row in zip(mine, rows, strict=False)
             }
@@ -99,7 +99,7 @@ def test_single_servers_fill_the_last_slot_and_only_those_without_one_are_refuse
         region = Region(directory, client, slots)
         try:
             with ThreadPoolExecutor(WRITERS) as threads:
-                answers = list(threads.map(region.ask, range(wanted), [1] * wanted))
+                answers = list(threads.map(region.request, range(wanted), [1] * wanted))
             assert sum(len(rows) for _, rows in answers) == min(wanted, sum(slots))
         finally:
             region.cloud.close()
@@ -121,7 +121,7 @@ def test_members_of_a_group_that_two_schedulers_place_at_once_are_where_its_poli
         group = region.cloud.add_group(policy, **rules)
         try:
             with ThreadPoolExecutor(WRITERS) as threads:
-                answers = list(threads.map(lambda number: region.ask(number, 1, group), range(10)))
+                answers = list(threads.map(lambda number: region.request(number, 1, group), range(10)))
             hosts = Counter(row[0].host for _, rows in answers for row in rows)
             assert sorted(hosts.values()) == expected
             assert len(region.held()) == sum(expected)  # who was refused holds nothing

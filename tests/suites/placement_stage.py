@@ -55,7 +55,7 @@ class Stage:
         file.write_bytes(json.dumps(dict(rules)))
         self.configure("oslo_policy", policy_file=file)
 
-    def ask(self, method: str, path: str, body: Any = None) -> Any:
+    def request(self, method: str, path: str, body: Any = None) -> Any:
         """What an administrator's request answers, which has to go well."""
         headers = {"X-Auth-Token": "admin", "OpenStack-API-Version": f"placement {_UNTYPED}"}
         if body is not None:
@@ -84,12 +84,12 @@ class _Provider:
     uuid: str
 
     def generation(self) -> int:
-        shown: int = self.stage.ask("GET", f"/resource_providers/{self.uuid}")["generation"]
+        shown: int = self.stage.request("GET", f"/resource_providers/{self.uuid}")["generation"]
         return shown
 
     def put(self, what: str, value: Any) -> None:
         body = {what: value, "resource_provider_generation": self.generation()}
-        self.stage.ask("PUT", f"/resource_providers/{self.uuid}/{what}", body)
+        self.stage.request("PUT", f"/resource_providers/{self.uuid}/{what}", body)
 
     def set_aggregates(self, aggregates: list[str]) -> None:
         self.put("aggregates", aggregates)
@@ -105,7 +105,7 @@ class _Named:
 
     def create(self) -> None:
         if self.name:
-            self.context.ask("PUT", f"/resource_classes/{self.name}")
+            self.context.request("PUT", f"/resource_classes/{self.name}")
 
 
 class _Making:
@@ -119,21 +119,21 @@ class _Making:
     ) -> _Provider:
         made = _Provider(self._stage, uuid or getattr(self._uuids, name))
         nested = {"parent_provider_uuid": parent} if parent else {}
-        self._stage.ask("POST", "/resource_providers", {"name": name, "uuid": made.uuid, **nested})
+        self._stage.request("POST", "/resource_providers", {"name": name, "uuid": made.uuid, **nested})
         if aggregates:
             made.set_aggregates(list(aggregates))
         return made
 
     def add_inventory(self, provider: _Provider, name: str, total: int, **more: Any) -> None:
         if name.startswith("CUSTOM_"):
-            self._stage.ask("PUT", f"/resource_classes/{name}")
+            self._stage.request("PUT", f"/resource_classes/{name}")
         record = {"resource_class": name, "total": total, "max_unit": total, **more}
-        self._stage.ask("POST", f"/resource_providers/{provider.uuid}/inventories", record)
+        self._stage.request("POST", f"/resource_providers/{provider.uuid}/inventories", record)
 
     def set_traits(self, provider: _Provider, *names: str) -> None:
         for name in names:
             if name.startswith("CUSTOM_"):
-                self._stage.ask("PUT", f"/traits/{name}")
+                self._stage.request("PUT", f"/traits/{name}")
         provider.put("traits", list(names))
 
     def create_user_and_project(self, _: Any, prefix: str) -> tuple[_Named, _Named]:
@@ -143,7 +143,7 @@ class _Making:
         return SimpleNamespace(uuid=ids.new_uuid(), user=user.external_id, project=project.external_id)
 
     def set_allocation(self, _: Any, provider: _Provider, consumer: Any, amounts: dict[str, int]) -> None:
-        self._stage.ask(
+        self._stage.request(
             "PUT",
             f"/allocations/{consumer.uuid}",
             {

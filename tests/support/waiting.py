@@ -6,14 +6,18 @@ import time
 TIMEOUT = 60.0  # seconds
 
 
-def until(condition, seconds=TIMEOUT):
-    """Poll `condition` and return its first true value. Raises AssertionError with its source and last value."""
-    deadline, pause = time.monotonic() + seconds, 0.002
+def until(condition, seconds=TIMEOUT, *, explain=str, interval=0.05, backoff=0):
+    """Poll `condition` and return its first true value. Raises AssertionError with its source and last value.
+
+    explain: returns more text for that error. interval: seconds between polls, after a few faster ones. backoff: most
+    seconds that are added to the interval as the wait grows, to leave the processors to guests and services.
+    """
+    started, pause = time.monotonic(), 0.002
     while not (value := condition()):
-        if time.monotonic() > deadline:
-            raise AssertionError(f"still {value!r} after {seconds:g} s:\n{_describe(condition)}")
-        time.sleep(pause)
-        pause = min(1.5 * pause, 0.05)
+        if (waited := time.monotonic() - started) > seconds:
+            raise AssertionError(f"still {value!r} after {seconds:g} s:\n{_describe(condition)}{explain()}")
+        time.sleep(pause + min(waited / 20, backoff))
+        pause = min(1.5 * pause, interval)
     return value
 
 

@@ -17,7 +17,8 @@ from typing import Any
 from kilonova.http.op import AnyOp
 from kilonova.http.versions import Version, Versions, show
 from tests.contract.roles.accounts import Accounts
-from tests.http.compute.cloud import Answer, Client
+from tests.http.compute.cloud import Client
+from tests.support.api_client import Response
 from tests.support.waiting import until
 
 _NAME = re.compile(r"<([a-z 0-9]+)>")
@@ -100,7 +101,7 @@ class Things:
         self._known: dict[tuple[str, str, str], str] = {}
         self._private: dict[str, str] = {}
 
-    def ask(self, examples: Examples, op: AnyOp, operation: str, role: str, version: Version | None = None) -> str:
+    def request(self, examples: Examples, op: AnyOp, operation: str, role: str, version: Version | None = None) -> str:
         """`ok` when the role gets past the access check, else the status of the refusal.
 
         operation: as the table names it, which may be one of several ways to ask for the row `op`. version: the last
@@ -111,7 +112,7 @@ class Things:
         headers = examples.version(version or op.range.last) | {
             name: self._fill(examples, value, client) for name, value in examples.headers.get(operation, {}).items()
         }
-        answer = client.ask(op.method, target, document, service=examples.prefix, **headers)
+        answer = client.request(op.method, target, document, service=examples.prefix, **headers)
         if answer.status >= 400:
             return "ok" if answer.status == examples.refusals.get(operation) else str(answer.status)
         self._follow(examples, op, operation)
@@ -129,7 +130,7 @@ class Things:
         if operation in examples.ends_tokens:
             self.accounts.login()
 
-    def _leaked(self, answer: Answer) -> str | None:
+    def _leaked(self, answer: Response) -> str | None:
         """The name of a private thing of the member's whose id is in the answer."""
         text = repr(answer.body)
         return next((name for found, name in self._private.items() if found in text), None)
@@ -176,7 +177,7 @@ class Things:
     def _made(self, examples: Examples, thing: Thing, client: Client) -> str:
         service = thing.service or examples.prefix
         path, body = (self._fill(examples, value, client) for value in (thing.path, thing.body))
-        answer = client.ask(thing.method, path, body, service=service, **(examples.version() | dict(thing.headers)))
+        answer = client.request(thing.method, path, body, service=service, **(examples.version() | dict(thing.headers)))
         assert answer.status < 300, (thing, answer.status, answer.body)
         found: str = self._fill(examples, _at(answer, thing.key), client)
         if thing.ready:
@@ -186,7 +187,7 @@ class Things:
         return found
 
 
-def _at(answer: Answer, key: str) -> str:
+def _at(answer: Response, key: str) -> str:
     """What a thing's key means in the answer that made the thing."""
     if key.startswith("="):
         return key[1:]

@@ -90,7 +90,7 @@ def _send(things: Things, bound: Bound, number: int | None) -> str:
         headers={**examples.headers, name: version},
         paths={**examples.paths, **paths},
     )
-    return things.ask(asked, op, name, "member")
+    return things.request(asked, op, name, "member")
 
 
 def _filled(body: dict[str, Any], name: str, value: Any) -> dict[str, Any]:

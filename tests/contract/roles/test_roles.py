@@ -62,7 +62,7 @@ def test_every_operation_has_a_line_and_every_line_an_operation(service: str) ->
 @pytest.mark.parametrize("line", LINES, ids=str)
 def test_an_operation_answers_each_role_as_the_table_says(things: Things, line: Line) -> None:
     op, examples = ROWS[line.service][line.row], SERVICES[line.service][1]
-    found = {role: things.ask(examples, op, line.operation, role) for role in ROLES}
+    found = {role: things.request(examples, op, line.operation, role) for role in ROLES}
     wrong = {role: answer for role, answer in found.items() if answer != line.answers[role]}
     assert wrong.keys() == AWAITING.get(str(line), set()), (
         f"{wrong} in place of {line.answers}. Actions that answer 409 while the server is busy stand in MAY_BE_BUSY"
@@ -73,7 +73,7 @@ def test_an_operation_answers_each_role_as_the_table_says(things: Things, line: 
 def test_an_operation_answers_each_role_alike_at_its_first_version(things: Things, line: Line) -> None:
     op = ROWS["compute"][line.row]
     first = op.range.first or VERSIONS.minimum
-    found = {role: things.ask(EXAMPLES, op, line.operation, role, first) for role in ROLES}
+    found = {role: things.request(EXAMPLES, op, line.operation, role, first) for role in ROLES}
     assert found == line.answers
 
 
@@ -82,10 +82,10 @@ def test_an_operation_with_a_body_refuses_the_same_roles_at_its_first_version(th
     op = ROWS["compute"][line.row]
     refused = {role: answer for role, answer in line.answers.items() if answer != "ok"}
     first = op.range.first or VERSIONS.minimum
-    assert {role: things.ask(OLDEST, op, line.operation, role, first) for role in refused} == refused
+    assert {role: things.request(OLDEST, op, line.operation, role, first) for role in refused} == refused
 
 
 def test_what_the_volume_service_does_not_have_is_told_to_known_accounts_only(things: Things) -> None:
     examples = SERVICES["volume"][1]
     for role, status in {"nobody": "401", "reader": "501"}.items():
-        assert {things.ask(examples, op, named(op), role) for op in NOT_SERVED} == {status}
+        assert {things.request(examples, op, named(op), role) for op in NOT_SERVED} == {status}

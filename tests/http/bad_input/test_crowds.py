@@ -9,19 +9,20 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import PASSWORD, Answer, Client, login
+from tests.http.compute.cloud import PASSWORD, Client, login
+from tests.support.api_client import Response
 from tests.support.waiting import until
 
 CROWD = 100
 
 
-def at_once(ask: Callable[[int], Answer]) -> list[Answer]:
+def at_once(ask: Callable[[int], Response]) -> list[Response]:
     """The answers of a hundred requests from sixteen threads."""
     with ThreadPoolExecutor(16) as pool:
         return list(pool.map(ask, range(CROWD)))
 
 
-def counted(answers: list[Answer]) -> dict[int, int]:
+def counted(answers: list[Response]) -> dict[int, int]:
     return dict(Counter(answer.status for answer in answers))
 
 
@@ -85,7 +86,7 @@ def settled(client: Client) -> Counter[str]:
 def test_creates_at_once_never_pass_a_quota(crowd: Client, admin: Client, quota: Callable[..., None]) -> None:
     quota(instances=10, cores=10, ram=100_000)
     body = new_server(crowd)
-    answers = at_once(lambda _: crowd.ask("POST", "/servers", body))
+    answers = at_once(lambda _: crowd.request("POST", "/servers", body))
     assert counted(answers) == {202: 10, 403: CROWD - 10}
     refused = next(answer.body["forbidden"] for answer in answers if answer.status == 403)
     assert refused["code"] == 403
@@ -101,7 +102,7 @@ def test_several_servers_in_one_request_are_all_within_the_quota_or_as_many_as_f
     quota(instances=10, cores=100, ram=100_000)
     crowd.refused(403, "POST", "/servers", new_server(crowd, min_count=11, max_count=20))
     assert crowd.get("/servers")["servers"] == []
-    answers = at_once(lambda _: crowd.ask("POST", "/servers", new_server(crowd, max_count=4)))
+    answers = at_once(lambda _: crowd.request("POST", "/servers", new_server(crowd, max_count=4)))
     assert set(counted(answers)) == {202, 403}
     assert settled(crowd) == {"ACTIVE": 10}
 
@@ -123,7 +124,7 @@ def test_creates_at_once_never_pass_the_capacity(
 ) -> None:
     quota(instances=CROWD, cores=CROWD, ram=-1)
     body = new_server(crowd, flavorRef=large)
-    assert counted(at_once(lambda _: crowd.ask("POST", "/servers", body))) == {202: CROWD}
+    assert counted(at_once(lambda _: crowd.request("POST", "/servers", body))) == {202: CROWD}
     found = settled(crowd)
     assert found["ACTIVE"] + found["ERROR"] == CROWD
     assert found["ACTIVE"] > 0
@@ -149,7 +150,7 @@ def test_one_address_asked_for_by_all_is_given_to_one(crowd: Client, quota: Call
     subnet = {"network_id": network, "ip_version": 4, "cidr": "127.120.0.0/24"}
     crowd.ok("POST", "/v2.0/subnets", {"subnet": subnet}, service="/networking")
     body = new_server(crowd, networks=[{"uuid": network, "fixed_ip": "127.120.0.77"}])
-    answers = at_once(lambda _: crowd.ask("POST", "/servers", body))
+    answers = at_once(lambda _: crowd.request("POST", "/servers", body))
     assert set(counted(answers)) <= {202, 400, 409}
     found = settled(crowd)
     assert found["ACTIVE"] == 1, found
@@ -157,7 +158,7 @@ def test_one_address_asked_for_by_all_is_given_to_one(crowd: Client, quota: Call
 
 def test_one_name_is_given_to_one_key_pair(crowd: Client) -> None:
     body = {"keypair": {"name": "k", "public_key": KEY}}
-    assert counted(at_once(lambda _: crowd.ask("POST", "/os-keypairs", body))) == {201: 1, 409: CROWD - 1}
+    assert counted(at_once(lambda _: crowd.request("POST", "/os-keypairs", body))) == {201: 1, 409: CROWD - 1}
     crowd.ok("DELETE", "/os-keypairs/k", status=204)
 
 
@@ -166,10 +167,10 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ3bPrgTrUYzN9bBPYcnJQ5gEpLxXdBdgMpr3
 
 def test_one_name_is_given_to_one_flavor_and_one_aggregate(admin: Client) -> None:
     flavor = {"flavor": {"name": "only", "id": "only", "ram": 64, "vcpus": 1, "disk": 1}}
-    assert counted(at_once(lambda _: admin.ask("POST", "/flavors", flavor))) == {200: 1, 409: CROWD - 1}
+    assert counted(at_once(lambda _: admin.request("POST", "/flavors", flavor))) == {200: 1, 409: CROWD - 1}
     admin.ok("DELETE", "/flavors/only", status=202)
     aggregate = {"aggregate": {"name": "only"}}
-    answers = at_once(lambda _: admin.ask("POST", "/os-aggregates", aggregate))
+    answers = at_once(lambda _: admin.request("POST", "/os-aggregates", aggregate))
     assert counted(answers) == {200: 1, 409: CROWD - 1}
     (made,) = admin.get("/os-aggregates")["aggregates"]
     admin.ok("DELETE", f"/os-aggregates/{made['id']}")
@@ -183,21 +184,21 @@ def test_a_flavor_that_is_deleted_and_changed_at_once_breaks_nothing(admin: Clie
         ("POST", "/flavors/brief/action", {"addTenantAccess": {"tenant": admin.project}}),
         ("DELETE", "/flavors/brief", None),
     ]
-    answers = at_once(lambda number: admin.ask(*asked[number % 4]))
+    answers = at_once(lambda number: admin.request(*asked[number % 4]))
     assert set(counted(answers)) <= {200, 202, 404, 409}
     assert admin.status("DELETE", "/flavors/brief") in (202, 404)
 
 
 def test_one_name_is_given_to_one_project_and_one_user(admin: Client) -> None:
     values = {"name": "only", "domain_id": "default"}
-    projects = at_once(lambda _: admin.ask("POST", "/v3/projects", {"project": values}, service="/identity"))
-    users = at_once(lambda _: admin.ask("POST", "/v3/users", {"user": values}, service="/identity"))
+    projects = at_once(lambda _: admin.request("POST", "/v3/projects", {"project": values}, service="/identity"))
+    users = at_once(lambda _: admin.request("POST", "/v3/users", {"user": values}, service="/identity"))
     assert counted(projects) == counted(users) == {201: 1, 409: CROWD - 1}
 
 
 def test_one_server_is_deleted_once_by_all(crowd: Client) -> None:
     made = crowd.ok("POST", "/servers", new_server(crowd), status=202)["server"]["id"]
-    answers = at_once(lambda _: crowd.ask("DELETE", f"/servers/{made}"))
+    answers = at_once(lambda _: crowd.request("DELETE", f"/servers/{made}"))
     assert set(counted(answers)) <= {204, 404}
     assert counted(answers)[204] >= 1
     until(lambda: crowd.status("GET", f"/servers/{made}") == 404)
@@ -208,7 +209,7 @@ def test_one_volume_is_attached_to_one_of_the_servers_that_want_it(crowd: Client
     assert settled(crowd) == {"ACTIVE": 4}
     volume = crowd.ok("POST", "/v3/volumes", {"volume": {"size": 1}}, service="/volume")["volume"]["id"]
     body = {"volumeAttachment": {"volumeId": volume}}
-    answers = at_once(lambda n: crowd.ask("POST", f"/servers/{servers[n % 4]}/os-volume_attachments", body))
+    answers = at_once(lambda n: crowd.request("POST", f"/servers/{servers[n % 4]}/os-volume_attachments", body))
     assert counted(answers)[200] == 1
     assert set(counted(answers)) <= {200, 400, 409}
     held = [crowd.get(f"/servers/{server}/os-volume_attachments")["volumeAttachments"] for server in servers]

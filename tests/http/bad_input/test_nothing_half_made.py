@@ -143,7 +143,7 @@ def test_a_hint_that_names_nothing_of_the_callers_leaves_nothing(
     before = traces(demo)
     server = {"name": "s", "flavorRef": "42", "imageRef": things["image"], "networks": "none"}
     body = {"server": server, "os:scheduler_hints": {hint: things["their_group"]}}
-    answer = demo.at("2.60").ask("POST", "/servers", body)
+    answer = demo.at("2.60").request("POST", "/servers", body)
     if hint == "group":
         assert answer.status == 400
     elif answer.status == 202:  # the scheduler ignores servers that are not there
@@ -218,7 +218,7 @@ def test_the_legacy_api_drops_what_it_does_not_know(things: dict[str, str], demo
     made = demo.ok("POST", "/servers?nonsense=1", {"server": server, "other": 2}, service="/compute/v2", status=202)
     found = until(lambda: _built(demo, made["server"]["id"]))
     assert (found["name"], found["description"]) == ("spaced", "spaced")
-    answer = demo.ask("GET", "/servers", service="/compute/v2", OpenStack_API_Version="compute 2.104")
+    answer = demo.request("GET", "/servers", service="/compute/v2", OpenStack_API_Version="compute 2.104")
     assert "openstack-api-version" not in answer.headers
     assert "vary" not in answer.headers
     remove(demo, found["id"])

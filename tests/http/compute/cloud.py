@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from kilonova.clients.rest import Transport
-from kilonova.core import json
 from tests.http.compute import declared
+from tests.support.api_client import ApiClient, Response, send
 from tests.support.waiting import until
 
 BASE = "http://127.0.0.1:8774"
@@ -17,16 +17,7 @@ COMPUTE = "/compute/v2.1"
 
 
 @dataclass(frozen=True)
-class Answer:
-    """body: the document, the text where it is none, or None where there is nothing."""
-
-    status: int
-    body: Any
-    headers: dict[str, str]
-
-
-@dataclass(frozen=True)
-class Client:
+class Client(ApiClient):
     """One account. Paths begin after `/compute/v2.1`, or with `service=` after that service's prefix."""
 
     transport: Transport
@@ -39,38 +30,20 @@ class Client:
         """The same account at another microversion; `latest` is one."""
         return replace(self, version=version)
 
-    def ask(self, method: str, path: str, body: Any = None, *, service: str = COMPUTE, **headers: str) -> Answer:
-        """An answer, whatever it is. `X_Name=…` is a header."""
+    def request(self, method: str, path: str, body: Any = None, *, service: str = COMPUTE, **headers: str) -> Response:
+        """Send a request, and check a successful one of Compute against its declaration. `X_Name=…` is a header."""
         sent = {"X-Auth-Token": self.token} if self.token else {}
         sent |= {"OpenStack-API-Version": f"compute {self.version}"} if service == COMPUTE else {}
-        sent |= {} if body is None else {"Content-Type": "application/json"}
         sent |= {name.replace("_", "-"): value for name, value in headers.items()}
-        data = None if body is None else json.dumps(body)
-        status, answered, text = self.transport.send(method, BASE + service + path, sent, data)
-        is_json = "json" in answered.get("content-type", "")
-        answer = Answer(status, json.loads(text) if text and is_json else text.decode() or None, answered)
-        if service == COMPUTE and status < 300:
-            version = answered["openstack-api-version"].split()[-1]
-            declared.check(method, path.partition("?")[0], version, body, answer.body)
-        return answer
-
-    def ok(self, method: str, path: str, body: Any = None, *, status: int | None = None, **more: Any) -> Any:
-        """The document of a request that succeeds, with just this status where one is given."""
-        answer = self.ask(method, path, body, **more)
-        assert answer.status == status if status else answer.status < 300, (method, path, answer.status, answer.body)
-        return answer.body
-
-    def get(self, path: str, **more: Any) -> Any:
-        """The document of a GET that succeeds."""
-        return self.ok("GET", path, **more)
-
-    def status(self, method: str, path: str, body: Any = None, **more: Any) -> int:
-        """The status of an answer."""
-        return self.ask(method, path, body, **more).status
+        response = send(self.transport, method, BASE + service + path, body, sent)
+        if service == COMPUTE and response.status < 300:
+            version = response.headers["openstack-api-version"].split()[-1]
+            declared.check(method, path.partition("?")[0], version, body, response.body)
+        return response
 
     def refused(self, status: int, method: str, path: str, body: Any = None, **more: Any) -> str:
         """The message of an answer that is this error, in the Compute API's format."""
-        answer = self.ask(method, path, body, **more)
+        answer = self.request(method, path, body, **more)
         assert answer.status == status, (method, path, answer.status, answer.body)
         (fault,) = answer.body.values()
         assert fault["code"] == status
@@ -90,7 +63,7 @@ def login(transport: Transport, user: str, project: str, password: str = PASSWOR
         }
     }
     nobody = Client(transport, "", "", "")
-    answer = nobody.ask("POST", "/v3/auth/tokens", body, service="/identity")
+    answer = nobody.request("POST", "/v3/auth/tokens", body, service="/identity")
     assert answer.status == 201, answer.body
     token = answer.body["token"]
     return Client(transport, answer.headers["x-subject-token"], token["project"]["id"], token["user"]["id"])

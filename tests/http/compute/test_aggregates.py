@@ -26,7 +26,7 @@ def make(admin: Client) -> Iterator[Make]:
 
     yield create
     for number in made:
-        shown = admin.ask("GET", f"/os-aggregates/{number}")
+        shown = admin.request("GET", f"/os-aggregates/{number}")
         for host in shown.body["aggregate"]["hosts"] if shown.status == 200 else ():
             act(admin, number, "remove_host", host=host)
         admin.status("DELETE", f"/os-aggregates/{number}")

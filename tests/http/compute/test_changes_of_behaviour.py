@@ -105,13 +105,13 @@ def test_a_filter_has_an_effect_for_users_from_this_version_on(
 def test_a_full_page_has_a_link_to_the_next_from_this_version_on(
     admin: Client, server: str, path: str, links: str, version: str
 ) -> None:
-    admin.at("2.2").ask("POST", "/os-keypairs", {"keypair": {"name": "paged"}})
+    admin.at("2.2").request("POST", "/os-keypairs", {"keypair": {"name": "paged"}})
     minor = int(version.partition(".")[2])
     assert links not in admin.at(f"2.{minor - 1}").get(path.format(server=server))
     (link,) = admin.at(version).get(path.format(server=server))[links]
     assert link["rel"] == "next"
     assert "marker=" in link["href"]
-    admin.ask("DELETE", "/os-keypairs/paged")
+    admin.request("DELETE", "/os-keypairs/paged")
 
 
 def test_2_51_users_see_the_events_of_actions(demo: Client, admin: Client, server: str) -> None:
@@ -178,7 +178,7 @@ def test_2_101_attaching_a_volume_answers_at_once(demo: Client) -> None:
         volume = demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUME)["volume"]["id"]
         until(lambda: demo.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"] == "available")  # noqa: B023
         body = {"volumeAttachment": {"volumeId": volume, "delete_on_termination": True}}
-        answer = demo.at(version).ask("POST", path, body)
+        answer = demo.at(version).request("POST", path, body)
         assert (answer.status, answer.body is None) == (status, status == 202)
         until(lambda: demo.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"] == "in-use")  # noqa: B023
     remove(demo, own)
@@ -198,7 +198,7 @@ def test_2_104_a_server_is_pinned_to_its_zone_and_to_no_other(demo: Client) -> N
     path, newest = f"/servers/{own}", demo.at("2.104")
 
     def pinned_to(value: str | None) -> tuple[int, Any]:
-        answer = newest.ask("PUT", path, {"server": {"pinned_availability_zone": value}})
+        answer = newest.request("PUT", path, {"server": {"pinned_availability_zone": value}})
         return answer.status, newest.get(path)["server"]["pinned_availability_zone"]
 
     assert pinned_to("elsewhere") == (409, None)
@@ -210,9 +210,9 @@ def test_2_104_a_server_is_pinned_to_its_zone_and_to_no_other(demo: Client) -> N
 
 def test_2_27_and_2_46_headers_of_later_versions_are_sent_and_heard_at_every_version(demo: Client) -> None:
     for version in "2.1", "2.26", "2.27", "2.45", "2.46":
-        answer = demo.at(version).ask("GET", "/flavors")
+        answer = demo.at(version).request("GET", "/flavors")
         assert answer.headers["openstack-api-version"] == f"compute {version}"
         assert answer.headers["x-openstack-nova-api-version"] == version
         assert answer.headers["x-openstack-request-id"] == answer.headers["x-compute-request-id"]
-    older = demo.ask("GET", "/flavors", OpenStack_API_Version="", X_OpenStack_Nova_API_Version="2.26")
+    older = demo.request("GET", "/flavors", OpenStack_API_Version="", X_OpenStack_Nova_API_Version="2.26")
     assert older.headers["openstack-api-version"] == "compute 2.26"

@@ -168,7 +168,7 @@ def _around(versions: str) -> dict[str, bool]:
 
 def _refused(client: Client, method: str, path: str, body: Any = None) -> bool:
     """Whether the schema refuses a request."""
-    answer = client.ask(method, path, body)
+    answer = client.request(method, path, body)
     return answer.status == 400 and "Keypair data is invalid" not in answer.body["badRequest"]["message"]
 
 
@@ -193,7 +193,7 @@ def test_unknown_query_parameters_are_refused_from_this_version_on(reader: Clien
 def test_some_paths_ignore_unknown_query_parameters_for_ever(reader: Client) -> None:
     for path in LAX:
         newest = reader.at("2.104")
-        assert newest.ask("GET", f"{path}?colour=red").status == newest.ask("GET", path).status, path
+        assert newest.request("GET", f"{path}?colour=red").status == newest.request("GET", path).status, path
 
 
 @pytest.mark.parametrize("query", _PARAMETERS)

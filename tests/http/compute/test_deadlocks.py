@@ -22,6 +22,6 @@ def test_a_request_is_repeated_and_at_last_refused(demo, monkeypatch, losses, st
     monkeypatch.setattr(Connection, "commit", losing)
     monkeypatch.setattr(deadlocks.ids, "uniform", lambda *_: 0)
     name = f"after-{losses}"
-    answer = demo.ask("POST", "/os-server-groups", {"server_group": {"name": name, "policies": ["affinity"]}})
+    answer = demo.request("POST", "/os-server-groups", {"server_group": {"name": name, "policies": ["affinity"]}})
     assert (answer.status, left, "retry-after" in answer.headers) == (status, [0], status == 503)
     assert [group["name"] for group in demo.get("/os-server-groups")["server_groups"]].count(name) == created

@@ -37,7 +37,7 @@ def lose(cloud: Stage, server: str) -> None:
         with database.write() as connection:
             connection.execute(statement, values)
         database.dispose()
-    cloud.demo.ask("GET", f"/servers/{server}")  # the API gets to know the cell
+    cloud.demo.request("GET", f"/servers/{server}")  # the API gets to know the cell
 
 
 _ADD_CELL = sa.text(
@@ -95,7 +95,7 @@ def test_everything_else_about_them_is_to_be_tried_again(found: tuple[Stage, str
         ("POST", "/action", {"os-stop": None}),
         ("DELETE", "", None),
     ):
-        answer = cloud.demo.at("2.69").ask(method, f"/servers/{lost}{path}", body)
+        answer = cloud.demo.at("2.69").request(method, f"/servers/{lost}{path}", body)
         assert (answer.status, "retry-after" in answer.headers) == (503, True), (method, path, answer.body)
     assert cloud.demo.at("2.68").status("GET", f"/servers/{lost}") == 503
 

@@ -16,7 +16,7 @@ def image(demo: Client) -> Iterator[str]:
     """An image of demo's with one custom property."""
     made = demo.ok("POST", "/images", {"name": "labelled", "colour": "blue"}, service=IMAGE, status=201)["id"]
     yield made
-    demo.ask("DELETE", f"/images/{made}", service=IMAGE)
+    demo.request("DELETE", f"/images/{made}", service=IMAGE)
 
 
 def stored(demo: Client, image: str) -> dict[str, Any]:

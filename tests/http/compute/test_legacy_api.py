@@ -68,7 +68,7 @@ def test_the_documents_need_no_token(demo: Client) -> None:
 def test_a_microversion_is_not_heard_and_not_named(demo: Client) -> None:
     header = {"OpenStack_API_Version": "compute 2.104", "X_OpenStack_Nova_API_Version": "9.9"}
     for prefix in "", f"/{demo.project}":
-        answer = demo.ask("GET", f"{prefix}/flavors/42", service=LEGACY, **header)
+        answer = demo.request("GET", f"{prefix}/flavors/42", service=LEGACY, **header)
         assert answer.status == 200
         assert {"rxtx_factor", "swap"} <= answer.body["flavor"].keys()
         assert "description" not in answer.body["flavor"]

@@ -25,7 +25,7 @@ def group(old: Client) -> Iterator[dict[str, Any]]:
     body = {"security_group": {"name": "proxied", "description": "old"}}
     made: dict[str, Any] = old.ok("POST", "/os-security-groups", body)["security_group"]
     yield made
-    old.ask("DELETE", f"/os-security-groups/{made['id']}")
+    old.request("DELETE", f"/os-security-groups/{made['id']}")
 
 
 def test_networks_are_those_that_the_caller_may_see(old: Client, admin: Client, alt: Client) -> None:

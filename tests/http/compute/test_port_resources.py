@@ -136,7 +136,7 @@ def test_a_guarantee_does_not_change_while_a_host_reserves_it(
 ) -> None:
     port = make_port(1000)
     attach(demo, server, port_id=port)
-    answer = demo.ask("PUT", f"/ports/{port}", {"port": {"qos_policy_id": None}}, service=NET)
+    answer = demo.request("PUT", f"/ports/{port}", {"port": {"qos_policy_id": None}}, service=NET)
     assert answer.status == 409
     assert f"The host of server {server['id']} has reserved" in answer.body["NeutronError"]["message"]
     detach(demo, server, port)

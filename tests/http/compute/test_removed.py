@@ -19,7 +19,7 @@ def test_a_removed_operation_is_gone_at_every_version(demo: Client, version: str
 
 
 def test_the_fault_has_novas_name_and_names_the_replacement(demo: Client) -> None:
-    answer = demo.ask("POST", "/os-networks", {"network": {}})
+    answer = demo.request("POST", "/os-networks", {"network": {}})
     (name,) = answer.body
     assert name == "computeFault"
     assert answer.body[name]["message"].endswith("The network service manages networks.")

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import Answer, Client, boot, remove
+from tests.http.compute.cloud import Client, boot, remove
+from tests.support.api_client import Response
 
 NET = "/networking/v2.0"
 
@@ -35,8 +36,8 @@ def web(demo: Client) -> Iterator[dict[str, Any]]:
     demo.ok("DELETE", f"/security-groups/{group['id']}", service=NET)
 
 
-def act(client: Client, server: str, name: str, group: str) -> Answer:
-    return client.ask("POST", f"/servers/{server}/action", {name: {"name": group}})
+def act(client: Client, server: str, name: str, group: str) -> Response:
+    return client.request("POST", f"/servers/{server}/action", {name: {"name": group}})
 
 
 def names(client: Client, server: str) -> list[str]:

@@ -18,7 +18,7 @@ def server(demo: Client) -> str:
 
 
 def test_a_token_is_asked_for_first(demo: Client, server: str) -> None:
-    answer = replace(demo, token="").ask("POST", f"/servers/{server}/action", {"resize": None})
+    answer = replace(demo, token="").request("POST", f"/servers/{server}/action", {"resize": None})
     assert answer.status == 401
 
 

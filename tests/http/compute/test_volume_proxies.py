@@ -25,7 +25,7 @@ def volume(old: Client) -> Iterator[str]:
     """A volume that was created through the Compute API."""
     made = old.ok("POST", VOLUMES, {"volume": {"size": "1", "display_name": "proxied"}})["volume"]["id"]
     yield made
-    old.ask("DELETE", f"{VOLUMES}/{made}")
+    old.request("DELETE", f"{VOLUMES}/{made}")
 
 
 def stored(client: Client, path: str) -> Any:
@@ -35,7 +35,7 @@ def stored(client: Client, path: str) -> Any:
 
 def test_a_volume_is_created_shown_and_deleted(old: Client, alt: Client) -> None:
     asked = {"size": 2, "display_name": "data", "display_description": "old", "metadata": {"colour": "blue"}}
-    answer = old.ask("POST", VOLUMES, {"volume": asked | {"availability_zone": "nova"}})
+    answer = old.request("POST", VOLUMES, {"volume": asked | {"availability_zone": "nova"}})
     made = answer.body["volume"]
     path = f"{VOLUMES}/{made['id']}"
     assert (answer.status, answer.headers["location"]) == (200, f"{BASE}{COMPUTE}{path}")

@@ -14,7 +14,7 @@ def test_a_server_lives_at_both_addresses(demo: Client) -> None:
     image = demo.get("/images")["images"][0]["id"]
     disk = {"uuid": image, "source_type": "image", "destination_type": "volume", "volume_size": 1, "boot_index": 0}
     body = {"name": "aliased", "flavorRef": "42", "networks": "none", "block_device_mapping_v2": [disk]}
-    answer = old.ask("POST", PATH, {"server": body | {"imageRef": ""}})
+    answer = old.request("POST", PATH, {"server": body | {"imageRef": ""}})
     assert answer.status == 202, answer.body
     made = answer.body["server"]["id"]
     assert answer.headers["location"] == f"{BASE}{COMPUTE}/servers/{made}"

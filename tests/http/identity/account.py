@@ -2,64 +2,34 @@
 
 from __future__ import annotations
 
-import io
 from dataclasses import dataclass, replace
 from typing import Any
 
-from kilonova.core import json
+from tests.support.api_client import ApiClient, Response, call_wsgi
 
 BASE = "http://cloud:8774"
 PASSWORD, SERVICE_PASSWORD = "opensesame", "service-secret"
 
 
 @dataclass(frozen=True)
-class Answer:
-    status: int
-    headers: dict[str, str]
-    body: Any
-
-
-@dataclass(frozen=True)
-class Client:
+class Client(ApiClient):
     """Requests with one token, or none, from one address."""
 
     app: Any
     token: str | None = None
     address: str = "192.0.2.1"
 
-    def ask(self, method: str, path: str, body: Any = None, **headers: str) -> Answer:
-        """An answer; `X_Subject_Token=…` is a header."""
-        data = b"" if body is None else json.dumps(body)
-        where, _, query = path.partition("?")
-        environ: dict[str, Any] = {
-            "REQUEST_METHOD": method,
-            "PATH_INFO": where,
-            "QUERY_STRING": query,
-            "SCRIPT_NAME": "/identity",
-            "wsgi.input": io.BytesIO(data),
-            "CONTENT_LENGTH": str(len(data)),
-            "CONTENT_TYPE": "application/json",
-            "wsgi.url_scheme": "http",
-            "HTTP_HOST": "cloud:8774",
-            "SERVER_NAME": "cloud",
-            "REMOTE_ADDR": self.address,
-            **{f"HTTP_{name.upper()}": value for name, value in headers.items()},
-        }
+    def request(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
+        """Send a request. `X_Subject_Token=…` is a header."""
+        environ = {"SCRIPT_NAME": "/identity", "HTTP_HOST": "cloud:8774", "SERVER_NAME": "cloud"}
+        environ |= {"REMOTE_ADDR": self.address} | {f"HTTP_{name.upper()}": value for name, value in headers.items()}
         if self.token:
             environ["HTTP_X_AUTH_TOKEN"] = self.token
-        seen: list[Any] = []
-        text = b"".join(self.app(environ, lambda status, fields: seen.extend((status, fields))))
-        return Answer(int(seen[0].split()[0]), dict(seen[1]), json.loads(text) if text else None)
-
-    def get(self, path: str) -> Any:
-        """The document of a GET that succeeds."""
-        answer = self.ask("GET", path)
-        assert answer.status == 200, answer.body
-        return answer.body
+        return call_wsgi(self.app, method, path, body, environ)
 
     def make(self, noun: str, **values: Any) -> dict[str, Any]:
         """Create a thing."""
-        answer = self.ask("POST", f"/v3/{noun}s", {noun: values})
+        answer = self.request("POST", f"/v3/{noun}s", {noun: values})
         assert answer.status == 201, answer.body
         made: dict[str, Any] = answer.body[noun]
         return made
@@ -88,7 +58,7 @@ def password_login(user: str, password: str = PASSWORD, scope: Any = None) -> di
 
 def login(client: Client, user: str, password: str = PASSWORD, scope: Any = None) -> Client:
     """The client as that user."""
-    answer = client.ask("POST", "/v3/auth/tokens", password_login(user, password, scope))
+    answer = client.request("POST", "/v3/auth/tokens", password_login(user, password, scope))
     assert answer.status == 201, answer.body
     return client.with_token(answer.headers["X-Subject-Token"])
 

@@ -16,7 +16,7 @@ from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, Client
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/v3", 200), ("/v3/", 200)])
 def test_versions_are_told_to_everybody(nobody: Client, path: str, status: int) -> None:
-    answer = nobody.ask("GET", path)
+    answer = nobody.request("GET", path)
     assert answer.status == status
     version = answer.body["version"] if status == 200 else answer.body["versions"]["values"][0]
     assert version["id"].startswith("v3.")
@@ -78,7 +78,7 @@ def test_a_start_sets_the_service_password_always_and_admins_when_told(identity:
     login(nobody, "nova", "changed", scope="service")
     login(nobody, "admin", "new", scope="admin")
     login(nobody, "demo", PASSWORD, scope="demo")
-    assert nobody.ask("POST", "/v3/auth/tokens", password_login("nova", SERVICE_PASSWORD)).status == 401
+    assert nobody.request("POST", "/v3/auth/tokens", password_login("nova", SERVICE_PASSWORD)).status == 401
 
 
 def test_a_user_is_created_shown_changed_and_deleted(admin: Client, nobody: Client) -> None:
@@ -92,41 +92,43 @@ def test_a_user_is_created_shown_changed_and_deleted(admin: Client, nobody: Clie
     )
     assert "password" not in str(user).replace("password_expires_at", "")
     assert admin.get(f"/v3/users/{user['id']}")["user"] == user
-    changed = admin.ask("PATCH", f"/v3/users/{user['id']}", {"user": {"description": "x", "name": "rob"}})
+    changed = admin.request("PATCH", f"/v3/users/{user['id']}", {"user": {"description": "x", "name": "rob"}})
     assert changed.status == 200
     assert changed.body["user"] == {**user, "description": "x", "name": "rob"}
     assert admin.get(f"/v3/users/{user['id']}")["user"] == changed.body["user"]
     assert login(nobody, "rob", "pw").get(f"/v3/users/{user['id']}")["user"]["name"] == "rob"
-    assert admin.ask("DELETE", f"/v3/users/{user['id']}").status == 204
-    assert admin.ask("GET", f"/v3/users/{user['id']}").status == 404
-    assert admin.ask("DELETE", f"/v3/users/{user['id']}").status == 404
+    assert admin.request("DELETE", f"/v3/users/{user['id']}").status == 204
+    assert admin.request("GET", f"/v3/users/{user['id']}").status == 404
+    assert admin.request("DELETE", f"/v3/users/{user['id']}").status == 404
 
 
 def test_a_project_is_created_shown_changed_and_deleted(admin: Client) -> None:
     project = admin.make("project", name="p", description=None, enabled=True)
     assert (project["domain_id"], project["parent_id"], project["description"]) == ("default", "default", "")
-    changed = admin.ask("PATCH", f"/v3/projects/{project['id']}", {"project": {"description": "d", "colour": "red"}})
+    changed = admin.request(
+        "PATCH", f"/v3/projects/{project['id']}", {"project": {"description": "d", "colour": "red"}}
+    )
     assert changed.body["project"] == {**project, "description": "d", "colour": "red"}
     assert admin.get("/v3/projects?name=p")["projects"] == [changed.body["project"]]
     assert admin.get("/v3/projects?name=p&domain_id=other")["projects"] == []
-    assert admin.ask("DELETE", f"/v3/projects/{project['id']}").status == 204
-    assert admin.ask("GET", f"/v3/projects/{project['id']}").status == 404
+    assert admin.request("DELETE", f"/v3/projects/{project['id']}").status == 204
+    assert admin.request("GET", f"/v3/projects/{project['id']}").status == 404
 
 
 def test_projects_are_found_by_all_of_some_tags(admin: Client) -> None:
     admin.make("project", name="p", tags=["a", "b"])
     for query, names in (("tags=a", ["p"]), ("tags=a,b", ["p"]), ("tags=a,c", []), ("enabled=true&tags=b", ["p"])):
         assert [row["name"] for row in admin.get(f"/v3/projects?{query}")["projects"]] == names
-    assert admin.ask("GET", "/v3/projects?enabled=perhaps").status == 400
+    assert admin.request("GET", "/v3/projects?enabled=perhaps").status == 400
 
 
 @pytest.mark.parametrize("noun", ["project", "user", "role", "domain"])
 def test_a_name_is_no_id_and_is_taken_only_once(admin: Client, noun: str) -> None:
     admin.make(noun, name="twice")
     other = admin.make(noun, name="other")
-    assert admin.ask("GET", f"/v3/{noun}s/twice").status == 404
+    assert admin.request("GET", f"/v3/{noun}s/twice").status == 404
     for method, path in (("POST", f"/v3/{noun}s"), ("PATCH", f"/v3/{noun}s/{other['id']}")):
-        answer = admin.ask(method, path, {noun: {"name": "twice"}})
+        answer = admin.request(method, path, {noun: {"name": "twice"}})
         assert answer.status == 409
         assert answer.body["error"]["code"] == 409
         assert answer.body["error"]["message"].startswith(f"The {noun} twice already exists")
@@ -137,7 +139,7 @@ def test_a_name_may_be_taken_in_each_domain(admin: Client, noun: str) -> None:
     domain = admin.make("domain", name="elsewhere")
     admin.make(noun, name="same", domain_id=domain["id"])
     admin.make(noun, name="same", domain_id="default")
-    assert admin.ask("POST", f"/v3/{noun}s", {noun: {"name": "x", "domain_id": "none"}}).status == 404
+    assert admin.request("POST", f"/v3/{noun}s", {noun: {"name": "x", "domain_id": "none"}}).status == 404
 
 
 BAD = [
@@ -152,7 +154,7 @@ BAD = [
 @pytest.mark.parametrize(("plural", "body"), BAD)
 def test_a_malformed_body_is_400_and_makes_nothing(admin: Client, plural: str, body: Any) -> None:
     before = admin.get(f"/v3/{plural}")[plural]
-    assert admin.ask("POST", f"/v3/{plural}", body).status == 400
+    assert admin.request("POST", f"/v3/{plural}", body).status == 400
     assert admin.get(f"/v3/{plural}")[plural] == before
 
 
@@ -160,11 +162,11 @@ def test_a_domain_must_be_off_before_it_goes_and_takes_all_with_it(admin: Client
     domain = admin.make("domain", name="d")
     user = admin.make("user", name="u", domain_id=domain["id"])
     project = admin.make("project", name="p", domain_id=domain["id"])
-    assert admin.ask("DELETE", f"/v3/domains/{domain['id']}").status == 403
-    assert admin.ask("PATCH", f"/v3/domains/{domain['id']}", {"domain": {"enabled": False}}).status == 200
-    assert admin.ask("DELETE", f"/v3/domains/{domain['id']}").status == 204
+    assert admin.request("DELETE", f"/v3/domains/{domain['id']}").status == 403
+    assert admin.request("PATCH", f"/v3/domains/{domain['id']}", {"domain": {"enabled": False}}).status == 200
+    assert admin.request("DELETE", f"/v3/domains/{domain['id']}").status == 204
     for path in (f"domains/{domain['id']}", f"users/{user['id']}", f"projects/{project['id']}"):
-        assert admin.ask("GET", f"/v3/{path}").status == 404
+        assert admin.request("GET", f"/v3/{path}").status == 404
 
 
 def test_users_see_themselves_and_nothing_else(admin: Client, demo: Client) -> None:
@@ -188,7 +190,7 @@ def test_users_see_themselves_and_nothing_else(admin: Client, demo: Client) -> N
         "projects/none",
         "domains/none",
     ):
-        refused = demo.ask("GET", f"/v3/{path}")
+        refused = demo.request("GET", f"/v3/{path}")
         assert refused.status == 403, path
         assert "the role admin" in refused.body["error"]["message"]
 
@@ -210,27 +212,27 @@ def test_only_administrators_change_anything(admin: Client, demo: Client) -> Non
         ("PUT", f"system/users/{user}/roles/{role}", None),
         ("PUT", f"domains/default/users/{user}/roles/{role}", None),
     ):
-        assert demo.ask(method, f"/v3/{path}", body).status == 403, path
+        assert demo.request(method, f"/v3/{path}", body).status == 403, path
 
 
 def test_a_system_reader_looks_at_everything_and_changes_nothing(admin: Client, nobody: Client) -> None:
     user = admin.make("user", name="auditor", password="pw")
-    admin.ask("PUT", f"/v3/system/users/{user['id']}/roles/{id_of(admin, 'roles', 'reader')}")
+    admin.request("PUT", f"/v3/system/users/{user['id']}/roles/{id_of(admin, 'roles', 'reader')}")
     auditor = login(nobody, "auditor", "pw", scope={"system": {"all": True}})
     assert len(auditor.get("/v3/users")["users"]) == 9
-    assert auditor.ask("DELETE", f"/v3/users/{user['id']}").status == 403
+    assert auditor.request("DELETE", f"/v3/users/{user['id']}").status == 403
 
 
 @pytest.mark.parametrize("target", ["projects/{project}", "domains/default", "system"])
 def test_a_grant_is_given_once_checked_listed_and_taken(admin: Client, target: str) -> None:
     user, role = id_of(admin, "users", "demo"), id_of(admin, "roles", "reader")
     roles = f"/v3/{target.format(project=id_of(admin, 'projects', 'admin'))}/users/{user}/roles"
-    assert admin.ask("HEAD", f"{roles}/{role}").status == 404
-    assert [admin.ask("PUT", f"{roles}/{role}").status for _ in range(2)] == [204, 204]
-    assert admin.ask("HEAD", f"{roles}/{role}").status == 204
+    assert admin.request("HEAD", f"{roles}/{role}").status == 404
+    assert [admin.request("PUT", f"{roles}/{role}").status for _ in range(2)] == [204, 204]
+    assert admin.request("HEAD", f"{roles}/{role}").status == 204
     assert [row["name"] for row in admin.get(roles)["roles"]] == ["reader"]
-    assert admin.ask("DELETE", f"{roles}/{role}").status == 204
-    assert admin.ask("DELETE", f"{roles}/{role}").status == 404
+    assert admin.request("DELETE", f"{roles}/{role}").status == 204
+    assert admin.request("DELETE", f"{roles}/{role}").status == 404
 
 
 @pytest.mark.parametrize(
@@ -248,7 +250,7 @@ def test_a_grant_needs_everything_it_names(admin: Client, path: str) -> None:
         "role": id_of(admin, "roles", "reader"),
         "project": id_of(admin, "projects", "demo"),
     }
-    assert admin.ask("PUT", f"/v3/{path.format(**ids)}").status == 404
+    assert admin.request("PUT", f"/v3/{path.format(**ids)}").status == 404
 
 
 def test_assignments_are_filtered_expanded_and_named(admin: Client) -> None:
@@ -271,11 +273,11 @@ def test_assignments_are_filtered_expanded_and_named(admin: Client) -> None:
 def test_changing_ones_password_needs_the_old_one_and_ends_the_tokens(admin: Client, demo: Client) -> None:
     path = f"/v3/users/{id_of(admin, 'users', 'demo')}/password"
     body = {"user": {"password": "fresh", "original_password": "wrong"}}
-    assert demo.ask("POST", path, body).status == 401
+    assert demo.request("POST", path, body).status == 401
     body["user"]["original_password"] = PASSWORD
-    assert admin.ask("POST", path, body).status == 403
-    assert demo.ask("POST", path, body).status == 204
-    assert demo.ask("GET", "/v3/auth/projects").status == 401
+    assert admin.request("POST", path, body).status == 403
+    assert demo.request("POST", path, body).status == 204
+    assert demo.request("GET", "/v3/auth/projects").status == 401
     login(demo, "demo", "fresh", scope="demo")
 
 
@@ -292,13 +294,13 @@ def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Cli
     path = row.path.replace("{user_id}", id_of(admin, "users", "demo"))
     shown = admin.get(path)
     assert (shown[row.key], shown["links"]["next"]) == ([], None)
-    answer = admin.ask("POST", path, {})
+    answer = admin.request("POST", path, {})
     assert answer.status == 404
     assert row.why in answer.body["error"]["message"]
 
 
 @pytest.mark.parametrize("path", [row.path for row in NOT_SERVED if " " not in row.path and not row.key])
 def test_what_is_not_served_is_a_clear_404(admin: Client, path: str) -> None:
-    answer = admin.ask("GET", path.replace("{id}", "x"))
+    answer = admin.request("GET", path.replace("{id}", "x"))
     assert answer.status == 404
     assert "not a path that this embedded service serves" in answer.body["error"]["message"]

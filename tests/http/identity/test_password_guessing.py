@@ -19,7 +19,7 @@ def attempt(client: Client, password: str = "wrong", **user: Any) -> int:
     """The status of a login as the user with these fields; `name="admin"` is of the default domain."""
     who = user if "id" in user or "domain" in user else {**user, "domain": {"id": "default"}}
     body = {"auth": {"identity": {"methods": ["password"], "password": {"user": {**who, "password": password}}}}}
-    return client.ask("POST", TOKENS, body).status
+    return client.request("POST", TOKENS, body).status
 
 
 def guess(client: Client, **user: Any) -> list[int]:
@@ -28,7 +28,7 @@ def guess(client: Client, **user: Any) -> list[int]:
 
 def test_the_address_of_ten_wrong_passwords_waits_even_with_the_right_one(nobody: Client) -> None:
     assert guess(nobody, name="admin") == [401] * 10
-    refused = nobody.ask("POST", TOKENS, password_login("admin", PASSWORD))
+    refused = nobody.request("POST", TOKENS, password_login("admin", PASSWORD))
     assert refused.status == 429
     assert 0 < int(refused.headers["Retry-After"]) <= 300
     assert refused.body["error"]["code"] == 429
@@ -36,14 +36,14 @@ def test_the_address_of_ten_wrong_passwords_waits_even_with_the_right_one(nobody
 
 def test_tokens_other_users_and_other_addresses_go_on(nobody: Client, admin: Client) -> None:
     guess(nobody, name="admin")
-    assert admin.ask("GET", "/v3/users").status == 200
+    assert admin.request("GET", "/v3/users").status == 200
     assert attempt(nobody, PASSWORD, name="demo") == 201
     assert attempt(nobody.at("192.0.2.2"), PASSWORD, name="admin") == 201
 
 
 def test_a_name_that_nobody_has_is_answered_like_one_that_somebody_has(nobody: Client) -> None:
-    known = [nobody.ask("POST", TOKENS, password_login("admin", "wrong")) for _ in range(11)]
-    unknown = [nobody.ask("POST", TOKENS, password_login("nobody", "wrong")) for _ in range(11)]
+    known = [nobody.request("POST", TOKENS, password_login("admin", "wrong")) for _ in range(11)]
+    unknown = [nobody.request("POST", TOKENS, password_login("nobody", "wrong")) for _ in range(11)]
     assert [(one.status, one.body) for one in known] == [(one.status, one.body) for one in unknown]
     assert unknown[-1].status == 429
 
@@ -74,8 +74,8 @@ def test_the_old_password_of_a_change_cannot_be_guessed_either(nobody: Client) -
     demo = login(nobody, "demo")
     path = f"/v3/users/{id_of(login(nobody, 'admin', scope='admin'), 'users', 'demo')}/password"
     change = {"user": {"password": "new", "original_password": "wrong"}}
-    assert [demo.ask("POST", path, change).status for _ in range(10)] == [401] * 10
-    refused = demo.ask("POST", path, {"user": {"password": "new", "original_password": PASSWORD}})
+    assert [demo.request("POST", path, change).status for _ in range(10)] == [401] * 10
+    refused = demo.request("POST", path, {"user": {"password": "new", "original_password": PASSWORD}})
     assert refused.status == 429
     assert "Retry-After" in refused.headers
     assert attempt(nobody, PASSWORD, name="demo") == 429
@@ -83,13 +83,13 @@ def test_the_old_password_of_a_change_cannot_be_guessed_either(nobody: Client) -
 
 def test_the_secret_of_an_application_credential_cannot_be_guessed(nobody: Client) -> None:
     demo = login(nobody, "demo", scope="demo")
-    user = demo.ask("GET", TOKENS, X_Subject_Token=str(demo.token)).body["token"]["user"]["id"]
+    user = demo.request("GET", TOKENS, X_Subject_Token=str(demo.token)).body["token"]["user"]["id"]
     wanted = {"application_credential": {"name": "robot", "secret": "easy"}}
-    made = demo.ask("POST", f"/v3/users/{user}/application_credentials", wanted).body["application_credential"]
+    made = demo.request("POST", f"/v3/users/{user}/application_credentials", wanted).body["application_credential"]
 
     def use(secret: str) -> int:
         how = {"methods": ["application_credential"], "application_credential": {"id": made["id"], "secret": secret}}
-        return nobody.ask("POST", TOKENS, {"auth": {"identity": how}}).status
+        return nobody.request("POST", TOKENS, {"auth": {"identity": how}}).status
 
     assert [use("wrong") for _ in range(10)] == [401] * 10
     assert use("easy") == 429

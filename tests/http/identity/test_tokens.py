@@ -39,7 +39,7 @@ def shifted() -> Iterator[ShiftedClock]:
 
 
 def validate(asking: Client, token: str | None, query: str = "") -> Any:
-    return asking.ask("GET", TOKENS_PATH + query, X_Subject_Token=token or "")
+    return asking.request("GET", TOKENS_PATH + query, X_Subject_Token=token or "")
 
 
 def subject(client: Client) -> dict[str, Any]:
@@ -51,7 +51,7 @@ def subject(client: Client) -> dict[str, Any]:
 
 
 def test_a_project_token_names_user_project_roles_and_catalogue(nobody: Client) -> None:
-    answer = nobody.ask("POST", TOKENS_PATH, password_login("admin", scope="admin"))
+    answer = nobody.request("POST", TOKENS_PATH, password_login("admin", scope="admin"))
     token = answer.body["token"]
     assert answer.status == 201
     assert token["methods"] == ["password"]
@@ -71,7 +71,7 @@ def test_a_project_token_names_user_project_roles_and_catalogue(nobody: Client) 
 
 
 def test_nocatalog_leaves_the_catalogue_out(nobody: Client) -> None:
-    answer = nobody.ask("POST", f"{TOKENS_PATH}?nocatalog", password_login("admin", scope="admin"))
+    answer = nobody.request("POST", f"{TOKENS_PATH}?nocatalog", password_login("admin", scope="admin"))
     assert answer.status == 201
     assert "catalog" not in answer.body["token"]
     assert "roles" in answer.body["token"]
@@ -84,7 +84,7 @@ def test_system_and_domain_scopes_need_a_grant_there(nobody: Client, scope: Any,
     token = subject(login(nobody, "admin", scope=scope))
     assert key in token
     assert "project" not in token
-    assert nobody.ask("POST", TOKENS_PATH, password_login("demo", scope=scope)).status == 401
+    assert nobody.request("POST", TOKENS_PATH, password_login("demo", scope=scope)).status == 401
 
 
 @pytest.mark.parametrize("scope", [None, "unscoped", {"unscoped": {}}])
@@ -96,7 +96,7 @@ def test_without_a_scope_a_token_has_neither_roles_nor_catalogue(nobody: Client,
 def test_without_a_scope_the_default_project_is_taken(admin: Client, nobody: Client) -> None:
     project = id_of(admin, "projects", "demo")
     user = id_of(admin, "users", "demo")
-    admin.ask("PATCH", f"/v3/users/{user}", {"user": {"default_project_id": project}})
+    admin.request("PATCH", f"/v3/users/{user}", {"user": {"default_project_id": project}})
     assert subject(login(nobody, "demo"))["project"]["id"] == project
     assert "project" not in subject(login(nobody, "demo", scope="unscoped"))
 
@@ -115,7 +115,7 @@ WRONG = [
 
 @pytest.mark.parametrize("body", WRONG)
 def test_whatever_is_wrong_with_a_login_the_answer_is_the_same(nobody: Client, body: Any) -> None:
-    answer = nobody.ask("POST", TOKENS_PATH, body)
+    answer = nobody.request("POST", TOKENS_PATH, body)
     assert answer.status == 401
     assert answer.body == {
         "error": {"code": 401, "title": "Unauthorized", "message": "The request you have made requires authentication."}
@@ -137,7 +137,7 @@ INCOMPLETE: list[Any] = [
 
 @pytest.mark.parametrize("body", INCOMPLETE)
 def test_a_login_that_says_too_little_is_refused_as_invalid(nobody: Client, body: Any) -> None:
-    assert nobody.ask("POST", TOKENS_PATH, body).status == 400
+    assert nobody.request("POST", TOKENS_PATH, body).status == 400
 
 
 def test_a_token_buys_a_token_of_another_scope_that_ends_no_later(nobody: Client) -> None:
@@ -145,7 +145,7 @@ def test_a_token_buys_a_token_of_another_scope_that_ends_no_later(nobody: Client
     body = {
         "auth": {"identity": {"methods": ["token"], "token": {"id": first.token}}, "scope": {"system": {"all": True}}}
     }
-    answer = nobody.ask("POST", TOKENS_PATH, body)
+    answer = nobody.request("POST", TOKENS_PATH, body)
     assert answer.status == 201
     assert answer.body["token"]["expires_at"] == subject(first)["expires_at"]
     assert set(answer.body["token"]["methods"]) == {"token", "password"}
@@ -156,8 +156,8 @@ def test_a_service_validates_any_token_and_a_user_only_their_own(service: Client
     answer = validate(service, demo.token)
     assert answer.status == 200
     assert answer.headers["X-Subject-Token"] == demo.token
-    assert service.ask("HEAD", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 403  # as Keystone has it
-    assert admin.ask("HEAD", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 200
+    assert service.request("HEAD", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 403  # as Keystone has it
+    assert admin.request("HEAD", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 200
     assert validate(demo, demo.token).status == 200
     assert validate(demo, admin.token).status == 403
     assert validate(service, "unknown").status == 404
@@ -170,15 +170,15 @@ def test_asking_without_a_good_token_is_401(nobody: Client, demo: Client) -> Non
 
 
 def test_a_revoked_token_is_refused_at_once(service: Client, demo: Client) -> None:
-    assert demo.ask("DELETE", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 204
+    assert demo.request("DELETE", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 204
     assert validate(service, demo.token).status == 404
-    assert demo.ask("GET", "/v3/auth/projects").status == 401
+    assert demo.request("GET", "/v3/auth/projects").status == 401
 
 
 def test_a_user_cannot_revoke_anothers_token(demo: Client, admin: Client) -> None:
-    assert demo.ask("DELETE", TOKENS_PATH, X_Subject_Token=str(admin.token)).status == 403
-    assert admin.ask("DELETE", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 204
-    assert demo.ask("GET", "/v3/auth/projects").status == 401
+    assert demo.request("DELETE", TOKENS_PATH, X_Subject_Token=str(admin.token)).status == 403
+    assert admin.request("DELETE", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 204
+    assert demo.request("GET", "/v3/auth/projects").status == 401
 
 
 CHANGES: list[tuple[str, str, Any]] = [
@@ -199,23 +199,23 @@ def test_a_token_ends_with_what_it_was_given_for(
 ) -> None:
     told: list[Revocation] = []
     identity.on_revoke(told.append)
-    assert demo.ask("GET", "/v3/auth/projects").status == 200
+    assert demo.request("GET", "/v3/auth/projects").status == 200
     ids = {
         "user": id_of(admin, "users", "demo"),
         "project": id_of(admin, "projects", "demo"),
         "role": id_of(admin, "roles", "member"),
     }
-    assert admin.ask(method, path.format(**ids), body).status in (200, 204)
-    assert demo.ask("GET", "/v3/auth/projects").status == 401
+    assert admin.request(method, path.format(**ids), body).status in (200, 204)
+    assert demo.request("GET", "/v3/auth/projects").status == 401
     assert told
 
 
 def test_switching_a_user_on_again_does_not_bring_old_tokens_back(admin: Client, demo: Client) -> None:
     path = f"/v3/users/{id_of(admin, 'users', 'demo')}"
     for enabled in (False, True):
-        assert admin.ask("PATCH", path, {"user": {"enabled": enabled}}).status == 200
-    assert demo.ask("GET", "/v3/auth/projects").status == 401
-    assert login(demo, "demo", scope="demo").ask("GET", "/v3/auth/projects").status == 200
+        assert admin.request("PATCH", path, {"user": {"enabled": enabled}}).status == 200
+    assert demo.request("GET", "/v3/auth/projects").status == 401
+    assert login(demo, "demo", scope="demo").request("GET", "/v3/auth/projects").status == 200
 
 
 def test_a_new_grant_shows_in_living_tokens_at_once(admin: Client, demo: Client) -> None:
@@ -223,7 +223,7 @@ def test_a_new_grant_shows_in_living_tokens_at_once(admin: Client, demo: Client)
         id_of(admin, "projects", "demo"), id_of(admin, "users", "demo"), id_of(admin, "roles", "manager")
     )
     assert "manager" not in [role["name"] for role in subject(demo)["roles"]]
-    assert admin.ask("PUT", path).status == 204
+    assert admin.request("PUT", path).status == 204
     assert [role["name"] for role in subject(demo)["roles"]] == ["manager", "member", "reader"]
 
 
@@ -231,7 +231,7 @@ def test_an_expired_token_is_refused_but_a_service_may_still_look_it_up(
     nobody: Client, demo: Client, shifted: ShiftedClock
 ) -> None:
     shifted.ahead = timedelta(hours=1, seconds=1)
-    assert demo.ask("GET", "/v3/auth/projects").status == 401
+    assert demo.request("GET", "/v3/auth/projects").status == 401
     now = login(nobody, "admin", scope="admin")
     assert validate(now, demo.token).status == 404
     assert validate(now, demo.token, "?allow_expired=1").status == 200
@@ -253,7 +253,7 @@ def test_the_database_does_not_hold_a_token_that_works(demo: Client, identity: I
         rows = TOKENS.find(connection)
     assert rows
     assert str(demo.token) not in str(rows)
-    assert demo.with_token(rows[0]["id"]).ask("GET", "/v3/auth/projects").status == 401
+    assert demo.with_token(rows[0]["id"]).request("GET", "/v3/auth/projects").status == 401
 
 
 def test_auth_lists_say_where_the_caller_may_go(admin: Client, demo: Client) -> None:
@@ -266,16 +266,16 @@ def test_auth_lists_say_where_the_caller_may_go(admin: Client, demo: Client) -> 
 
 
 def test_an_unscoped_token_has_no_catalogue(nobody: Client) -> None:
-    assert login(nobody, "demo", scope="unscoped").ask("GET", "/v3/auth/catalog").status == 403
+    assert login(nobody, "demo", scope="unscoped").request("GET", "/v3/auth/catalog").status == 403
 
 
 def test_only_the_newest_tokens_of_a_user_are_kept(identity: Identity, admin: Client) -> None:
     few = make_app(replace(identity, settings=IdentitySettings(tokens=10)))
     made = [login(Client(few), "demo", scope="demo") for _ in range(15)]
     identity.apply_revocation(Revocation())  # nothing is remembered
-    held = [client.ask("GET", "/v3/auth/projects").status == 200 for client in made]
+    held = [client.request("GET", "/v3/auth/projects").status == 200 for client in made]
     assert held == [False] * 5 + [True] * 10
-    assert admin.ask("GET", "/v3/auth/projects").status == 200
+    assert admin.request("GET", "/v3/auth/projects").status == 200
 
 
 def test_projects_of_an_account_are_in_the_order_of_their_names(admin: Client, nobody: Client) -> None:
@@ -284,7 +284,7 @@ def test_projects_of_an_account_are_in_the_order_of_their_names(admin: Client, n
     user, role = admin.make("user", name="busy", password=PASSWORD), id_of(admin, "roles", "member")
     for name in names:
         project = admin.make("project", name=name)["id"]
-        assert admin.ask("PUT", f"/v3/projects/{project}/users/{user['id']}/roles/{role}").status == 204
+        assert admin.request("PUT", f"/v3/projects/{project}/users/{user['id']}/roles/{role}").status == 204
     busy = login(nobody, "busy")
     for path in ("/v3/auth/projects", f"/v3/users/{user['id']}/projects"):
         assert [row["name"] for row in busy.get(path)["projects"]] == sorted(names)

@@ -43,7 +43,7 @@ def test_bytes_come_back_as_they_went(demo: Client, chunked: bool) -> None:
         "os_hash_algo": "sha512",
         "os_hash_value": sha512,
     }
-    answer = demo.ask("GET", f"/v2/images/{image}/file")
+    answer = demo.request("GET", f"/v2/images/{image}/file")
     assert answer.status == 200
     assert answer.data == data
     assert answer.headers == {
@@ -79,15 +79,15 @@ def test_only_a_queued_image_is_filled(demo: Client, other: Client, admin: Clien
     assert demo.upload(image, b"x", kind="application/json").status == 415
     assert demo.upload(image, b"x").status == 204
     assert demo.upload(image, b"y").status == 409
-    assert other.ask("GET", f"/v2/images/{image}/file").data == b"x"
+    assert other.request("GET", f"/v2/images/{image}/file").data == b"x"
     assert demo.upload("none", b"x").status == 404
-    bare = demo.ask("POST", "/v2/images", {"name": "no formats"}).body["id"]
+    bare = demo.request("POST", "/v2/images", {"name": "no formats"}).body["id"]
     assert demo.upload(bare, b"x").status == 400
 
 
 def test_a_queued_image_has_no_content(demo: Client) -> None:
     image = demo.create()["id"]
-    answer = demo.ask("GET", f"/v2/images/{image}/file")
+    answer = demo.request("GET", f"/v2/images/{image}/file")
     assert (answer.status, answer.data) == (204, b"")
 
 
@@ -111,7 +111,7 @@ def test_an_image_deleted_while_its_bytes_come_leaves_no_file(demo: Client, dire
         yield b"abc"
         assert demo.get(f"/v2/images/{image}")["status"] == "saving"
         assert demo.upload(image, b"other").status == 409
-        assert demo.ask("DELETE", f"/v2/images/{image}").status == 204
+        assert demo.request("DELETE", f"/v2/images/{image}").status == 204
         yield b"def"
 
     assert demo.upload(image, Pieces(pieces())).status == 410
@@ -125,7 +125,7 @@ def test_an_image_that_is_deleted_while_others_read_it_is_read_to_its_end(demo: 
     reading = iter(pieces)
     first = next(reading)
     assert len(first) < len(data)
-    assert demo.ask("DELETE", f"/v2/images/{image}").status == 204
+    assert demo.request("DELETE", f"/v2/images/{image}").status == 204
     assert files(directory) == []
     assert (status, first + b"".join(reading)) == (200, data)
 
@@ -142,14 +142,14 @@ def test_of_two_uploads_at_once_one_fills_the_image(demo: Client, directory: Pat
             statuses = list(pool.map(upload, (b"a", b"b")))
         assert sorted(statuses) == [204, 409]
         winner = b"ab"[statuses.index(204) :][:1]
-        assert demo.ask("GET", f"/v2/images/{image}/file").data == winner * 100_000
+        assert demo.request("GET", f"/v2/images/{image}/file").data == winner * 100_000
     assert len(files(directory)) == 5
 
 
 def test_zeros_take_no_space(demo: Client, directory: Path) -> None:
     image, data = demo.create()["id"], bytes(3_000_000)
     assert demo.upload(image, data).status == 204
-    assert demo.ask("GET", f"/v2/images/{image}/file").data == data
+    assert demo.request("GET", f"/v2/images/{image}/file").data == data
     assert next(directory.rglob(image)).stat().st_blocks < 100
 
 
@@ -214,7 +214,7 @@ def test_a_start_after_a_crash_finishes_deletions(demo: Client, database: Databa
     gone, kept = (demo.create()["id"] for _ in range(2))
     for image in (gone, kept):
         assert demo.upload(image, b"abc").status == 204
-    assert demo.ask("DELETE", f"/v2/images/{gone}").status == 204
+    assert demo.request("DELETE", f"/v2/images/{gone}").status == 204
     (directory / gone).write_bytes(b"abc")  # as a crash leaves it between the record and the bytes
     make_context(database, directory)
     assert files(directory) == [kept]
@@ -249,7 +249,7 @@ def test_no_name_but_an_id_reaches_the_disk(tmp_path: Path, name: str) -> None:
     ],
 )
 def test_a_path_that_climbs_is_404(demo: Client, path: str) -> None:
-    assert demo.ask("GET", path).status == 404
+    assert demo.request("GET", path).status == 404
 
 
 def test_a_new_deployment_has_two_public_images_once(api: ImageContext, demo: Client) -> None:
@@ -265,7 +265,7 @@ def test_a_new_deployment_has_two_public_images_once(api: ImageContext, demo: Cl
             "qcow2",
         )
         assert "without an operating system" in row["description"]
-        data = demo.ask("GET", row["file"]).data
+        data = demo.request("GET", row["file"]).data
         assert hashlib.md5(data).hexdigest() == row["checksum"]
         assert len(data) == row["size"] > 0
         assert data[:4] == b"QFI\xfb"
@@ -278,4 +278,4 @@ def test_a_start_that_stopped_half_way_is_finished_by_the_next(api: ImageContext
         IMAGES.update(connection, {"name": "blank-x86_64-disk"}, {"status": "queued"})
     bootstrap.bootstrap(api, owner="padmin")
     assert {row["status"] for row in demo.get("/v2/images")["images"]} == {"active"}
-    assert {demo.ask("GET", row["file"]).data[:3] for row in demo.get("/v2/images")["images"]} == {b"QFI"}
+    assert {demo.request("GET", row["file"]).data[:3] for row in demo.get("/v2/images")["images"]} == {b"QFI"}

@@ -50,7 +50,7 @@ def test_compute_accepts_the_values_that_are_offered_for_flavors(demo: Client) -
 
 
 def test_definitions_are_built_in(admin: Client) -> None:
-    assert admin.ask("GET", f"{LIST}/nothing").status == 404
-    assert admin.ask("POST", LIST, {"namespace": "mine"}).status in (404, 405)
+    assert admin.request("GET", f"{LIST}/nothing").status == 404
+    assert admin.request("POST", LIST, {"namespace": "mine"}).status in (404, 405)
     types = [row["name"] for row in admin.get("/v2/metadefs/resource_types")["resource_types"]]
     assert "OS::Nova::Flavor" in types

@@ -12,7 +12,8 @@ import pytest
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.tables import metadata
 from tests.databases import KINDS, Shared
-from tests.http.images.picture import Answer, Client, Pieces
+from tests.http.images.picture import Client, Pieces
+from tests.support.api_client import Response
 
 MIB = 1024 * 1024
 
@@ -28,11 +29,11 @@ def app(request: pytest.FixtureRequest, shared: Shared, directory: Path, limits:
     return make_app(make_context(shared.empty(request.param, "images", metadata), directory, lambda project: limits))
 
 
-def together(*calls: Callable[[], Answer]) -> list[int]:
+def together(*calls: Callable[[], Response]) -> list[int]:
     """The statuses of requests that are sent at the same moment, in order."""
     start, found = threading.Barrier(len(calls)), []
 
-    def run(call: Callable[[], Answer]) -> None:
+    def run(call: Callable[[], Response]) -> None:
         start.wait()
         found.append(call().status)
 
@@ -52,14 +53,14 @@ def test_parallel_creates_make_no_more_images_than_the_limit(
     demo: Client, other: Client, limits: dict[str, int]
 ) -> None:
     limits["image_count_total"] = 3
-    assert together(*[lambda: demo.ask("POST", "/v2/images", {})] * 8) == [201] * 3 + [413] * 5
+    assert together(*[lambda: demo.request("POST", "/v2/images", {})] * 8) == [201] * 3 + [413] * 5
     assert used(demo)["image_count_total"] == 3
-    assert other.ask("POST", "/v2/images", {}).status == 201
-    refusal = demo.ask("POST", "/v2/images", {}).body["message"]
+    assert other.request("POST", "/v2/images", {}).status == 201
+    refusal = demo.request("POST", "/v2/images", {}).body["message"]
     assert refusal.startswith("Project pdemo may have 3 images and has 3.")
     image = demo.get("/v2/images")["images"][0]["id"]
-    assert demo.ask("DELETE", f"/v2/images/{image}").status == 204
-    assert demo.ask("POST", "/v2/images", {}).status == 201
+    assert demo.request("DELETE", f"/v2/images/{image}").status == 204
+    assert demo.request("POST", "/v2/images", {}).status == 201
 
 
 @pytest.mark.parametrize("chunked", [False, True])
@@ -69,7 +70,7 @@ def test_parallel_uploads_store_no_more_bytes_than_the_limit(
     limits["image_size_total"] = 10
     images = [demo.create()["id"] for _ in range(6)]
 
-    def upload(image: str) -> Answer:
+    def upload(image: str) -> Response:
         return demo.upload(image, Pieces([b"x" * MIB] * 3) if chunked else b"x" * MIB * 3)
 
     statuses = together(*[lambda image=image: upload(image) for image in images])
@@ -138,12 +139,12 @@ def test_an_image_counts_for_its_owner_but_the_callers_limits_apply(
     demo: Client, admin: Client, limits: dict[str, int]
 ) -> None:
     limits["image_count_total"] = 1
-    assert admin.ask("POST", "/v2/images", {"owner": "pdemo"}).status == 201
-    assert admin.ask("POST", "/v2/images", {"owner": "pdemo"}).status == 201
-    assert demo.ask("POST", "/v2/images", {}).status == 413
-    assert admin.ask("POST", "/v2/images", {"owner": None}).status == 201
-    assert admin.ask("POST", "/v2/images", {}).status == 201
-    assert admin.ask("POST", "/v2/images", {"owner": "pdemo"}).status == 413
+    assert admin.request("POST", "/v2/images", {"owner": "pdemo"}).status == 201
+    assert admin.request("POST", "/v2/images", {"owner": "pdemo"}).status == 201
+    assert demo.request("POST", "/v2/images", {}).status == 413
+    assert admin.request("POST", "/v2/images", {"owner": None}).status == 201
+    assert admin.request("POST", "/v2/images", {}).status == 201
+    assert admin.request("POST", "/v2/images", {"owner": "pdemo"}).status == 413
 
 
 def test_a_deleted_image_stops_its_upload_soon(demo: Client, directory: Path) -> None:
@@ -153,7 +154,7 @@ def test_a_deleted_image_stops_its_upload_soon(demo: Client, directory: Path) ->
         for number in range(100):
             read.append(number)
             if number == 1:
-                assert demo.ask("DELETE", f"/v2/images/{image}").status == 204
+                assert demo.request("DELETE", f"/v2/images/{image}").status == 204
             yield b"x" * MIB
 
     assert demo.upload(image, Pieces(pieces())).status == 410

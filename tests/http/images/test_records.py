@@ -15,7 +15,7 @@ from tests.http.images.picture import V20, V21, Client
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/versions", 200)])
 def test_versions_are_told_to_everybody(app: Any, path: str, status: int) -> None:
-    answer = Client(app, None).ask("GET", path)
+    answer = Client(app, None).request("GET", path)
     assert answer.status == status
     first = answer.body["versions"][0]
     assert first["status"] == "CURRENT"
@@ -24,11 +24,11 @@ def test_versions_are_told_to_everybody(app: Any, path: str, status: int) -> Non
 
 def test_without_a_token_there_is_nothing(app: Any) -> None:
     for method, path in (("GET", "/v2/images"), ("POST", "/v2/images"), ("GET", "/v2/schemas/image")):
-        assert Client(app, None).ask(method, path).status == 401
+        assert Client(app, None).request(method, path).status == 401
 
 
 def test_a_new_image_is_queued_and_flat(demo: Client) -> None:
-    answer = demo.ask(
+    answer = demo.request(
         "POST",
         "/v2/images",
         {
@@ -83,8 +83,8 @@ def test_a_new_image_is_queued_and_flat(demo: Client) -> None:
 def test_an_id_may_be_chosen_once(demo: Client) -> None:
     key = ids.new_uuid()
     assert demo.create(id=key)["id"] == key
-    assert demo.ask("POST", "/v2/images", {"id": key}).status == 409
-    assert demo.ask("POST", "/v2/images", {"id": "../../etc/passwd"}).status == 400
+    assert demo.request("POST", "/v2/images", {"id": key}).status == 409
+    assert demo.request("POST", "/v2/images", {"id": "../../etc/passwd"}).status == 400
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_an_id_may_be_chosen_once(demo: Client) -> None:
     ],
 )
 def test_a_bad_create_is_refused_and_makes_nothing(demo: Client, body: Any, status: int) -> None:
-    answer = demo.ask("POST", "/v2/images", body)
+    answer = demo.request("POST", "/v2/images", body)
     assert answer.status == status
     assert answer.body["message"]
     assert demo.names() == []
@@ -138,11 +138,11 @@ def test_visibility_says_who_sees(
 ) -> None:
     image = admin.create(name="i", visibility=visibility, owner="pdemo")["id"]
     assert demo.names() == ["i"]
-    assert other.ask("GET", f"/v2/images/{image}").status == shown
+    assert other.request("GET", f"/v2/images/{image}").status == shown
     assert (other.names() == ["i"]) is listed
     assert admin.names("?visibility=all") == ["i"]
     assert (admin.names() == ["i"]) is (visibility != "community")
-    assert other.ask("DELETE", f"/v2/images/{image}").status == (403 if shown == 200 else 404)
+    assert other.request("DELETE", f"/v2/images/{image}").status == (403 if shown == 200 else 404)
     assert other.patch(image).status == (403 if shown == 200 else 404)
 
 
@@ -153,7 +153,7 @@ def test_community_images_are_listed_when_asked_for(demo: Client, other: Client)
 
 def test_a_name_in_place_of_an_id_is_404(demo: Client) -> None:
     demo.create(name="named")
-    answer = demo.ask("GET", "/v2/images/named")
+    answer = demo.request("GET", "/v2/images/named")
     assert answer.status == 404
     assert answer.body["code"] == "404 Not Found"
 
@@ -215,7 +215,7 @@ def test_lists_are_filtered(demo: Client) -> None:
 )
 def test_a_bad_query_is_400(demo: Client, query: str) -> None:
     demo.create(name="a")
-    assert demo.ask("GET", f"/v2/images?{query}").status == 400
+    assert demo.request("GET", f"/v2/images?{query}").status == 400
 
 
 def test_pages_are_linked_and_complete(demo: Client) -> None:
@@ -292,7 +292,7 @@ def test_a_patch_must_say_which_kind_it_is(demo: Client) -> None:
     image = demo.create()["id"]
     assert demo.patch(image, kind="application/json").status == 415
     assert demo.patch(image, kind="text/plain").status == 415
-    assert demo.ask("PATCH", f"/v2/images/{image}", {"name": "x"}, kind=V21).status == 400
+    assert demo.request("PATCH", f"/v2/images/{image}", {"name": "x"}, kind=V21).status == 400
 
 
 def test_formats_are_fixed_once_there_is_data(demo: Client) -> None:
@@ -306,48 +306,48 @@ def test_formats_are_fixed_once_there_is_data(demo: Client) -> None:
 
 def test_a_protected_image_is_not_deleted(demo: Client) -> None:
     image = demo.create(protected=True)["id"]
-    assert demo.ask("DELETE", f"/v2/images/{image}").status == 403
+    assert demo.request("DELETE", f"/v2/images/{image}").status == 403
     demo.patch(image, {"op": "replace", "path": "/protected", "value": False})
-    assert demo.ask("DELETE", f"/v2/images/{image}").status == 204
-    assert demo.ask("GET", f"/v2/images/{image}").status == 404
-    assert demo.ask("DELETE", f"/v2/images/{image}").status == 404
+    assert demo.request("DELETE", f"/v2/images/{image}").status == 204
+    assert demo.request("GET", f"/v2/images/{image}").status == 404
+    assert demo.request("DELETE", f"/v2/images/{image}").status == 404
 
 
 def test_tags_come_and_go_one_by_one(demo: Client) -> None:
     image = demo.create(tags=["a"])["id"]
-    assert [demo.ask("PUT", f"/v2/images/{image}/tags/b").status for _ in range(2)] == [204, 204]
+    assert [demo.request("PUT", f"/v2/images/{image}/tags/b").status for _ in range(2)] == [204, 204]
     assert demo.get(f"/v2/images/{image}")["tags"] == ["a", "b"]
-    assert [demo.ask("DELETE", f"/v2/images/{image}/tags/a").status for _ in range(2)] == [204, 404]
+    assert [demo.request("DELETE", f"/v2/images/{image}/tags/a").status for _ in range(2)] == [204, 404]
     assert demo.get(f"/v2/images/{image}")["tags"] == ["b"]
 
 
 def test_a_shared_image_is_listed_where_it_was_accepted(demo: Client, other: Client) -> None:
     image = demo.create(name="s")["id"]
     members = f"/v2/images/{image}/members"
-    assert demo.ask("POST", members, {"member": "pother"}).body["status"] == "pending"
-    assert demo.ask("POST", members, {"member": "pother"}).status == 409
+    assert demo.request("POST", members, {"member": "pother"}).body["status"] == "pending"
+    assert demo.request("POST", members, {"member": "pother"}).status == 409
     assert other.get(f"/v2/images/{image}")["name"] == "s"
     assert other.names() == []
     assert other.names("?member_status=pending") == ["s"]
-    assert demo.ask("PUT", f"{members}/pother", {"status": "accepted"}).status == 403
-    assert other.ask("PUT", f"{members}/pother", {"status": "accepted", "member": "pother"}).status == 200
-    assert other.ask("PUT", f"{members}/pother", {"status": "taken"}).status == 400
+    assert demo.request("PUT", f"{members}/pother", {"status": "accepted"}).status == 403
+    assert other.request("PUT", f"{members}/pother", {"status": "accepted", "member": "pother"}).status == 200
+    assert other.request("PUT", f"{members}/pother", {"status": "taken"}).status == 400
     assert other.names() == ["s"]
     assert [row["member_id"] for row in other.get(members)["members"]] == ["pother"]
-    assert other.ask("DELETE", f"{members}/pother").status == 403
-    assert demo.ask("DELETE", f"{members}/pother").status == 204
-    assert other.ask("GET", f"/v2/images/{image}").status == 404
+    assert other.request("DELETE", f"{members}/pother").status == 403
+    assert demo.request("DELETE", f"{members}/pother").status == 204
+    assert other.request("GET", f"/v2/images/{image}").status == 404
 
 
 def test_only_shared_images_have_members(demo: Client) -> None:
     image = demo.create(visibility="private")["id"]
-    assert demo.ask("POST", f"/v2/images/{image}/members", {"member": "pother"}).status == 403
+    assert demo.request("POST", f"/v2/images/{image}/members", {"member": "pother"}).status == 403
 
 
 def test_the_task_list_is_there_and_empty(demo: Client, other: Client) -> None:
     image = demo.create()["id"]
     assert demo.get(f"/v2/images/{image}/tasks") == {"tasks": []}
-    assert other.ask("GET", f"/v2/images/{image}/tasks").status == 404
+    assert other.request("GET", f"/v2/images/{image}/tasks").status == 404
 
 
 def test_the_schema_names_every_attribute_that_an_image_has(demo: Client) -> None:
@@ -362,7 +362,7 @@ def test_the_schema_names_every_attribute_that_an_image_has(demo: Client) -> Non
     "path", [path for row in NOT_SERVED if not row.key for path in row.path.split(", ") if path.startswith("/v2")]
 )
 def test_what_is_not_served_is_a_clear_404(demo: Client, path: str) -> None:
-    answer = demo.ask("GET", path.replace("{id}", demo.create()["id"]))
+    answer = demo.request("GET", path.replace("{id}", demo.create()["id"]))
     assert answer.status == 404
     assert "not a path that this embedded service serves" in answer.body["message"]
 
@@ -370,7 +370,7 @@ def test_what_is_not_served_is_a_clear_404(demo: Client, path: str) -> None:
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
 def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Client, row: UnimplementedApi) -> None:
     assert admin.get(row.path)[row.key] == []
-    answer = admin.ask("POST", row.path, {})
+    answer = admin.request("POST", row.path, {})
     assert answer.status == 404
     assert row.why in answer.body["message"]
 
@@ -378,20 +378,20 @@ def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Cli
 def test_a_tag_in_the_path_may_be_any_text(demo: Client) -> None:
     image = demo.create()["id"]
     path = f"/v2/images/{image}/tags/" + "schön ✓".encode().decode("latin-1")  # as WSGI hands paths over
-    assert demo.ask("PUT", path).status == 204
+    assert demo.request("PUT", path).status == 204
     assert demo.get(f"/v2/images/{image}")["tags"] == ["schön ✓"]
     assert demo.names("?tag=sch%C3%B6n%20%E2%9C%93") == [None]
 
 
 def test_an_image_has_128_tags_at_most(demo: Client) -> None:
-    answer = demo.ask("POST", "/v2/images", {"tags": [str(n) for n in range(129)]})
+    answer = demo.request("POST", "/v2/images", {"tags": [str(n) for n in range(129)]})
     assert (answer.status, b"at most 128 tags; this would make 129" in answer.data) == (413, True)
 
 
 def test_a_project_that_is_no_member_is_named(demo: Client) -> None:
-    made = demo.ask("POST", "/v2/images", {"visibility": "shared"}).body["id"]
+    made = demo.request("POST", "/v2/images", {"visibility": "shared"}).body["id"]
     for method in "GET", "DELETE":
-        answer = demo.ask(method, f"/v2/images/{made}/members/nobody")
+        answer = demo.request(method, f"/v2/images/{made}/members/nobody")
         assert (answer.status, f"nobody is not a member of image {made}".encode() in answer.data) == (404, True)
 
 
@@ -399,12 +399,12 @@ def test_a_change_of_an_image_that_another_request_has_changed_is_refused(
     demo: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On database servers, the other request can come between reading and writing. Here, the reader gets old times."""
-    made = demo.ask("POST", "/v2/images", {}).body["id"]
+    made = demo.request("POST", "/v2/images", {}).body["id"]
     read = records.reload_image
 
     def outdated(*arguments: Any) -> Any:
         return read(*arguments) | {"updated_at": clock.after(-60)}
 
     monkeypatch.setattr("kilonova.embedded.images.app.reload_image", outdated)
-    answer = demo.ask("PUT", f"/v2/images/{made}/tags/new")
+    answer = demo.request("PUT", f"/v2/images/{made}/tags/new")
     assert (answer.status, b"was changed by another request; read it again" in answer.data) == (409, True)

@@ -20,14 +20,14 @@ LOOKS = {f"GET {IMAGE}": None, f"GET {IMAGE}/tasks": None, f"GET {IMAGE}/file": 
 def ask(client: Client, operation: str, image: str, body: Any) -> int:
     method, path = operation.format(id=image).split()
     kind = BYTES if isinstance(body, bytes) else V21 if method == "PATCH" else "application/json"
-    return client.ask(method, path, body, kind=kind).status
+    return client.request(method, path, body, kind=kind).status
 
 
 @pytest.fixture
 def image(demo: Client) -> str:
     """An image that demo shares with pother, which is to be filled yet."""
     made = str(demo.create(tags=["t"])["id"])
-    assert demo.ask("POST", f"/v2/images/{made}/members", {"member": "pother"}).status == 200
+    assert demo.request("POST", f"/v2/images/{made}/members", {"member": "pother"}).status == 200
     return made
 
 
@@ -46,4 +46,4 @@ def test_only_the_member_takes_an_image_that_is_shared_with_it(demo: Client, ima
 def test_a_token_without_a_role_sees_no_image(app: Any, image: str) -> None:
     nobody = Client(app, "pdemo", ())
     assert {ask(nobody, operation, image, body) for operation, body in (LOOKS | CHANGES).items()} == {404}
-    assert nobody.ask("GET", "/v2/images").status == nobody.ask("POST", "/v2/images", {}).status == 403
+    assert nobody.request("GET", "/v2/images").status == nobody.request("POST", "/v2/images", {}).status == 403

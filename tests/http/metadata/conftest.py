@@ -18,7 +18,8 @@ from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
 from kilonova.wiring import all_in_one
 from kilonova.wiring.standalone import all_in_one as standalone_all_in_one
-from tests.http.compute.cloud import BASE, PASSWORD, Answer, Client, boot, login
+from tests.http.compute.cloud import BASE, PASSWORD, Client, boot, login
+from tests.support.api_client import Response
 
 SECRET = "between the proxy and us"
 USER_DATA = b"#!/bin/sh\necho \xff\n"
@@ -35,20 +36,20 @@ class Guest:
     prefix: str = "/metadata"
     headers: dict[str, str] = field(default_factory=dict)
 
-    def ask(self, path: str, method: str = "GET", body: bytes | None = None, **other: str) -> Answer:
+    def request(self, path: str, method: str = "GET", body: bytes | None = None, **other: str) -> Response:
         """An answer; `other` replaces headers of the proxy (empty: leaves one out), `X_Name=…`."""
         server = self.server["id"]
         sent = {"X-Instance-ID": server, "X-Tenant-ID": self.project, "X-Instance-ID-Signature": sign(SECRET, server)}
         sent = (self.headers or sent) | {name.replace("_", "-"): value for name, value in other.items()}
         sent = {name: value for name, value in sent.items() if value}
         status, headers, text = self.transport.send(method, BASE + self.prefix + path, sent, body)
-        return Answer(status, text, headers)
+        return Response(status, headers, text)
 
     def get(self, path: str) -> bytes:
         """The content of what is there."""
-        answer = self.ask(path)
+        answer = self.request(path)
         assert answer.status == 200, (path, answer.status, answer.body)
-        return bytes(answer.body)
+        return answer.data
 
     def lines(self, path: str) -> list[str]:
         """The names in a directory."""

@@ -21,7 +21,7 @@ def address(guest: Guest) -> str:
 
 
 def test_the_root_lists_the_versions_of_ec2_to_anybody(place: Place, guest: Guest) -> None:
-    answer = guest.ask("", X_Instance_ID="")
+    answer = guest.request("", X_Instance_ID="")
     assert answer.status == 200
     assert answer.body.decode().split("\n") == [
         "1.0",
@@ -129,15 +129,15 @@ def test_files_of_users_have_a_character_set_in_which_neutrons_proxy_can_decode_
     encoded = base64.b64encode(content).decode()
     guest = place.guest(user_data=encoded, personality=[{"path": "/a", "contents": encoded}])
     for path in ("/latest/user-data", "/openstack/latest/user_data", "/openstack/content/0000"):
-        answer = guest.ask(path)
+        answer = guest.request(path)
         assert (answer.body, answer.headers["content-type"]) == (content, f"text/plain; charset={charset}")
 
 
 def test_all_other_answers_are_json_or_text_in_utf8(guest: Guest) -> None:
     for name in ("meta_data", "network_data", "vendor_data", "vendor_data2"):
-        assert guest.ask(f"/openstack/latest/{name}.json").headers["content-type"] == "application/json"
+        assert guest.request(f"/openstack/latest/{name}.json").headers["content-type"] == "application/json"
     for path in ("/", "/latest", "/latest/meta-data/hostname", "/openstack", "/openstack/latest/password", "/none"):
-        assert guest.ask(path).headers["content-type"] == "text/plain; charset=UTF-8"
+        assert guest.request(path).headers["content-type"] == "text/plain; charset=UTF-8"
 
 
 @pytest.mark.parametrize(
@@ -205,7 +205,7 @@ def test_what_a_server_does_not_have_is_not_there(place: Place) -> None:
     assert "user_data" not in plain.lines("/openstack/latest")
     assert plain.json("/openstack/latest/meta_data.json").keys() & {"keys", "public_keys", "files", "meta"} == set()
     for path in ("/latest/user-data", "/openstack/latest/user_data", "/openstack/content/0000"):
-        assert plain.ask(path).status == 404
+        assert plain.request(path).status == 404
 
 
 @pytest.mark.parametrize(
@@ -225,4 +225,4 @@ def test_what_a_server_does_not_have_is_not_there(place: Place) -> None:
     ],
 )
 def test_a_path_that_leads_nowhere_is_not_found(guest: Guest, path: str) -> None:
-    assert guest.ask(path).status == 404
+    assert guest.request(path).status == 404

@@ -22,33 +22,33 @@ NOBODY = "11111111-2222-3333-4444-555555555555"
 
 @pytest.mark.parametrize("name", ["X_Instance_ID", "X_Tenant_ID", "X_Instance_ID_Signature"])
 def test_a_request_without_one_of_the_proxys_headers_is_bad(guest: Guest, name: str) -> None:
-    answer = guest.ask(PATH, "GET", None, **{name: ""})
+    answer = guest.request(PATH, "GET", None, **{name: ""})
     assert answer.status == 400
     assert name.replace("_", "-") in answer.body.decode()
 
 
 @pytest.mark.parametrize("signature", [sign("another secret", "x"), "é", "0"])
 def test_who_does_not_have_the_secret_is_refused(guest: Guest, signature: str) -> None:
-    assert guest.ask(PATH, X_Instance_ID_Signature=signature).status == 403
-    assert guest.ask(PATH, X_Instance_ID=NOBODY).status == 403  # the signature is that of another server
+    assert guest.request(PATH, X_Instance_ID_Signature=signature).status == 403
+    assert guest.request(PATH, X_Instance_ID=NOBODY).status == 403  # the signature is that of another server
 
 
 def test_a_server_of_another_project_is_not_found(guest: Guest, place: Place) -> None:
-    assert guest.ask(PATH).status == 200
-    assert guest.ask(PATH, X_Tenant_ID=place.admin.project).status == 404
+    assert guest.request(PATH).status == 200
+    assert guest.request(PATH, X_Tenant_ID=place.admin.project).status == 404
 
 
 def test_a_server_that_is_not_there_is_not_found(guest: Guest) -> None:
     secret = "between the proxy and us"
     for server in (NOBODY, "no uuid", f"{NOBODY}, {NOBODY}"):
-        assert guest.ask(PATH, X_Instance_ID=server, X_Instance_ID_Signature=sign(secret, server)).status == 404
+        assert guest.request(PATH, X_Instance_ID=server, X_Instance_ID_Signature=sign(secret, server)).status == 404
 
 
 def test_without_a_proxy_the_address_says_who_asks(guest: Guest, place: Place) -> None:
     address = guest.server["addresses"]["private"][0]["addr"]
     assert place.straight(guest, address).json(PATH)["uuid"] == guest.server["id"]
-    assert place.straight(guest, "127.101.99.99").ask(PATH).status == 404
-    assert place.straight(guest, "no address").ask(PATH).status == 404
+    assert place.straight(guest, "127.101.99.99").request(PATH).status == 404
+    assert place.straight(guest, "no address").request(PATH).status == 404
 
 
 def test_an_address_that_two_servers_have_is_nobodys(guest: Guest, place: Place) -> None:
@@ -59,10 +59,10 @@ def test_an_address_that_two_servers_have_is_nobodys(guest: Guest, place: Place)
     other = place.guest(networks=[{"uuid": made["id"], "fixed_ip": address}])
     try:
         assert other.server["status"] == "ACTIVE", other.server.get("fault")
-        assert place.straight(guest, address).ask(PATH).status == 404
+        assert place.straight(guest, address).request(PATH).status == 404
     finally:
         remove(place.demo, other.server["id"])
-    assert place.straight(guest, address).ask(PATH).status == 200
+    assert place.straight(guest, address).request(PATH).status == 200
 
 
 def test_a_port_that_only_names_another_server_as_its_device_does_not_open_that_servers_data(
@@ -74,8 +74,8 @@ def test_a_port_that_only_names_another_server_as_its_device_does_not_open_that_
     assert place.straight(guest, address).json(PATH)["uuid"] == own["id"]
     try:
         name_device(place.alt, own["id"], guest.server["id"])
-        assert place.straight(guest, address).ask(PATH).status == 404
-        assert place.straight(guest, address).ask("/latest/user-data").status == 404
+        assert place.straight(guest, address).request(PATH).status == 404
+        assert place.straight(guest, address).request("/latest/user-data").status == 404
     finally:
         remove(place.alt, own["id"])
 
@@ -85,7 +85,7 @@ def test_a_port_of_ones_own_that_the_server_was_not_given_does_not_count(guest: 
     body = {"port": {"network_id": network, "device_id": guest.server["id"]}}
     port = place.demo.ok("POST", "/v2.0/ports", body, service="/networking")["port"]
     try:
-        assert place.straight(guest, port["fixed_ips"][0]["ip_address"]).ask(PATH).status == 404
+        assert place.straight(guest, port["fixed_ips"][0]["ip_address"]).request(PATH).status == 404
     finally:
         place.demo.ok("DELETE", f"/v2.0/ports/{port['id']}", service="/networking")
 
@@ -132,12 +132,12 @@ def test_what_was_read_is_kept_for_some_seconds(guest: Guest, place: Place) -> N
 def test_a_password_is_written_once(place: Place) -> None:
     guest = place.guest()
     assert guest.get(PASSWORD) == b""
-    assert guest.ask(PASSWORD, "POST", b"x" * 1021).status == 400
-    assert guest.ask(PASSWORD, "POST", b"\xff").status == 400
+    assert guest.request(PASSWORD, "POST", b"x" * 1021).status == 400
+    assert guest.request(PASSWORD, "POST", b"\xff").status == 400
     long = "pässword" * 100
-    assert guest.ask(PASSWORD, "POST", long.encode()).status == 200
+    assert guest.request(PASSWORD, "POST", long.encode()).status == 200
     assert guest.get(PASSWORD).decode() == long
-    assert guest.ask(PASSWORD, "POST", b"another").status == 409
+    assert guest.request(PASSWORD, "POST", b"another").status == 409
     assert guest.get(PASSWORD).decode() == long
 
 
@@ -146,7 +146,7 @@ def test_a_user_reads_the_password_that_the_guest_has_set_and_clears_it(place: P
     path = f"/servers/{guest.server['id']}/os-server-password"
     assert place.demo.get(path) == {"password": ""}
     for password in ("pässword" * 100, "another"):
-        assert guest.ask(PASSWORD, "POST", password.encode()).status == 200
+        assert guest.request(PASSWORD, "POST", password.encode()).status == 200
         assert place.demo.get(path) == {"password": password}
         for _ in range(2):
             place.demo.ok("DELETE", path, status=204)
@@ -161,7 +161,7 @@ def test_a_user_reads_the_password_that_the_guest_has_set_and_clears_it(place: P
     [("POST", PATH), ("PUT", PASSWORD), ("DELETE", PASSWORD), ("POST", "/openstack/2012-08-10/password"), ("POST", "")],
 )
 def test_all_else_is_only_read(guest: Guest, method: str, path: str) -> None:
-    assert guest.ask(path, method, b"x").status == 400
+    assert guest.request(path, method, b"x").status == 400
 
 
 def test_a_network_service_that_is_away_is_said_to_be(place: Place) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.embedded.events import AppWithEvents
 from kilonova.embedded.network import topology
 from kilonova.embedded.network.app import make_app
 from kilonova.embedded.network.tables import USAGE
 from kilonova.sql.engine import Database
+from tests.support.api_client import ApiClient, Response, call_wsgi
 
 
 @dataclass
@@ -38,51 +37,30 @@ class Remembered:
 
 
 @dataclass(frozen=True)
-class Client:
+class Client(ApiClient):
     """Requests as one account."""
 
     app: AppWithEvents
     project: str | None
     roles: tuple[str, ...]
 
-    def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-        """(status, document) of a request; path begins after /v2.0 and may have a query."""
-        data = b"" if body is None else json.dumps(body)
-        where, _, query = path.partition("?")
+    def request(self, method: str, path: str, body: Any = None) -> Response:
+        """Send a request. The path begins after /v2.0."""
         context = Context(project_id=self.project, user_id="u", roles=list(self.roles), overwrite=False)
-        environ = {
-            "REQUEST_METHOD": method,
-            "PATH_INFO": "/v2.0" + where,
-            "QUERY_STRING": query,
-            "SCRIPT_NAME": "/networking",
-            "wsgi.input": io.BytesIO(data),
-            "CONTENT_LENGTH": str(len(data)),
-            "CONTENT_TYPE": "application/json",
-            "wsgi.url_scheme": "http",
-            "HTTP_HOST": "cloud",
-            "kilonova.context": context,
-        }
-        seen: list[str] = []
-        answer = b"".join(self.app(environ, lambda status, headers: seen.append(status)))
-        return int(seen[0].split()[0]), json.loads(answer) if answer else None
+        environ = {"SCRIPT_NAME": "/networking", "HTTP_HOST": "cloud", "kilonova.context": context}
+        return call_wsgi(self.app, method, "/v2.0" + path, body, environ)
 
     def make(self, noun: str, **values: Any) -> dict[str, Any]:
         """Create a resource; `__` in a name stands for a colon."""
         body = {noun: {name.replace("__", ":"): value for name, value in values.items()}}
-        status, document = self.ask("POST", f"/{noun.replace('_', '-')}s", body)
+        status, document = self.call("POST", f"/{noun.replace('_', '-')}s", body)
         assert status == 201, document
         made: dict[str, Any] = document[noun]
         return made
 
-    def get(self, path: str) -> Any:
-        """The document of a GET that succeeds."""
-        status, document = self.ask("GET", path)
-        assert status == 200, document
-        return document
-
     def put(self, noun: str, key: str, **values: Any) -> tuple[int, Any]:
         body = {noun: {name.replace("__", ":"): value for name, value in values.items()}}
-        return self.ask("PUT", f"/{noun.replace('_', '-')}s/{key}", body)
+        return self.call("PUT", f"/{noun.replace('_', '-')}s/{key}", body)
 
 
 @pytest.fixture

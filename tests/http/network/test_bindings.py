@@ -15,7 +15,7 @@ def port(demo: Any, service: Any) -> str:
     network = demo.make("network")["id"]
     made = service.make("port", network_id=network, device_id=SERVER, device_owner="compute:nova", binding__host_id="a")
     path = f"/ports/{made['id']}"
-    assert service.ask("POST", f"{path}/bindings", {"binding": {"host": "b", "profile": {"x": 1}}})[0] == 201
+    assert service.call("POST", f"{path}/bindings", {"binding": {"host": "b", "profile": {"x": 1}}})[0] == 201
     return path
 
 
@@ -25,7 +25,7 @@ def _states(service: Any, port: str, query: str = "") -> dict[str, str]:
 
 def test_activation_moves_the_port_and_tells_compute(app: Any, notifier: Any, service: Any, port: str) -> None:
     assert _states(service, port) == {"a": "ACTIVE", "b": "INACTIVE"}
-    assert service.ask("PUT", f"{port}/bindings/b/activate")[1]["status"] == "ACTIVE"
+    assert service.call("PUT", f"{port}/bindings/b/activate")[1]["status"] == "ACTIVE"
     assert _states(service, port, "?status=INACTIVE") == {"a": "INACTIVE"}
     shown = service.get(port)["port"]
     assert (shown["binding:host_id"], shown["binding:profile"], shown["revision_number"]) == ("b", {"x": 1}, 1)
@@ -35,24 +35,24 @@ def test_activation_moves_the_port_and_tells_compute(app: Any, notifier: Any, se
 
 
 def test_a_port_without_its_active_binding_is_down_until_it_gets_one(service: Any, port: str) -> None:
-    assert service.ask("DELETE", f"{port}/bindings/a")[0] == 204
+    assert service.call("DELETE", f"{port}/bindings/a")[0] == 204
     assert service.get(port)["port"]["status"] == "DOWN"
-    service.ask("POST", f"{port}/bindings", {"binding": {"host": "c"}})
+    service.call("POST", f"{port}/bindings", {"binding": {"host": "c"}})
     assert _states(service, port) == {"c": "ACTIVE", "b": "INACTIVE"}
-    assert service.ask("DELETE", port)[0] == 204
+    assert service.call("DELETE", port)[0] == 204
 
 
 def test_an_update_cannot_move_a_port_to_the_host_of_an_inactive_binding(service: Any, port: str) -> None:
-    status, body = service.ask("PUT", port, {"port": {"binding:host_id": "b"}})
+    status, body = service.call("PUT", port, {"port": {"binding:host_id": "b"}})
     assert (status, body["NeutronError"]["type"]) == (500, "PortBindingError")
     assert _states(service, port) == {"a": "ACTIVE", "b": "INACTIVE"}
 
 
 def test_refusals_have_neutrons_types(service: Any, port: str) -> None:
     answers = [
-        service.ask("POST", f"{port}/bindings", {"binding": {"host": "b"}}),
-        service.ask("PUT", f"{port}/bindings/a/activate"),
-        service.ask("DELETE", f"{port}/bindings/c"),
+        service.call("POST", f"{port}/bindings", {"binding": {"host": "b"}}),
+        service.call("PUT", f"{port}/bindings/a/activate"),
+        service.call("DELETE", f"{port}/bindings/c"),
     ]
     assert [(status, body["NeutronError"]["type"]) for status, body in answers] == [
         (409, "PortBindingAlreadyExists"),

@@ -21,13 +21,13 @@ def test_a_project_has_exactly_one_usable_network_from_the_start(demo: Any, othe
 
 def test_another_projects_network_does_not_exist_unless_it_is_shared(demo: Any, other: Any, admin: Any) -> None:
     mine = demo.make("network", name="mine")
-    assert other.ask("GET", f"/networks/{mine['id']}")[0] == 404
-    assert other.ask("DELETE", f"/networks/{mine['id']}")[0] == 404
-    assert other.ask("POST", "/ports", {"port": {"network_id": mine["id"]}})[0] == 404
+    assert other.call("GET", f"/networks/{mine['id']}")[0] == 404
+    assert other.call("DELETE", f"/networks/{mine['id']}")[0] == 404
+    assert other.call("POST", "/ports", {"port": {"network_id": mine["id"]}})[0] == 404
     assert demo.put("network", mine["id"], shared=True)[0] == 403
     assert admin.put("network", mine["id"], shared=True)[0] == 200
     assert other.get(f"/networks/{mine['id']}")["network"]["shared"] is True
-    assert other.ask("DELETE", f"/networks/{mine['id']}")[0] == 403
+    assert other.call("DELETE", f"/networks/{mine['id']}")[0] == 403
     other.make("port", network_id=mine["id"])
     status, document = admin.put("network", mine["id"], shared=False)
     assert (status, document["NeutronError"]["type"]) == (409, "NetworkInUse")
@@ -44,15 +44,15 @@ def test_only_administrators_make_things_for_other_projects_and_see_providers(de
     )
     assert (made["tenant_id"], made["provider:segmentation_id"]) == ("pdemo", 5)
     assert "provider:segmentation_id" not in demo.get(f"/networks/{made['id']}")["network"]
-    assert demo.ask("POST", "/networks", {"network": {"project_id": "pother"}})[0] == 400
-    assert demo.ask("POST", "/networks", {"network": {"router:external": True}})[0] == 403
-    assert demo.ask("POST", "/networks", {"network": {"provider:network_type": "flat"}})[0] == 403
+    assert demo.call("POST", "/networks", {"network": {"project_id": "pother"}})[0] == 400
+    assert demo.call("POST", "/networks", {"network": {"router:external": True}})[0] == 403
+    assert demo.call("POST", "/networks", {"network": {"provider:network_type": "flat"}})[0] == 403
 
 
 def test_readers_only_read(demo: Any) -> None:
     reader = replace(demo, roles=("reader",))
     assert reader.get("/networks")["networks"]
-    status, document = reader.ask("POST", "/networks", {"network": {}})
+    status, document = reader.call("POST", "/networks", {"network": {}})
     assert (status, document["NeutronError"]["type"]) == (403, "PolicyNotAuthorized")
     message = document["NeutronError"]["message"]
     assert message == "You are not allowed to do this: changing a network. Ask an administrator."
@@ -72,7 +72,7 @@ def test_readers_only_read(demo: Any) -> None:
     ],
 )
 def test_a_wrong_attribute_is_a_400_in_neutrons_words(demo: Any, body: dict[str, Any]) -> None:
-    status, document = demo.ask("POST", "/networks", {"network": body})
+    status, document = demo.call("POST", "/networks", {"network": body})
     assert status == 400
     assert set(document["NeutronError"]) == {"type", "message", "detail"}
 
@@ -82,7 +82,7 @@ def test_subnets_of_one_network_may_not_overlap(demo: Any) -> None:
     made = demo.make("subnet", network_id=network, ip_version=4, cidr="10.1.0.0/24")
     assert (made["gateway_ip"], made["allocation_pools"]) == ("10.1.0.1", [{"start": "10.1.0.2", "end": "10.1.0.254"}])
     body = {"subnet": {"network_id": network, "ip_version": 4, "cidr": "10.1.0.128/25"}}
-    status, document = demo.ask("POST", "/subnets", body)
+    status, document = demo.call("POST", "/subnets", body)
     assert status == 400
     assert "overlaps with another subnet" in document["NeutronError"]["message"]
     six = demo.make("subnet", network_id=network, ip_version=6, cidr="fd00::/64")
@@ -108,7 +108,7 @@ def test_subnets_of_one_network_may_not_overlap(demo: Any) -> None:
 def test_a_subnet_that_cannot_be_is_a_400(demo: Any, body: dict[str, Any]) -> None:
     network = demo.make("network")["id"]
     base = {"network_id": network, "ip_version": 4, "cidr": "10.2.0.0/24"}
-    assert demo.ask("POST", "/subnets", {"subnet": base | body})[0] == 400
+    assert demo.call("POST", "/subnets", {"subnet": base | body})[0] == 400
     assert demo.get("/subnets?network_id=" + network)["subnets"] == []
 
 
@@ -120,9 +120,9 @@ def test_a_gateway_inside_a_pool_is_a_conflict(demo: Any) -> None:
         "gateway_ip": "10.2.0.9",
         "allocation_pools": [{"start": "10.2.0.2", "end": "10.2.0.20"}],
     }
-    assert demo.ask("POST", "/subnets", {"subnet": body})[0] == 409
+    assert demo.call("POST", "/subnets", {"subnet": body})[0] == 409
     body["gateway_ip"] = None
-    assert demo.ask("POST", "/subnets", {"subnet": body})[1]["subnet"]["gateway_ip"] is None
+    assert demo.call("POST", "/subnets", {"subnet": body})[1]["subnet"]["gateway_ip"] is None
 
 
 def test_networks_and_subnets_with_ports_stay(demo: Any) -> None:
@@ -130,11 +130,11 @@ def test_networks_and_subnets_with_ports_stay(demo: Any) -> None:
     subnet = demo.make("subnet", network_id=network, ip_version=4, cidr="10.4.0.0/24")["id"]
     port = demo.make("port", network_id=network)["id"]
     for path, kind in ((f"/networks/{network}", "NetworkInUse"), (f"/subnets/{subnet}", "SubnetInUse")):
-        status, document = demo.ask("DELETE", path)
+        status, document = demo.call("DELETE", path)
         assert (status, document["NeutronError"]["type"]) == (409, kind)
-    assert demo.ask("DELETE", f"/ports/{port}")[0] == 204
-    assert demo.ask("DELETE", f"/networks/{network}")[0] == 204
-    assert demo.ask("GET", f"/subnets/{subnet}")[0] == 404
+    assert demo.call("DELETE", f"/ports/{port}")[0] == 204
+    assert demo.call("DELETE", f"/networks/{network}")[0] == 204
+    assert demo.call("GET", f"/subnets/{subnet}")[0] == 404
 
 
 def test_lists_filter_choose_fields_sort_and_page(demo: Any) -> None:
@@ -149,35 +149,35 @@ def test_lists_filter_choose_fields_sort_and_page(demo: Any) -> None:
     rest = first["networks_links"][0]["href"].split("/v2.0")[1]
     assert [row["name"] for row in demo.get(rest)["networks"]] == ["c", "private"]
     for wrong in ("bogus=1", "shared=maybe", "limit=x", "marker=nope", "sort_key=bogus", "sort_key=name&sort_dir=up"):
-        assert demo.ask("GET", f"/networks?{wrong}")[0] == 400
+        assert demo.call("GET", f"/networks?{wrong}")[0] == 400
 
 
 def test_a_quota_stops_a_project_with_409_and_can_be_raised(demo: Any, admin: Any) -> None:
-    assert demo.ask("PUT", "/quotas/pdemo", {"quota": {"network": 9}})[0] == 403
-    assert admin.ask("PUT", "/quotas/pdemo", {"quota": {"network": 1}})[1]["quota"]["network"] == 1
-    status, document = demo.ask("POST", "/networks", {"network": {}})
+    assert demo.call("PUT", "/quotas/pdemo", {"quota": {"network": 9}})[0] == 403
+    assert admin.call("PUT", "/quotas/pdemo", {"quota": {"network": 1}})[1]["quota"]["network"] == 1
+    status, document = demo.call("POST", "/networks", {"network": {}})
     assert (status, document["NeutronError"]["type"]) == (409, "OverQuota")
     assert demo.get("/quotas/pdemo/details.json")["quota"]["network"] == {"limit": 1, "used": 1, "reserved": 0}
-    assert admin.ask("PUT", "/quotas/pdemo", {"quota": {"network": "x"}})[0] == 400
-    assert admin.ask("PUT", "/quotas/pdemo", {"quota": {"moon": 1}})[0] == 400
-    assert admin.ask("DELETE", "/quotas/pdemo")[0] == 204
+    assert admin.call("PUT", "/quotas/pdemo", {"quota": {"network": "x"}})[0] == 400
+    assert admin.call("PUT", "/quotas/pdemo", {"quota": {"moon": 1}})[0] == 400
+    assert admin.call("DELETE", "/quotas/pdemo")[0] == 204
     assert demo.get("/quotas/pdemo")["quota"]["network"] == 100
-    assert demo.ask("GET", "/quotas/pother")[0] == 403
+    assert demo.call("GET", "/quotas/pother")[0] == 403
 
 
 def test_creates_at_once_never_pass_a_quota(demo: Any, admin: Any) -> None:
-    admin.ask("PUT", "/quotas/pdemo", {"quota": {"network": 4}})
+    admin.call("PUT", "/quotas/pdemo", {"quota": {"network": 4}})
     with ThreadPoolExecutor(8) as pool:
-        answers = list(pool.map(lambda _: demo.ask("POST", "/networks", {"network": {}}), range(16)))
+        answers = list(pool.map(lambda _: demo.call("POST", "/networks", {"network": {}}), range(16)))
     assert sorted(status for status, _ in answers) == [201] * 3 + [409] * 13
 
 
 def test_several_at_once_are_made_all_or_none(demo: Any) -> None:
-    status, document = demo.ask("POST", "/networks", {"networks": [{"name": "one"}, {"name": "two"}]})
+    status, document = demo.call("POST", "/networks", {"networks": [{"name": "one"}, {"name": "two"}]})
     assert (status, [row["name"] for row in document["networks"]]) == (201, ["one", "two"])
     network = document["networks"][0]["id"]
     ranges = [{"network_id": network, "ip_version": 4, "cidr": "10.1.0.0/24"}] * 2
-    assert demo.ask("POST", "/subnets", {"subnets": ranges})[0] == 400
+    assert demo.call("POST", "/subnets", {"subnets": ranges})[0] == 400
     assert demo.get("/subnets?network_id=" + network)["subnets"] == []
 
 
@@ -186,10 +186,10 @@ def test_documents_name_what_is_served_and_unknown_paths_are_neutrons_404(demo: 
     assert aliases >= {"security-group", "router", "external-net", "quotas", "auto-allocated-topology", "port-security"}
     assert aliases.isdisjoint({"trunk", "agent", "segment"})
     assert demo.get("/extensions/router")["extension"]["alias"] == "router"
-    assert demo.ask("GET", "/extensions/trunk")[1]["NeutronError"]["type"] == "ExtensionNotFound"
-    status, document = demo.ask("GET", "/segments")
+    assert demo.call("GET", "/extensions/trunk")[1]["NeutronError"]["type"] == "ExtensionNotFound"
+    status, document = demo.call("GET", "/segments")
     assert (status, list(document)) == (404, ["NeutronError"])
-    assert demo.ask("PATCH", "/networks")[0] == 405
+    assert demo.call("PATCH", "/networks")[0] == 405
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
@@ -198,7 +198,7 @@ def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Any
     address = admin.make("floatingip", floating_network_id=public)["id"]
     path = row.path.removeprefix("/v2.0").replace("{id}", address)
     assert admin.get(f"{path}?limit=1") == {row.key: []}
-    status, document = admin.ask("POST", path, {})
+    status, document = admin.call("POST", path, {})
     assert (status, document["NeutronError"]["type"]) == (404, "HTTPNotFound")
     assert row.why in document["NeutronError"]["message"]
 
@@ -209,10 +209,10 @@ def test_an_automatic_topology_is_made_once_and_goes_as_a_whole(other: Any, demo
     assert other.get("/routers")["routers"] == []
     network = other.get(path)["auto_allocated_topology"]["id"]
     assert other.get(path)["auto_allocated_topology"]["id"] == network
-    assert demo.ask("GET", path)[0] == 403
+    assert demo.call("GET", path)[0] == 403
     port = other.make("port", network_id=network)["id"]
-    assert other.ask("DELETE", path)[0] == 409
+    assert other.call("DELETE", path)[0] == 409
     assert len(other.get("/routers")["routers"]) == 1
-    other.ask("DELETE", f"/ports/{port}")
-    assert other.ask("DELETE", path)[0] == 204
-    assert (other.get("/routers")["routers"], other.ask("GET", f"/networks/{network}")[0]) == ([], 404)
+    other.call("DELETE", f"/ports/{port}")
+    assert other.call("DELETE", path)[0] == 204
+    assert (other.get("/routers")["routers"], other.call("GET", f"/networks/{network}")[0]) == ([], 404)

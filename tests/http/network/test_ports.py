@@ -40,7 +40,9 @@ def test_a_port_gets_one_address_of_each_family_and_a_mac(demo: Any, network: st
     port = demo.make("port", network_id=network, mac_address="fa:16:3e:00:00:01")
     assert _ips(port) == ["10.1.0.2", "fd00::2", "fd01::f816:3eff:fe00:1"]
     assert demo.make("port", network_id=network)["mac_address"].startswith("fa:16:3e:")
-    assert _kind(demo.ask("POST", "/ports", {"port": {"network_id": network, "mac_address": port["mac_address"]}})) == (
+    assert _kind(
+        demo.call("POST", "/ports", {"port": {"network_id": network, "mac_address": port["mac_address"]}})
+    ) == (
         409,
         "MacAddressInUse",
     )
@@ -74,7 +76,7 @@ def test_addresses_are_chosen_by_address_by_subnet_or_none(demo: Any, network: s
 def test_addresses_that_cannot_be_had(demo: Any, network: str, fixed: dict[str, str], status: int, kind: str) -> None:
     _subnet(demo, network, "10.1.0.0/24")
     demo.make("port", network_id=network)
-    assert _kind(demo.ask("POST", "/ports", {"port": {"network_id": network, "fixed_ips": [fixed]}})) == (status, kind)
+    assert _kind(demo.call("POST", "/ports", {"port": {"network_id": network, "fixed_ips": [fixed]}})) == (status, kind)
     assert len(demo.get("/ports?network_id=" + network)["ports"]) == 1
 
 
@@ -82,8 +84,8 @@ def test_a_full_subnet_is_said_and_a_freed_address_is_found_again(demo: Any, net
     _subnet(demo, network, "10.1.0.0/29")
     ports = [demo.make("port", network_id=network) for _ in range(5)]
     assert sorted(ip for port in ports for ip in _ips(port)) == [f"10.1.0.{last}" for last in range(2, 7)]
-    assert _kind(demo.ask("POST", "/ports", {"port": {"network_id": network}})) == (409, "IpAddressGenerationFailure")
-    demo.ask("DELETE", f"/ports/{ports[2]['id']}")
+    assert _kind(demo.call("POST", "/ports", {"port": {"network_id": network}})) == (409, "IpAddressGenerationFailure")
+    demo.call("DELETE", f"/ports/{ports[2]['id']}")
     assert _ips(demo.make("port", network_id=network)) == _ips(ports[2])
 
 
@@ -92,7 +94,7 @@ def test_concurrent_creates_get_different_addresses(demo: Any, network: str) -> 
     got: list[tuple[int, Any]] = []
 
     def work() -> None:
-        got.extend(demo.ask("POST", "/ports", {"port": {"network_id": network}}) for _ in range(5))
+        got.extend(demo.call("POST", "/ports", {"port": {"network_id": network}}) for _ in range(5))
 
     threads = [threading.Thread(target=work) for _ in range(8)]
     for thread in threads:
@@ -129,7 +131,7 @@ def test_groups_and_port_security_go_together(demo: Any, network: str) -> None:
         409,
         "AddressPairAndPortSecurityRequired",
     )
-    assert _kind(demo.ask("POST", "/ports", {"port": {"network_id": network, "security_groups": [SERVER]}})) == (
+    assert _kind(demo.call("POST", "/ports", {"port": {"network_id": network, "security_groups": [SERVER]}})) == (
         404,
         "SecurityGroupNotFound",
     )
@@ -169,7 +171,7 @@ def test_the_life_of_a_servers_port_is_told_to_compute(
     demo.put("port", port, fixed_ips=[{"ip_address": "10.1.0.77"}])
     demo.put("port", port, device_id="")
     service.put("port", port, device_id=SERVER)
-    admin.ask("DELETE", f"/ports/{port}")
+    admin.call("DELETE", f"/ports/{port}")
     assert notifier.batches == []
     app.start()
     app.stop()
@@ -201,7 +203,7 @@ def test_what_compute_does_itself_is_told_to_it_too(app: Any, notifier: Any, ser
         device_owner="compute:nova",
         binding__host_id="h",
     )
-    service.ask("DELETE", f"/ports/{made['id']}")
+    service.call("DELETE", f"/ports/{made['id']}")
     app.start()
     app.stop()
     assert notifier.names == ["network-vif-plugged", "network-vif-deleted"]
@@ -244,7 +246,7 @@ def test_after_a_restart_what_was_just_plugged_is_told_again(
 def test_another_projects_ports_do_not_exist_but_a_networks_owner_sees_all(demo: Any, other: Any) -> None:
     private = demo.get("/networks?name=private")["networks"][0]["id"]
     mine, theirs = demo.make("port", network_id=private)["id"], other.make("port", network_id=private)["id"]
-    assert other.ask("GET", f"/ports/{mine}")[0] == 404
+    assert other.call("GET", f"/ports/{mine}")[0] == 404
     assert other.put("port", mine, name="x")[0] == 404
     assert demo.get(f"/ports/{theirs}")["port"]["id"] == theirs
 
@@ -263,7 +265,7 @@ def test_another_projects_ports_do_not_exist_but_a_networks_owner_sees_all(demo:
     ],
 )
 def test_a_wrong_attribute_is_a_400(demo: Any, network: str, body: dict[str, Any]) -> None:
-    assert demo.ask("POST", "/ports", {"port": {"network_id": network} | body})[0] == 400
+    assert demo.call("POST", "/ports", {"port": {"network_id": network} | body})[0] == 400
 
 
 def test_address_pairs_are_shown_as_they_were_sent(demo: Any) -> None:

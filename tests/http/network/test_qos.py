@@ -13,7 +13,7 @@ def _kind(answer: tuple[int, Any]) -> tuple[int, str]:
 
 def policy(client: Any, **values: Any) -> str:
     """The id of a new policy."""
-    status, document = client.ask("POST", "/qos/policies", {"policy": {"name": "gold"} | values})
+    status, document = client.call("POST", "/qos/policies", {"policy": {"name": "gold"} | values})
     assert status == 201, document
     made: str = document["policy"]["id"]
     return made
@@ -21,7 +21,7 @@ def policy(client: Any, **values: Any) -> str:
 
 def rule(client: Any, of: str, kind: str, **values: Any) -> tuple[int, Any]:
     """The answer to a request for a new rule."""
-    answer: tuple[int, Any] = client.ask("POST", f"/qos/policies/{of}/{kind}_rules", {f"{kind}_rule": values})
+    answer: tuple[int, Any] = client.call("POST", f"/qos/policies/{of}/{kind}_rules", {f"{kind}_rule": values})
     return answer
 
 
@@ -36,10 +36,10 @@ def test_a_policy_shows_its_rules_which_change_and_go(manager: Any) -> None:
     assert shown[0] == limit | {"type": "bandwidth_limit", "qos_policy_id": gold}
     path = f"/qos/policies/{gold}/bandwidth_limit_rules"
     assert manager.get(path) == {"bandwidth_limit_rules": [limit]}
-    changed = manager.ask("PUT", f"{path}/{limit['id']}", {"bandwidth_limit_rule": {"max_kbps": 7}})[1]
+    changed = manager.call("PUT", f"{path}/{limit['id']}", {"bandwidth_limit_rule": {"max_kbps": 7}})[1]
     assert changed == manager.get(f"{path}/{limit['id']}") == {"bandwidth_limit_rule": limit | {"max_kbps": 7}}
-    assert manager.ask("DELETE", f"{path}/{limit['id']}")[0] == 204
-    assert _kind(manager.ask("GET", f"{path}/{limit['id']}")) == (404, "QosRuleNotFound")
+    assert manager.call("DELETE", f"{path}/{limit['id']}")[0] == 204
+    assert _kind(manager.call("GET", f"{path}/{limit['id']}")) == (404, "QosRuleNotFound")
 
 
 def test_administrators_see_what_rules_can_say(admin: Any) -> None:
@@ -49,7 +49,7 @@ def test_administrators_see_what_rules_can_say(admin: Any) -> None:
     rate, direction = driver["supported_parameters"]
     assert (rate["parameter_name"], rate["parameter_values"]) == ("min_kbps", {"start": 0, "end": 2**31 - 1})
     assert (direction["parameter_type"], direction["parameter_values"]) == ("choices", ["egress", "ingress"])
-    assert _kind(admin.ask("GET", "/qos/rule-types/moon")) == (404, "QosRuleNotFound")
+    assert _kind(admin.call("GET", "/qos/rule-types/moon")) == (404, "QosRuleNotFound")
 
 
 def test_a_rule_belongs_to_the_policy_and_type_of_its_path(manager: Any) -> None:
@@ -57,7 +57,7 @@ def test_a_rule_belongs_to_the_policy_and_type_of_its_path(manager: Any) -> None
     made = rule(manager, gold, "bandwidth_limit", max_kbps=1)[1]["bandwidth_limit_rule"]["id"]
     for path in (f"{silver}/bandwidth_limit_rules", f"{gold}/minimum_bandwidth_rules"):
         for method in ("GET", "DELETE"):
-            assert _kind(manager.ask(method, f"/qos/policies/{path}/{made}")) == (404, "QosRuleNotFound")
+            assert _kind(manager.call(method, f"/qos/policies/{path}/{made}")) == (404, "QosRuleNotFound")
 
 
 @pytest.mark.parametrize(
@@ -83,7 +83,7 @@ def test_rules_that_cannot_be_are_refused(
 
 
 def test_managers_make_policies_and_members_use_them(manager: Any, demo: Any, other: Any, admin: Any) -> None:
-    assert _kind(demo.ask("POST", "/qos/policies", {"policy": {"name": "x"}})) == (403, "PolicyNotAuthorized")
+    assert _kind(demo.call("POST", "/qos/policies", {"policy": {"name": "x"}})) == (403, "PolicyNotAuthorized")
     own, shared = policy(manager), policy(admin, name="all", shared=True)
     assert _kind(rule(demo, own, "bandwidth_limit", max_kbps=1)) == (403, "PolicyNotAuthorized")
     assert {row["id"] for row in demo.get("/qos/policies")["policies"]} == {own, shared}
@@ -101,20 +101,20 @@ def test_a_policy_that_is_used_stays(manager: Any, demo: Any) -> None:
     address = demo.make("floatingip", floating_network_id=public, qos_policy_id=gold)
     demo.put("network", network, qos_policy_id=gold)
     for noun, key in (("network", network), ("port", port["id"]), ("floatingip", address["id"])):
-        assert _kind(manager.ask("DELETE", f"/qos/policies/{gold}")) == (409, "QosPolicyInUse")
+        assert _kind(manager.call("DELETE", f"/qos/policies/{gold}")) == (409, "QosPolicyInUse")
         assert demo.put(noun, key, qos_policy_id=None)[1][noun]["qos_policy_id"] is None
-    assert manager.ask("DELETE", f"/qos/policies/{gold}")[0] == 204
+    assert manager.call("DELETE", f"/qos/policies/{gold}")[0] == 204
 
 
 def test_new_networks_get_the_projects_default_policy(manager: Any, demo: Any, other: Any) -> None:
     gold, silver = policy(manager, is_default=True), policy(manager, name="silver")
     for word, found in (("True", gold), ("False", silver)):
         assert [row["id"] for row in manager.get(f"/qos/policies?is_default={word}")["policies"]] == [found]
-    again = manager.ask("PUT", f"/qos/policies/{silver}", {"policy": {"is_default": True}})
+    again = manager.call("PUT", f"/qos/policies/{silver}", {"policy": {"is_default": True}})
     assert _kind(again) == (409, "QoSPolicyDefaultAlreadyExists")
     assert demo.make("network")["qos_policy_id"] == gold
     assert other.make("network")["qos_policy_id"] is None
-    assert manager.ask("PUT", f"/qos/policies/{gold}", {"policy": {"is_default": False}})[0] == 200
+    assert manager.call("PUT", f"/qos/policies/{gold}", {"policy": {"is_default": False}})[0] == 200
     assert demo.make("network")["qos_policy_id"] is None
 
 

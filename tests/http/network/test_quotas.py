@@ -29,12 +29,12 @@ def used(client: Any, name: str) -> int:
 def test_requests_at_once_neither_exceed_a_quota_nor_miscount(demo: Any, admin: Any) -> None:
     network = demo.make("network")["id"]
     before = used(demo, "port")
-    admin.ask("PUT", "/quotas/pdemo", {"quota": {"port": before + 6}})
+    admin.call("PUT", "/quotas/pdemo", {"quota": {"port": before + 6}})
 
     def create_and_delete(number: int) -> int:
-        status, document = demo.ask("POST", "/ports", {"port": {"network_id": network}})
+        status, document = demo.call("POST", "/ports", {"port": {"network_id": network}})
         if status == 201 and number % 2:
-            assert demo.ask("DELETE", f"/ports/{document['port']['id']}")[0] == 204
+            assert demo.call("DELETE", f"/ports/{document['port']['id']}")[0] == 204
         assert used(demo, "port") <= before + 6
         return int(status)
 
@@ -42,7 +42,7 @@ def test_requests_at_once_neither_exceed_a_quota_nor_miscount(demo: Any, admin: 
         answers = list(pool.map(create_and_delete, range(24)))
     assert set(answers) == {201, 409}
     assert used(demo, "port") == len(demo.get("/ports?project_id=pdemo")["ports"])
-    while demo.ask("POST", "/ports", {"port": {"network_id": network}})[0] == 201:
+    while demo.call("POST", "/ports", {"port": {"network_id": network}})[0] == 201:
         assert used(demo, "port") <= before + 6
     assert used(demo, "port") == before + 6
 
@@ -53,7 +53,7 @@ def test_a_group_takes_its_rules_and_those_of_others_that_name_it_out_of_the_quo
     names = {"direction": "ingress", "security_group_id": kept["id"], "remote_group_id": group["id"]}
     admin.make("security_group_rule", **names)
     assert (used(demo, "security_group_rule"), used(admin, "security_group_rule")) == (own + 2, others + 3)
-    assert demo.ask("DELETE", f"/security-groups/{group['id']}")[0] == 204
+    assert demo.call("DELETE", f"/security-groups/{group['id']}")[0] == 204
     assert (used(demo, "security_group_rule"), used(admin, "security_group_rule")) == (own, others + 2)
 
 

@@ -15,7 +15,7 @@ def _kind(answer: tuple[int, Any]) -> tuple[int, str]:
 
 
 def _interface(client: Any, verb: str, router: str, **what: str) -> tuple[int, Any]:
-    answer: tuple[int, Any] = client.ask("PUT", f"/routers/{router}/{verb}_router_interface", what)
+    answer: tuple[int, Any] = client.call("PUT", f"/routers/{router}/{verb}_router_interface", what)
     return answer
 
 
@@ -42,11 +42,11 @@ def test_a_router_joins_subnets_and_stays_while_it_does(other: Any, subnet: dict
     assert (port["device_owner"], port["device_id"]) == ("network:router_interface", router["id"])
     assert port["fixed_ips"][0]["ip_address"] == "10.5.0.1"
     assert _interface(other, "add", router["id"], subnet_id=subnet["id"])[0] == 400
-    assert _kind(other.ask("DELETE", f"/routers/{router['id']}")) == (409, "RouterInUse")
-    assert _kind(other.ask("DELETE", f"/ports/{port['id']}")) == (409, "ServicePortInUse")
+    assert _kind(other.call("DELETE", f"/routers/{router['id']}")) == (409, "RouterInUse")
+    assert _kind(other.call("DELETE", f"/ports/{port['id']}")) == (409, "ServicePortInUse")
     assert _interface(other, "remove", router["id"], subnet_id=subnet["id"])[0] == 200
     assert _interface(other, "remove", router["id"], subnet_id=subnet["id"])[0] == 404
-    assert other.ask("DELETE", f"/routers/{router['id']}")[0] == 204
+    assert other.call("DELETE", f"/routers/{router['id']}")[0] == 204
 
 
 def test_a_port_can_be_an_interface_and_bad_wishes_are_refused(other: Any, subnet: dict[str, Any]) -> None:
@@ -96,19 +96,19 @@ def test_a_floating_ip_needs_a_way_and_follows_its_port(
     second = other.make("floatingip", floating_network_id=public)["id"]
     assert _kind(other.put("floatingip", second, port_id=port["id"])) == (409, "FloatingIPPortAlreadyAssociated")
     assert [row["id"] for row in other.get(f"/floatingips?port_id={port['id']}")["floatingips"]] == [free["id"]]
-    assert demo.ask("GET", f"/floatingips/{free['id']}")[0] == 404
+    assert demo.call("GET", f"/floatingips/{free['id']}")[0] == 404
     assert other.put("floatingip", free["id"], port_id=None)[1]["floatingip"]["status"] == "DOWN"
     other.put("floatingip", free["id"], port_id=port["id"])
-    assert other.ask("DELETE", f"/ports/{port['id']}")[0] == 204
+    assert other.call("DELETE", f"/ports/{port['id']}")[0] == 204
     assert other.get(f"/floatingips/{free['id']}")["floatingip"]["port_id"] is None
-    assert other.ask("DELETE", f"/floatingips/{free['id']}")[0] == 204
+    assert other.call("DELETE", f"/floatingips/{free['id']}")[0] == 204
 
 
 def test_a_floating_ip_is_told_to_the_server_it_leads_to(app: Any, notifier: Any, demo: Any, public: str) -> None:
     private = demo.get("/networks?name=private")["networks"][0]["id"]
     port = demo.make("port", network_id=private, device_id=SERVER, device_owner="compute:nova")["id"]
     made = demo.make("floatingip", floating_network_id=public, port_id=port)
-    demo.ask("DELETE", f"/floatingips/{made['id']}")
+    demo.call("DELETE", f"/floatingips/{made['id']}")
     app.start()
     app.stop()
     assert notifier.names == ["network-changed", "network-changed"]
@@ -116,9 +116,9 @@ def test_a_floating_ip_is_told_to_the_server_it_leads_to(app: Any, notifier: Any
 
 def test_floating_ips_come_from_external_networks_only(demo: Any) -> None:
     private = demo.get("/networks?name=private")["networks"][0]["id"]
-    assert demo.ask("POST", "/floatingips", {"floatingip": {"floating_network_id": private}})[0] == 400
-    assert demo.ask("POST", "/floatingips", {"floatingip": {"floating_network_id": SERVER}})[0] == 404
-    assert demo.ask("POST", "/floatingips", {"floatingip": {}})[0] == 400
+    assert demo.call("POST", "/floatingips", {"floatingip": {"floating_network_id": private}})[0] == 400
+    assert demo.call("POST", "/floatingips", {"floatingip": {"floating_network_id": SERVER}})[0] == 404
+    assert demo.call("POST", "/floatingips", {"floatingip": {}})[0] == 400
 
 
 # -- security groups -----------------------------------------------------------------------------------------------
@@ -129,10 +129,10 @@ def test_the_first_use_makes_the_default_group_with_four_rules(other: Any, admin
     assert [(group["name"], len(group["security_group_rules"])) for group in groups] == [("default", 4)]
     assert len(other.get("/security-groups")["security_groups"]) == 1
     key = groups[0]["id"]
-    assert _kind(other.ask("DELETE", f"/security-groups/{key}")) == (409, "SecurityGroupCannotRemoveDefault")
+    assert _kind(other.call("DELETE", f"/security-groups/{key}")) == (409, "SecurityGroupCannotRemoveDefault")
     assert other.put("security_group", key, name="x")[0] == 409
-    assert other.ask("POST", "/security-groups", {"security_group": {"name": "default"}})[0] == 409
-    assert admin.ask("DELETE", f"/security-groups/{key}")[0] == 204
+    assert other.call("POST", "/security-groups", {"security_group": {"name": "default"}})[0] == 409
+    assert admin.call("DELETE", f"/security-groups/{key}")[0] == 204
     assert other.get("/security-groups")["security_groups"][0]["id"] != key
 
 
@@ -146,9 +146,9 @@ def test_a_new_group_lets_everything_out_and_stays_while_a_port_has_it(other: An
     group = other.make("security_group", name="web")
     assert [rule["direction"] for rule in group["security_group_rules"]] == ["egress", "egress"]
     port = other.make("port", network_id=other.make("network")["id"], security_groups=[group["id"]])["id"]
-    assert _kind(other.ask("DELETE", f"/security-groups/{group['id']}")) == (409, "SecurityGroupInUse")
-    other.ask("DELETE", f"/ports/{port}")
-    assert other.ask("DELETE", f"/security-groups/{group['id']}")[0] == 204
+    assert _kind(other.call("DELETE", f"/security-groups/{group['id']}")) == (409, "SecurityGroupInUse")
+    other.call("DELETE", f"/ports/{port}")
+    assert other.call("DELETE", f"/security-groups/{group['id']}")[0] == 204
 
 
 def test_an_equal_rule_is_a_conflict(other: Any, admin: Any) -> None:
@@ -164,13 +164,13 @@ def test_an_equal_rule_is_a_conflict(other: Any, admin: Any) -> None:
     rule = other.make("security_group_rule", **body)
     assert (rule["ethertype"], rule["project_id"], rule["remote_ip_prefix"]) == ("IPv4", "pother", "0.0.0.0/0")
     same = body | {"protocol": "6", "remote_ip_prefix": None}
-    assert _kind(other.ask("POST", "/security-group-rules", {"security_group_rule": same})) == (
+    assert _kind(other.call("POST", "/security-group-rules", {"security_group_rule": same})) == (
         409,
         "SecurityGroupRuleExists",
     )
     found = other.get(f"/security-group-rules?security_group_id={group}&direction=ingress")
     assert found["security_group_rules"] == [rule]
-    assert other.ask("DELETE", f"/security-group-rules/{rule['id']}")[0] == 204
+    assert other.call("DELETE", f"/security-group-rules/{rule['id']}")[0] == 204
     assert admin.make("security_group_rule", **body)["project_id"] == "pother"
 
 
@@ -180,7 +180,7 @@ def test_a_range_is_shown_as_it_was_given_and_without_the_bits_of_a_host(other: 
     rule = other.make("security_group_rule", **body, remote_ip_prefix="192.0.2.7/24")
     assert (rule["remote_ip_prefix"], rule["normalized_cidr"]) == ("192.0.2.7/24", "192.0.2.0/24")
     same = {"security_group_rule": body | {"remote_ip_prefix": "192.0.2.0/24"}}
-    assert _kind(other.ask("POST", "/security-group-rules", same)) == (409, "SecurityGroupRuleExists")
+    assert _kind(other.call("POST", "/security-group-rules", same)) == (409, "SecurityGroupRuleExists")
 
 
 @pytest.mark.parametrize(
@@ -201,18 +201,18 @@ def test_a_range_is_shown_as_it_was_given_and_without_the_bits_of_a_host(other: 
 def test_a_rule_that_means_nothing_is_a_400(other: Any, rule: dict[str, Any]) -> None:
     group = other.make("security_group", name="web")["id"]
     body = {"security_group_id": group, "direction": "ingress"} | rule
-    assert other.ask("POST", "/security-group-rules", {"security_group_rule": body})[0] == 400
+    assert other.call("POST", "/security-group-rules", {"security_group_rule": body})[0] == 400
 
 
 def test_a_rule_with_ports_and_no_protocol_is_told_what_to_set(other: Any) -> None:
     group = other.make("security_group", name="web")["id"]
     body = {"security_group_id": group, "direction": "ingress", "port_range_min": 22, "port_range_max": 22}
-    document = other.ask("POST", "/security-group-rules", {"security_group_rule": body})[1]
+    document = other.call("POST", "/security-group-rules", {"security_group_rule": body})[1]
     assert document["NeutronError"]["message"].startswith("Set protocol to tcp, udp or another with ports")
 
 
 def test_rules_need_a_group_of_the_callers(other: Any, demo: Any) -> None:
     group = demo.make("security_group", name="web")["id"]
     body = {"security_group_rule": {"security_group_id": group, "direction": "ingress"}}
-    assert other.ask("POST", "/security-group-rules", body)[0] == 404
-    assert replace(demo, roles=("reader",)).ask("POST", "/security-group-rules", body)[0] == 403
+    assert other.call("POST", "/security-group-rules", body)[0] == 404
+    assert replace(demo, roles=("reader",)).call("POST", "/security-group-rules", body)[0] == 403

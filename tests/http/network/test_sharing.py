@@ -5,18 +5,18 @@ import pytest
 
 def share(client, group, target, **values):
     policy = {"object_type": "security_group", "object_id": group, "action": "access_as_shared"}
-    return client.ask("POST", "/rbac-policies", {"rbac_policy": policy | {"target_project": target} | values})
+    return client.call("POST", "/rbac-policies", {"rbac_policy": policy | {"target_project": target} | values})
 
 
 def test_a_policy_stays_while_it_is_the_only_right_of_a_project_to_its_ports_group(demo, other, admin):
     group = demo.make("security_group")["id"]
     path = "/rbac-policies/" + share(demo, group, "pother")[1]["rbac_policy"]["id"]
     other.make("port", network_id=other.make("network")["id"], security_groups=[group])
-    assert other.ask("GET", path)[0] == 404
-    assert demo.ask("PUT", path, {"rbac_policy": {"target_tenant": "third"}})[0] == 409
+    assert other.call("GET", path)[0] == 404
+    assert demo.call("PUT", path, {"rbac_policy": {"target_tenant": "third"}})[0] == 409
     everybody = "/rbac-policies/" + share(admin, group, "*")[1]["rbac_policy"]["id"]
-    assert demo.ask("DELETE", path)[0] == 204
-    assert admin.ask("DELETE", everybody)[0] == 409
+    assert demo.call("DELETE", path)[0] == 204
+    assert admin.call("DELETE", everybody)[0] == 409
 
 
 def test_only_the_owner_shares_a_group_and_nothing_else_can_be_shared(demo, other):
@@ -26,17 +26,17 @@ def test_only_the_owner_shares_a_group_and_nothing_else_can_be_shared(demo, othe
     assert share(other, group, "third")[0] == 400
     assert share(demo, demo.make("network")["id"], "pother", object_type="network")[0] == 400
     assert [one["name"] for one in other.get("/security-groups?shared=false")["security_groups"]] == ["default"]
-    assert other.ask("GET", "/security-groups?shared=perhaps")[0] == 400
-    assert demo.ask("DELETE", f"/security-groups/{group}")[0] == 204
+    assert other.call("GET", "/security-groups?shared=perhaps")[0] == 400
+    assert demo.call("DELETE", f"/security-groups/{group}")[0] == 204
     assert demo.get("/rbac-policies") == {"rbac_policies": []}
 
 
 @pytest.mark.parametrize(("domain", "status"), [("Example.org.", 201), ("example.org", 400), ("-a.org.", 400)])
 def test_the_domain_of_a_network_is_absolute(demo, domain, status):
-    assert demo.ask("POST", "/networks", {"network": {"dns_domain": domain}})[0] == status
+    assert demo.call("POST", "/networks", {"network": {"dns_domain": domain}})[0] == status
 
 
 def test_a_floating_ip_has_a_name_only_with_a_domain(demo):
     body = {"floating_network_id": demo.get("/networks?name=public")["networks"][0]["id"], "dns_name": "web"}
-    assert demo.ask("POST", "/floatingips", {"floatingip": body})[0] == 400
+    assert demo.call("POST", "/floatingips", {"floatingip": body})[0] == 400
     assert demo.make("floatingip", dns_domain="example.org.", **body)["dns_name"] == "web"

@@ -13,22 +13,22 @@ def test_tags_are_replaced_added_and_removed(demo: Client) -> None:
     router = demo.make("router")
     path = f"/routers/{router['id']}"
     assert router["tags"] == []
-    assert demo.ask("PUT", f"{path}/tags", {"tags": ["b", "a"]}) == (200, {"tags": ["a", "b"]})
+    assert demo.call("PUT", f"{path}/tags", {"tags": ["b", "a"]}) == (200, {"tags": ["a", "b"]})
     methods = ("GET", "PUT", "PUT", "GET", "DELETE", "DELETE")
-    assert [demo.ask(method, f"{path}/tags/c")[0] for method in methods] == [404, 201, 201, 204, 204, 404]
+    assert [demo.call(method, f"{path}/tags/c")[0] for method in methods] == [404, 201, 201, 204, 204, 404]
     assert demo.put("router", router["id"], name="renamed")[1]["router"]["tags"] == ["a", "b"]
-    assert demo.ask("DELETE", f"{path}/tags") == (204, None)
+    assert demo.call("DELETE", f"{path}/tags") == (204, None)
     assert demo.get(f"{path}/tags") == {"tags": []}
 
 
 def test_number_and_length_of_tags_are_limited(demo: Client) -> None:
     path, many = f"/routers/{demo.make('router')['id']}/tags", [str(number) for number in range(51)]
-    assert demo.ask("PUT", f"{path}/{'x' * 256}")[0] == 400
-    assert demo.ask("PUT", path, {"tags": ["\0"]})[0] == 400
-    assert demo.ask("PUT", path, {"tags": many})[0] == 400
-    assert demo.ask("PUT", path, {"tags": many[:50]})[0] == 200
-    assert demo.ask("PUT", f"{path}/more")[0] == 400
-    assert demo.ask("GET", f"/routers?tags={','.join(many)}")[0] == 400
+    assert demo.call("PUT", f"{path}/{'x' * 256}")[0] == 400
+    assert demo.call("PUT", path, {"tags": ["\0"]})[0] == 400
+    assert demo.call("PUT", path, {"tags": many})[0] == 400
+    assert demo.call("PUT", path, {"tags": many[:50]})[0] == 200
+    assert demo.call("PUT", f"{path}/more")[0] == 400
+    assert demo.call("GET", f"/routers?tags={','.join(many)}")[0] == 400
 
 
 def test_lists_are_filtered_by_tags_also_if_rows_are_older_than_tags(demo: Client, database: Database) -> None:
@@ -37,7 +37,7 @@ def test_lists_are_filtered_by_tags_also_if_rows_are_older_than_tags(demo: Clien
         c.execute(sa.update(NETWORKS).values(tags=sa.null()))
     for name in ("a", "ab"):
         network = demo.make("network", name=name, description="test")
-        demo.ask("PUT", f"/networks/{network['id']}/tags", {"tags": list(name)})
+        demo.call("PUT", f"/networks/{network['id']}/tags", {"tags": list(name)})
 
     def listed(query: str) -> dict[str, list[str]]:
         return {one["name"]: one["tags"] for one in demo.get(f"/networks?description=test&{query}")["networks"]}

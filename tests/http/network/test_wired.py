@@ -42,7 +42,7 @@ def test_a_member_cannot_move_an_interface_into_another_router(demo: Client, oth
 
 def test_leading_zeros_do_not_hide_a_protocol_number_that_is_too_large(demo: Client) -> None:
     rule = {"security_group_id": demo.make("security_group")["id"], "direction": "ingress", "protocol": "0000300"}
-    assert demo.ask("POST", "/security-group-rules", {"security_group_rule": rule})[0] == 400
+    assert demo.call("POST", "/security-group-rules", {"security_group_rule": rule})[0] == 400
 
 
 def test_any_protocol_may_be_written_in_capitals(demo: Client) -> None:
@@ -72,9 +72,9 @@ def test_an_older_router_of_another_project_gets_no_floating_ips(demo: Client, o
     (gateway,) = demo.get("/ports?device_owner=network:router_interface")["ports"]
     subnet = {"subnet_id": gateway["fixed_ips"][0]["subnet_id"]}
     port = other.make("port", network_id=gateway["network_id"])
-    assert other.ask("PUT", f"/routers/{hostile}/add_router_interface", {"port_id": port["id"]})[0] == 200
-    assert demo.ask("PUT", f"/routers/{gateway['device_id']}/remove_router_interface", subnet)[0] == 200
-    assert demo.ask("PUT", f"/routers/{own}/add_router_interface", subnet)[0] == 200
+    assert other.call("PUT", f"/routers/{hostile}/add_router_interface", {"port_id": port["id"]})[0] == 200
+    assert demo.call("PUT", f"/routers/{gateway['device_id']}/remove_router_interface", subnet)[0] == 200
+    assert demo.call("PUT", f"/routers/{own}/add_router_interface", subnet)[0] == 200
     victim = demo.make("port", network_id=gateway["network_id"])
     assert demo.make("floatingip", floating_network_id=public, port_id=victim["id"])["router_id"] == own
 

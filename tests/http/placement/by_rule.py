@@ -164,12 +164,12 @@ def check(client: Client, api: list[ProviderRecord], query: Query) -> None:
     """Ask at the newest version, and compare the answer with what trying everything gives."""
     answer = client("GET", f"/allocation_candidates?{query_string(query)}")
     if is_refused(query):
-        assert answer.status == 400, answer.body
+        assert answer.status == 400, answer.data
         return
-    assert answer.status == 200, answer.body
+    assert answer.status == 200, answer.data
     every = reference.find(api, query, SHARES)
-    assert candidates(answer.json) == found_by_rule(query, every)
+    assert candidates(answer.body) == found_by_rule(query, every)
     root_of = {facts.uuid: facts.root_id for facts in api}
     roots = {root_of[uuid] for choice in every for uuid in choice}
     shown = {uuid_of(facts.uuid) for facts in api if facts.root_id in roots}
-    assert summaries(answer.json) == summaries_by_rule(api, shown, nested=True)
+    assert summaries(answer.body) == summaries_by_rule(api, shown, nested=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,33 +9,18 @@ from typing import Any
 
 import pytest
 
-from kilonova.core import ids, json
+from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.placement.app import make_app
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
+from tests.support.api_client import ApiClient, Response, call_wsgi
 
 ADMIN = {"roles": ["admin"], "project_id": "admin-project", "user_id": "admin-user"}
 
 
 @dataclass
-class Reply:
-    status: int
-    headers: dict[str, str]
-    body: bytes
-
-    @property
-    def json(self) -> Any:
-        return json.loads(self.body)
-
-    @property
-    def error(self) -> dict[str, Any]:
-        found: dict[str, Any] = self.json["errors"][0]
-        return found
-
-
-@dataclass
-class Client:
+class Client(ApiClient):
     app: Any
     version: str | None = "1.39"
     who: dict[str, Any] | None = field(default_factory=lambda: dict(ADMIN))
@@ -50,31 +34,21 @@ class Client:
     def nobody(self) -> Client:
         return Client(self.app, self.version, None)
 
-    def __call__(self, method: str, path: str, body: Any = None, **headers: str) -> Reply:
-        path, _, query = path.partition("?")
-        data = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body)
-        environ: dict[str, Any] = {
-            "REQUEST_METHOD": method,
-            "SCRIPT_NAME": "/placement",
-            "PATH_INFO": path,
-            "QUERY_STRING": query,
-            "SERVER_NAME": "localhost",
-            "SERVER_PORT": "80",
-            "wsgi.url_scheme": "http",
-            "wsgi.input": io.BytesIO(data),
-            "CONTENT_LENGTH": str(len(data)),
-            "HTTP_ACCEPT": "application/json",
-        }
-        if data:
-            environ["CONTENT_TYPE"] = "application/json"
+    def request(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
+        """Send a request. headers: by their names in the WSGI environment, without `HTTP_`."""
+        environ = {"SCRIPT_NAME": "/placement", "SERVER_NAME": "localhost", "SERVER_PORT": "80"}
+        environ["HTTP_ACCEPT"] = "application/json"
+        if body in (None, b""):
+            environ["CONTENT_TYPE"] = None
         if self.version:
             environ["HTTP_OPENSTACK_API_VERSION"] = f"placement {self.version}"
         if self.who is not None:
             environ["kilonova.context"] = Context(request_id=ids.new_request_id(), overwrite=False, **self.who)
         environ |= {key if key == "CONTENT_TYPE" else f"HTTP_{key}": value for key, value in headers.items()}
-        started: list[Any] = []
-        answer = self.app({k: v for k, v in environ.items() if v is not None}, lambda *args: started.extend(args))
-        return Reply(int(started[0][:3]), {k.lower(): v for k, v in started[1]}, b"".join(answer))
+        return call_wsgi(self.app, method, path, body, environ)
+
+    def __call__(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
+        return self.request(method, path, body, **headers)
 
     # -- what many tests need ---------------------------------------------------------------------------------
 
@@ -84,8 +58,8 @@ class Client:
         if parent:
             body["parent_provider_uuid"] = parent
         made = self("POST", "/resource_providers", body)
-        assert made.status == 200, made.body
-        uuid: str = made.json["uuid"]
+        assert made.status == 200, made.data
+        uuid: str = made.body["uuid"]
         if inventories:
             records = {key: {"total": one} if isinstance(one, int) else one for key, one in inventories.items()}
             put = self(
@@ -93,11 +67,11 @@ class Client:
                 f"/resource_providers/{uuid}/inventories",
                 {"inventories": records, "resource_provider_generation": 0},
             )
-            assert put.status == 200, put.body
+            assert put.status == 200, put.data
         return uuid
 
     def generation(self, uuid: str) -> int:
-        found: int = self("GET", f"/resource_providers/{uuid}").json["generation"]
+        found: int = self("GET", f"/resource_providers/{uuid}").body["generation"]
         return found
 
     def traits(self, uuid: str, *names: str) -> None:
@@ -109,7 +83,7 @@ class Client:
             f"/resource_providers/{uuid}/traits",
             {"traits": list(names), "resource_provider_generation": self.generation(uuid)},
         )
-        assert put.status == 200, put.body
+        assert put.status == 200, put.data
 
     def aggregates(self, uuid: str, *wanted: str) -> None:
         put = self(
@@ -117,9 +91,9 @@ class Client:
             f"/resource_providers/{uuid}/aggregates",
             {"aggregates": list(wanted), "resource_provider_generation": self.generation(uuid)},
         )
-        assert put.status == 200, put.body
+        assert put.status == 200, put.data
 
-    def claim(self, consumer: str, amounts: dict[str, dict[str, int]], generation: int | None = None) -> Reply:
+    def claim(self, consumer: str, amounts: dict[str, dict[str, int]], generation: int | None = None) -> Response:
         """PUT the allocations of a consumer. amounts: by provider and resource class."""
         return self("PUT", f"/allocations/{consumer}", allocation(amounts, generation))
 

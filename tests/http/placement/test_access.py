@@ -77,7 +77,7 @@ def test_whoever_comes_from_another_machine_is_not_believed(service: Make, heade
     app = service(**ADMIN).app
     outside = Client(lambda environ, start: app(environ | headers, start), who=None)("GET", "/", X_AUTH_TOKEN="admin")
     assert outside.status == 403
-    assert b"loopback" in outside.body
+    assert b"loopback" in outside.data
 
 
 def test_an_administrator_may_not_reshape_unless_the_old_defaults_hold(service: Make) -> None:

@@ -14,9 +14,9 @@ from tests.http.placement.conftest import Client, allocation
 def test_a_consumer_is_born_changed_and_ended(client: Client) -> None:
     host, consumer = client.provider("host", VCPU=8, MEMORY_MB=1024), ids.new_uuid()
     path = f"/allocations/{consumer}"
-    assert client("GET", path).json == {"allocations": {}}
+    assert client("GET", path).body == {"allocations": {}}
     assert client.claim(consumer, {host: {"VCPU": 2, "MEMORY_MB": 512}}).status == 204
-    assert client("GET", path).json == {
+    assert client("GET", path).body == {
         "allocations": {host: {"resources": {"VCPU": 2, "MEMORY_MB": 512}, "generation": 2}},
         "project_id": "p",
         "user_id": "u",
@@ -24,17 +24,17 @@ def test_a_consumer_is_born_changed_and_ended(client: Client) -> None:
         "consumer_type": "INSTANCE",
     }
     assert client.claim(consumer, {host: {"VCPU": 3}}, 1).status == 204
-    assert client("GET", f"/resource_providers/{host}/usages").json == {
+    assert client("GET", f"/resource_providers/{host}/usages").body == {
         "resource_provider_generation": 3,
         "usages": {"VCPU": 3, "MEMORY_MB": 0},
     }
-    assert client("GET", f"/resource_providers/{host}/allocations").json == {
+    assert client("GET", f"/resource_providers/{host}/allocations").body == {
         "resource_provider_generation": 3,
         "allocations": {consumer: {"resources": {"VCPU": 3}, "consumer_generation": 2}},
     }
     assert client("DELETE", path).status == 204
     assert client("DELETE", path).status == 404
-    assert client("GET", f"/resource_providers/{host}/usages").json["usages"] == {"VCPU": 0, "MEMORY_MB": 0}
+    assert client("GET", f"/resource_providers/{host}/usages").body["usages"] == {"VCPU": 0, "MEMORY_MB": 0}
 
 
 def test_a_consumer_generation_conflict_says_so_in_the_words_that_clients_read(client: Client) -> None:
@@ -42,25 +42,25 @@ def test_a_consumer_generation_conflict_says_so_in_the_words_that_clients_read(c
     client.claim(consumer, {host: {"VCPU": 1}})
     for generation in (None, 0, 7):
         found = client.claim(consumer, {host: {"VCPU": 2}}, generation)
-        assert (found.status, found.error["code"]) == (409, "placement.concurrent_update")
-        assert "consumer generation conflict" in found.error["detail"]
+        assert (found.status, found.body["errors"][0]["code"]) == (409, "placement.concurrent_update")
+        assert "consumer generation conflict" in found.body["errors"][0]["detail"]
     unknown = client.claim(ids.new_uuid(), {host: {"VCPU": 2}}, 1)
-    assert "consumer generation conflict" in unknown.error["detail"]
+    assert "consumer generation conflict" in unknown.body["errors"][0]["detail"]
 
 
 def test_no_room_is_a_conflict_that_is_not_worth_a_retry(client: Client) -> None:
     host = client.provider("host", VCPU={"total": 8, "max_unit": 4, "min_unit": 2, "step_size": 2}, DISK_GB=5)
     for amounts in ({"VCPU": 5}, {"VCPU": 3}, {"VCPU": 1}, {"DISK_GB": 6}, {"MEMORY_MB": 1}):
         found = client.claim(ids.new_uuid(), {host: amounts})
-        assert (found.status, found.error["code"]) == (409, "placement.undefined_code"), amounts
-        assert "consumer generation conflict" not in found.error["detail"]
+        assert (found.status, found.body["errors"][0]["code"]) == (409, "placement.undefined_code"), amounts
+        assert "consumer generation conflict" not in found.body["errors"][0]["detail"]
     assert client.generation(host) == 1
 
 
 def test_the_capacity_is_the_floor_of_the_binary_product(client: Client) -> None:
     host = client.provider("host", VCPU={"total": 100, "allocation_ratio": 1.15})
     assert client.claim(ids.new_uuid(), {host: {"VCPU": 115}}).status == 409
-    assert client("GET", "/allocation_candidates?resources=VCPU:115").json["allocation_requests"] == []
+    assert client("GET", "/allocation_candidates?resources=VCPU:115").body["allocation_requests"] == []
     assert client.claim(ids.new_uuid(), {host: {"VCPU": 114}}).status == 204
 
 
@@ -83,7 +83,7 @@ def test_a_bad_body_is_refused_and_nothing_is_held(client: Client, change: dict[
     host = client.provider("host", VCPU=8)
     body = allocation({host: {"VCPU": 1}}) | change
     assert client("PUT", f"/allocations/{ids.new_uuid()}", body).status == 400
-    assert client("GET", f"/resource_providers/{host}/allocations").json["allocations"] == {}
+    assert client("GET", f"/resource_providers/{host}/allocations").body["allocations"] == {}
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_bad_resources_are_refused(client: Client, resources: dict[str, Any]) ->
 def test_unknown_providers_and_consumers_that_are_no_uuid_are_refused(client: Client) -> None:
     host = client.provider("host", VCPU=8)
     unknown = client.claim(ids.new_uuid(), {ids.new_uuid(): {"VCPU": 1}})
-    assert (unknown.status, "does not exist" in unknown.error["detail"]) == (400, True)
+    assert (unknown.status, "does not exist" in unknown.body["errors"][0]["detail"]) == (400, True)
     assert client("PUT", "/allocations/cow", allocation({host: {"VCPU": 1}})).status == 400
 
 
@@ -131,11 +131,11 @@ def test_each_version_has_its_form(client: Client) -> None:
     ):
         assert client.at(version)("PUT", path, body).status == 400, version
     assert client.at("1.28")("PUT", path, keyed | {"consumer_generation": 3}).status == 204
-    assert set(client.at("1.11")("GET", path).json) == {"allocations"}
-    assert set(client.at("1.12")("GET", path).json) == {"allocations", "project_id", "user_id"}
-    assert client.at("1.38")("GET", path).json["consumer_type"] == "unknown"
+    assert set(client.at("1.11")("GET", path).body) == {"allocations"}
+    assert set(client.at("1.12")("GET", path).body) == {"allocations", "project_id", "user_id"}
+    assert client.at("1.38")("GET", path).body["consumer_type"] == "unknown"
     assert client.at("1.28")("PUT", path, owned | {"allocations": {}, "consumer_generation": 4}).status == 204
-    assert client("GET", path).json == {"allocations": {}}
+    assert client("GET", path).body == {"allocations": {}}
 
 
 def test_many_consumers_are_written_together_or_not_at_all(client: Client) -> None:
@@ -147,9 +147,9 @@ def test_many_consumers_are_written_together_or_not_at_all(client: Client) -> No
     assert client("POST", "/allocations", swapped).status == 204
     over = {a: allocation({}, 2), b: allocation({one: {"VCPU": 5}}, 2)}
     assert client("POST", "/allocations", over).status == 409
-    assert client("GET", f"/allocations/{a}").json["consumer_generation"] == 2
+    assert client("GET", f"/allocations/{a}").body["consumer_generation"] == 2
     assert client("POST", "/allocations", {a: allocation({}, 2)}).status == 204
-    assert client("GET", f"/resource_providers/{two}/usages").json["usages"] == {"VCPU": 0}
+    assert client("GET", f"/resource_providers/{two}/usages").body["usages"] == {"VCPU": 0}
     assert client("POST", "/allocations", {}).status == 400
     assert client.at("1.12")("POST", "/allocations", over).status == 404
 
@@ -169,14 +169,14 @@ def test_usages_of_a_project_by_type_and_user(client: Client) -> None:
         "unknown": {"consumer_count": 1, "VCPU": 8},
     }
     query = "/usages?project_id=p"
-    assert client("GET", query).json == {"usages": everything}
-    assert client("GET", query + "&consumer_type=INSTANCE").json == {"usages": {"INSTANCE": instances}}
-    assert client("GET", query + "&consumer_type=unknown").json == {"usages": {"unknown": everything["unknown"]}}
+    assert client("GET", query).body == {"usages": everything}
+    assert client("GET", query + "&consumer_type=INSTANCE").body == {"usages": {"INSTANCE": instances}}
+    assert client("GET", query + "&consumer_type=unknown").body == {"usages": {"unknown": everything["unknown"]}}
     total = {"consumer_count": 4, "VCPU": 15, "DISK_GB": 5}
-    assert client("GET", query + "&consumer_type=all").json == {"usages": {"all": total}}
-    assert client("GET", query + "&user_id=v").json == {"usages": {"MIGRATION": everything["MIGRATION"]}}
-    assert client.at("1.37")("GET", query).json == {"usages": {"VCPU": 15, "DISK_GB": 5}}
-    assert client("GET", "/usages?project_id=nobody").json == {"usages": {}}
+    assert client("GET", query + "&consumer_type=all").body == {"usages": {"all": total}}
+    assert client("GET", query + "&user_id=v").body == {"usages": {"MIGRATION": everything["MIGRATION"]}}
+    assert client.at("1.37")("GET", query).body == {"usages": {"VCPU": 15, "DISK_GB": 5}}
+    assert client("GET", "/usages?project_id=nobody").body == {"usages": {}}
     for bad in ("/usages", "/usages?user_id=u", query + "&cow=1", query + "&consumer_type=cow"):
         assert client("GET", bad).status == 400
     assert client.at("1.37")("GET", query + "&consumer_type=all").status == 400
@@ -206,9 +206,9 @@ def test_reshaping_moves_stock_and_use_to_a_child(client: Client) -> None:
     service = client.by(roles=["service"])
     assert client("POST", "/reshaper", _reshaped(root, child, consumer)).status == 403
     assert service("POST", "/reshaper", _reshaped(root, child, consumer)).status == 204
-    assert client("GET", f"/resource_providers/{root}/usages").json["usages"] == {"DISK_GB": 10}
-    assert client("GET", f"/resource_providers/{child}/usages").json["usages"] == {"VCPU": 4}
-    assert client("GET", f"/allocations/{consumer}").json["consumer_generation"] == 2
+    assert client("GET", f"/resource_providers/{root}/usages").body["usages"] == {"DISK_GB": 10}
+    assert client("GET", f"/resource_providers/{child}/usages").body["usages"] == {"VCPU": 4}
+    assert client("GET", f"/allocations/{consumer}").body["consumer_generation"] == 2
 
 
 def test_a_reshape_that_fails_changes_nothing(client: Client) -> None:
@@ -219,9 +219,9 @@ def test_a_reshape_that_fails_changes_nothing(client: Client) -> None:
 
     def attempt(code: str, status: int, **change: Any) -> None:
         found = service("POST", "/reshaper", _reshaped(root, child, consumer) | change)
-        assert (found.status, found.error["code"]) == (status, code), found.body
+        assert (found.status, found.body["errors"][0]["code"]) == (status, code), found.data
         assert (client.generation(root), client.generation(child)) == (2, 0)
-        assert client("GET", f"/allocations/{consumer}").json["consumer_generation"] == 1
+        assert client("GET", f"/allocations/{consumer}").body["consumer_generation"] == 1
 
     attempt("placement.inventory.inuse", 409, allocations={})
     stale = {consumer: allocation({root: {"DISK_GB": 10}, child: {"VCPU": 4}}, 7)}

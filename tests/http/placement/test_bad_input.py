@@ -68,9 +68,13 @@ def test_a_value_that_hurts_is_refused_by_the_name_of_its_parameter(client: Clie
     start, values, words = QUERIES[parameter]
     for value in values:
         answer = client("GET", start + quote(value, safe="%:,!;"))
-        assert answer.status == 400, (parameter, value[:40], answer.body[:200])
-        assert any(word in answer.error["detail"] for word in words), (parameter, value[:40], answer.error["detail"])
-        assert len(answer.body) < 40_000
+        assert answer.status == 400, (parameter, value[:40], answer.data[:200])
+        assert any(word in answer.body["errors"][0]["detail"] for word in words), (
+            parameter,
+            value[:40],
+            answer.body["errors"][0]["detail"],
+        )
+        assert len(answer.data) < 40_000
 
 
 @pytest.mark.parametrize(
@@ -93,8 +97,11 @@ def test_a_value_that_hurts_is_refused_by_the_name_of_its_parameter(client: Clie
 def test_an_unknown_parameter_is_refused_by_its_name(client: Client, name: str) -> None:
     for start in (CANDIDATES, PROVIDERS, "/usages?project_id=p&", "/traits?"):
         answer = client("GET", f"{start}{quote(name, safe='%')}=VCPU:1")
-        assert answer.status == 400, (start, answer.body[:200])
-        assert "does not match any" in answer.error["detail"] or "was unexpected" in answer.error["detail"]
+        assert answer.status == 400, (start, answer.data[:200])
+        assert (
+            "does not match any" in answer.body["errors"][0]["detail"]
+            or "was unexpected" in answer.body["errors"][0]["detail"]
+        )
 
 
 @pytest.mark.parametrize(
@@ -111,7 +118,7 @@ def test_an_unknown_parameter_is_refused_by_its_name(client: Client, name: str) 
 def test_parameters_that_do_not_go_together_are_refused(client: Client, query: str, words: str) -> None:
     answer = client("GET", CANDIDATES + query)
     assert answer.status == 400
-    assert words in answer.error["detail"]
+    assert words in answer.body["errors"][0]["detail"]
 
 
 def test_very_many_groups_traits_and_aggregates_are_answered(client: Client) -> None:
@@ -122,8 +129,8 @@ def test_very_many_groups_traits_and_aggregates_are_answered(client: Client) -> 
     aggregates = "resources=VCPU:1&member_of=!in:" + ",".join([UUID] * 1_000)
     for query in (groups, traits, aggregates):
         answer = client("GET", "/allocation_candidates?" + query)
-        assert answer.status == 200, answer.body[:200]
-        assert len(answer.json["allocation_requests"]) == 1
+        assert answer.status == 200, answer.data[:200]
+        assert len(answer.body["allocation_requests"]) == 1
 
 
 @pytest.mark.parametrize("path", [f"/resource_providers/{{}}{rest}" for rest in ("", "/usages", "/traits")])
@@ -132,7 +139,7 @@ def test_a_provider_that_cannot_be_is_not_found(client: Client, path: str, uuid:
     client("POST", "/resource_providers", {"name": "host", "uuid": UUID})
     answer = client("GET", path.format(uuid.encode().decode("latin-1")))
     assert answer.status == 404
-    assert answer.error["detail"]
+    assert answer.body["errors"][0]["detail"]
 
 
 @pytest.mark.parametrize("consumer", ["x", "é", "٠" * 32, "x" * 9_000, UUID + "\n", "{consumer}", UUID[:-1] + "١"])
@@ -140,8 +147,8 @@ def test_a_consumer_that_cannot_be_is_refused(client: Client, consumer: str) -> 
     host = client.provider("host", VCPU=5)
     path = f"/allocations/{consumer.encode().decode('latin-1')}"
     answer = client("PUT", path, allocation({host: {"VCPU": 1}}))
-    assert (answer.status, "consumer_uuid" in answer.error["detail"]) == (400, True)
-    assert client("GET", path).json == {"allocations": {}}
+    assert (answer.status, "consumer_uuid" in answer.body["errors"][0]["detail"]) == (400, True)
+    assert client("GET", path).body == {"allocations": {}}
     assert client("DELETE", path).status == 404
 
 
@@ -149,7 +156,7 @@ def test_a_consumer_is_the_same_in_whatever_form_its_uuid_is_written(client: Cli
     host = client.provider("host", VCPU=5)
     assert client.claim(UUID.replace("-", "").upper(), {host: {"VCPU": 1}}).status == 204
     for form in (UUID, UUID.upper(), UUID.replace("-", "")):
-        assert client("GET", f"/allocations/{form}").json["allocations"].keys() == {host}
+        assert client("GET", f"/allocations/{form}").body["allocations"].keys() == {host}
     assert client("DELETE", f"/allocations/{UUID.replace('-', '')}").status == 204
 
 
@@ -172,7 +179,7 @@ def test_a_name_that_may_not_be_is_refused(client: Client, name: str) -> None:
     for path in ("/traits/", "/resource_classes/"):
         answer = client("PUT", path + name.encode().decode("latin-1"))
         assert answer.status == 400
-        assert "CUSTOM_" in answer.error["detail"]
+        assert "CUSTOM_" in answer.body["errors"][0]["detail"]
     assert client("POST", "/resource_classes", {"name": name}).status == 400
 
 
@@ -195,9 +202,9 @@ def test_a_name_that_may_not_be_is_refused(client: Client, name: str) -> None:
 def test_a_version_that_is_none_is_refused(client: Client, given: str, status: int) -> None:
     header = given.encode().decode("latin-1")
     answer = client.at(None)("GET", "/resource_providers", OPENSTACK_API_VERSION=header)
-    assert answer.status in (400, 406), answer.body[:200]
+    assert answer.status in (400, 406), answer.data[:200]
     assert answer.status == status
-    assert "version" in answer.error["detail"].lower()
+    assert "version" in answer.body["errors"][0]["detail"].lower()
 
 
 # -- bodies -------------------------------------------------------------------------------------------------------
@@ -223,8 +230,8 @@ SPOTS: dict[str, tuple[str, str, str]] = {
 
 def _refused(client: Client, method: str, path: str, body: Any, word: str) -> None:
     answer = client(method, path, json.dumps(body).encode())
-    assert answer.status == 400, (body, answer.body[:200])
-    assert word in answer.error["detail"], (body, answer.error["detail"])
+    assert answer.status == 400, (body, answer.data[:200])
+    assert word in answer.body["errors"][0]["detail"], (body, answer.body["errors"][0]["detail"])
 
 
 @pytest.mark.parametrize("field", SPOTS)
@@ -247,7 +254,7 @@ def test_a_wrong_number_in_an_inventory_is_refused_by_its_name(client: Client, f
             {"resource_class": "DISK_GB", **record},
             field if value != -1 or field != "allocation_ratio" else "DISK_GB",
         )
-    assert client("GET", path).json["inventories"]["VCPU"]["total"] == 5
+    assert client("GET", path).body["inventories"]["VCPU"]["total"] == 5
     assert client.generation(host) == 1
 
 
@@ -274,7 +281,7 @@ def test_a_wrong_part_of_a_provider_is_refused_by_its_name(client: Client, path:
 def test_a_wrong_field_of_a_new_provider_is_refused_by_its_name(client: Client, field: str, kind: str) -> None:
     for value in (*WRONG[kind], "x" * 201):
         _refused(client, "POST", "/resource_providers", {"name": "n", field: value}, field)
-    assert client("GET", "/resource_providers").json == {"resource_providers": []}
+    assert client("GET", "/resource_providers").body == {"resource_providers": []}
 
 
 @pytest.mark.parametrize(
@@ -300,7 +307,7 @@ def test_a_wrong_field_of_a_claim_is_refused_by_its_name(client: Client, field: 
         _refused(by_service, "POST", "/reshaper", reshape, field)
     for value in WRONG["amount"]:
         _refused(client, "PUT", f"/allocations/{UUID}", allocation({host: {"VCPU": value}}), "VCPU")
-    assert client("GET", f"/resource_providers/{host}/usages").json["usages"] == {"VCPU": 0}
+    assert client("GET", f"/resource_providers/{host}/usages").body["usages"] == {"VCPU": 0}
 
 
 def test_a_uuid_given_twice_in_different_cases_is_refused_and_takes_nothing(client: Client) -> None:
@@ -324,13 +331,13 @@ def test_a_uuid_given_twice_in_different_cases_is_refused_and_takes_nothing(clie
         {"inventories": {two: stocks, two.upper(): stocks}, "allocations": {}},
         two,
     )
-    assert client("GET", f"/resource_providers/{one}/usages").json["usages"] == {"VCPU": 4}
+    assert client("GET", f"/resource_providers/{one}/usages").body["usages"] == {"VCPU": 4}
 
 
 def test_the_largest_inventory_there_may_be_is_kept_and_used(client: Client) -> None:
     host = client.provider("host", VCPU={"total": 2**31 - 1, "allocation_ratio": 3.4e38})
     assert client.claim(UUID, {host: {"VCPU": 2**31 - 1}}).status == 204
-    found = client("GET", "/allocation_candidates?resources=VCPU:2147483647").json["provider_summaries"][host]
+    found = client("GET", "/allocation_candidates?resources=VCPU:2147483647").body["provider_summaries"][host]
     assert found["resources"]["VCPU"]["capacity"] > found["resources"]["VCPU"]["used"] == 2**31 - 1
 
 
@@ -357,8 +364,8 @@ def test_the_largest_inventory_there_may_be_is_kept_and_used(client: Client) -> 
 def test_a_body_that_is_no_object_is_refused(client: Client, text: bytes) -> None:
     answer = client("POST", "/resource_providers", text, CONTENT_TYPE="application/json")
     assert answer.status == 400
-    assert "JSON" in answer.error["detail"] or "nested" in answer.error["detail"]
+    assert "JSON" in answer.body["errors"][0]["detail"] or "nested" in answer.body["errors"][0]["detail"]
 
 
 def test_of_a_key_given_twice_the_last_counts(client: Client) -> None:
-    assert client("POST", "/resource_providers", b'{"name": "one", "name": "two"}').json["name"] == "two"
+    assert client("POST", "/resource_providers", b'{"name": "one", "name": "two"}').body["name"] == "two"

@@ -19,8 +19,8 @@ WHOLE = {"allocation_requests", "provider_summaries"}
 
 def _changes(client: Client, since: object = "none", path: str = PATH) -> dict[str, Any]:
     answer = client("GET", path, KILONOVA_CHANGES_SINCE=str(since))
-    assert answer.status == 200, answer.body
-    found: dict[str, Any] = answer.json
+    assert answer.status == 200, answer.data
+    found: dict[str, Any] = answer.body
     return found
 
 
@@ -57,7 +57,7 @@ def test_differences_are_not_offered_where_trees_depend_on_each_other(client: Cl
 
 def test_an_answer_without_the_header_has_its_two_members_only(client: Client) -> None:
     client.provider("host", VCPU=4)
-    assert client("GET", PATH).json.keys() == WHOLE
+    assert client("GET", PATH).body.keys() == WHOLE
 
 
 def test_versions_that_have_no_mappings_ignore_the_header(client: Client) -> None:
@@ -110,5 +110,5 @@ def test_the_header_shows_nothing_to_those_who_may_not_search(client: Client) ->
         for since in ("none", "0", "1"):
             answer = who("GET", PATH, KILONOVA_CHANGES_SINCE=since)
             assert answer.status == status
-            assert host.encode() not in answer.body
-            assert b"position" not in answer.body
+            assert host.encode() not in answer.data
+            assert b"position" not in answer.data

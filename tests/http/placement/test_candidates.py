@@ -12,15 +12,15 @@ AGG = "11111111-1111-4111-8111-111111111111"
 
 def _hosts(client: Client, version: str, query: str) -> list[list[str]]:
     found = client.at(version)("GET", f"/allocation_candidates?{query}")
-    assert found.status == 200, found.body
-    return [sorted(one["allocations"]) for one in found.json["allocation_requests"]]
+    assert found.status == 200, found.data
+    return [sorted(one["allocations"]) for one in found.body["allocation_requests"]]
 
 
 def test_the_newest_shape_is_complete(client: Client) -> None:
     host = client.provider("host", VCPU=8, MEMORY_MB=1024)
     client.traits(host, "HW_CPU_X86_AVX2")
     client.claim(ids.new_uuid(), {host: {"VCPU": 3}})
-    assert client("GET", "/allocation_candidates?resources=VCPU:2").json == {
+    assert client("GET", "/allocation_candidates?resources=VCPU:2").body == {
         "allocation_requests": [{"allocations": {host: {"resources": {"VCPU": 2}}}, "mappings": {"": [host]}}],
         "provider_summaries": {
             host: {
@@ -37,20 +37,20 @@ def test_each_version_adds_its_part(client: Client) -> None:
     host = client.provider("host", VCPU=8, MEMORY_MB=1024)
     query = "/allocation_candidates?resources=VCPU:2"
     assert client.at("1.9")("GET", query).status == 404
-    first = client.at("1.10")("GET", query).json
+    first = client.at("1.10")("GET", query).body
     assert first == {
         "allocation_requests": [{"allocations": [{"resource_provider": {"uuid": host}, "resources": {"VCPU": 2}}]}],
         "provider_summaries": {host: {"resources": {"VCPU": {"capacity": 8, "used": 0}}}},
     }
-    keyed = client.at("1.12")("GET", query).json["allocation_requests"]
+    keyed = client.at("1.12")("GET", query).body["allocation_requests"]
     assert keyed == [{"allocations": {host: {"resources": {"VCPU": 2}}}}]
-    assert client.at("1.17")("GET", query).json["provider_summaries"][host]["traits"] == []
-    assert len(client.at("1.26")("GET", query).json["provider_summaries"][host]["resources"]) == 1
-    assert len(client.at("1.27")("GET", query).json["provider_summaries"][host]["resources"]) == 2
-    assert "root_provider_uuid" not in client.at("1.28")("GET", query).json["provider_summaries"][host]
-    assert client.at("1.29")("GET", query).json["provider_summaries"][host]["root_provider_uuid"] == host
-    assert "mappings" not in client.at("1.33")("GET", query).json["allocation_requests"][0]
-    assert client.at("1.34")("GET", query).json["allocation_requests"][0]["mappings"] == {"": [host]}
+    assert client.at("1.17")("GET", query).body["provider_summaries"][host]["traits"] == []
+    assert len(client.at("1.26")("GET", query).body["provider_summaries"][host]["resources"]) == 1
+    assert len(client.at("1.27")("GET", query).body["provider_summaries"][host]["resources"]) == 2
+    assert "root_provider_uuid" not in client.at("1.28")("GET", query).body["provider_summaries"][host]
+    assert client.at("1.29")("GET", query).body["provider_summaries"][host]["root_provider_uuid"] == host
+    assert "mappings" not in client.at("1.33")("GET", query).body["allocation_requests"][0]
+    assert client.at("1.34")("GET", query).body["allocation_requests"][0]["mappings"] == {"": [host]}
 
 
 def test_nothing_that_fits_is_an_empty_answer(client: Client) -> None:
@@ -63,7 +63,7 @@ def test_nothing_that_fits_is_an_empty_answer(client: Client) -> None:
         "resources=VCPU:1&required=HW_CPU_X86_AVX2",
     ):
         found = client("GET", f"/allocation_candidates?{query}")
-        assert (found.status, found.json) == (200, {"allocation_requests": [], "provider_summaries": {}})
+        assert (found.status, found.body) == (200, {"allocation_requests": [], "provider_summaries": {}})
 
 
 def test_conditions_choose_hosts(client: Client) -> None:
@@ -106,17 +106,17 @@ def test_a_tree_a_shared_pool_and_groups(client: Client) -> None:
     client.traits(pool, "MISC_SHARES_VIA_AGGREGATE")
     client.aggregates(root, AGG)
     client.aggregates(pool, AGG)
-    found = client("GET", "/allocation_candidates?resources=MEMORY_MB:512,VCPU:2,DISK_GB:5").json
+    found = client("GET", "/allocation_candidates?resources=MEMORY_MB:512,VCPU:2,DISK_GB:5").body
     assert sorted(sorted(one["allocations"]) for one in found["allocation_requests"]) == sorted(
         sorted([root, one, pool]) for one in numa
     )
     assert set(found["provider_summaries"]) == {root, *numa, pool}
     query = "resources=MEMORY_MB:512&resources_A=VCPU:2&resources_B=VCPU:2&group_policy="
-    isolated = client("GET", f"/allocation_candidates?{query}isolate").json["allocation_requests"]
+    isolated = client("GET", f"/allocation_candidates?{query}isolate").body["allocation_requests"]
     assert sorted((one["mappings"]["_A"][0], one["mappings"]["_B"][0]) for one in isolated) == sorted(
         [tuple(numa), tuple(reversed(numa))]
     )
-    free = client("GET", f"/allocation_candidates?{query}none").json["allocation_requests"]
+    free = client("GET", f"/allocation_candidates?{query}none").body["allocation_requests"]
     assert len(free) == 4
     assert {"VCPU": 4} in [one["resources"] for answer in free for one in answer["allocations"].values()]
 
@@ -153,8 +153,8 @@ def test_a_tree_a_shared_pool_and_groups(client: Client) -> None:
 )
 def test_a_bad_query_is_refused(client: Client, query: str) -> None:
     found = client("GET", f"/allocation_candidates?{query}")
-    assert found.status == 400, found.body
-    assert found.error["detail"]
+    assert found.status == 400, found.data
+    assert found.body["errors"][0]["detail"]
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_a_bad_query_is_refused(client: Client, query: str) -> None:
     ],
 )
 def test_a_refused_query_has_its_code(client: Client, query: str, code: str) -> None:
-    assert client("GET", f"/allocation_candidates?{query}").error["code"] == f"placement.query.{code}"
+    assert client("GET", f"/allocation_candidates?{query}").body["errors"][0]["code"] == f"placement.query.{code}"
 
 
 @pytest.mark.parametrize(
@@ -202,7 +202,7 @@ def test_leading_zeros_are_no_suffix_before_words_are(client: Client) -> None:
 def test_every_claim_is_seen_by_the_next_query(client: Client) -> None:
     host = client.provider("host", VCPU=3)
     for used in range(3):
-        summary = client("GET", "/allocation_candidates?resources=VCPU:1").json["provider_summaries"][host]
+        summary = client("GET", "/allocation_candidates?resources=VCPU:1").body["provider_summaries"][host]
         assert summary["resources"]["VCPU"]["used"] == used
         assert client.claim(ids.new_uuid(), {host: {"VCPU": 1}}).status == 204
-    assert client("GET", "/allocation_candidates?resources=VCPU:1").json["allocation_requests"] == []
+    assert client("GET", "/allocation_candidates?resources=VCPU:1").body["allocation_requests"] == []

@@ -61,7 +61,7 @@ def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
 
 def _ok(client: Client, method: str, path: str, body: Any = None) -> None:
     answer = client(method, path, body)
-    assert answer.status < 300, (method, path, answer.body)
+    assert answer.status < 300, (method, path, answer.data)
 
 
 def _settle(client: Client, api: list[ProviderRecord]) -> None:
@@ -100,7 +100,7 @@ def _clear(client: Client, api: list[ProviderRecord]) -> None:
     client("DELETE", f"/allocations/{CONSUMER}")
     for facts in reversed(api):
         client("DELETE", f"/resource_providers/{uuid_of(facts.uuid)}")
-    assert client("GET", "/resource_providers").json == {"resource_providers": []}
+    assert client("GET", "/resource_providers").body == {"resource_providers": []}
 
 
 @fuzz
@@ -114,7 +114,7 @@ def test_the_newest_version_answers_what_trying_everything_gives(
             check(service, api, query)
             if not is_refused(query):
                 every = found_by_rule(query, reference.find(api, query, SHARES))
-                some = service("GET", f"/allocation_candidates?{query_string(replace(query, limit=limit))}").json
+                some = service("GET", f"/allocation_candidates?{query_string(replace(query, limit=limit))}").body
                 assert len(some["allocation_requests"]) == min(limit, len(every))
                 assert set(candidates(some)) <= set(every)
     finally:
@@ -151,13 +151,13 @@ def test_before_nesting_the_answers_are_those_of_trying_everything(
                 parts += [urlencode({"required" + group.suffix: ",".join(traits)})] if traits else []
             answer = service.at("1.28")("GET", "/allocation_candidates?" + "&".join(parts))
             if is_refused(query):
-                assert answer.status == 400, answer.body
+                assert answer.status == 400, answer.data
                 continue
-            assert answer.status == 200, answer.body
+            assert answer.status == 200, answer.data
             every = reference.find(api, query, SHARES)
             without = sorted(candidate(json.loads(one)[0], None) for one in found_by_rule(query, every))
-            assert candidates(answer.json) == without
+            assert candidates(answer.body) == without
             used = {uuid_of(uuid) for choice in every for uuid in choice}
-            assert summaries(answer.json) == summaries_by_rule(api, used, nested=False)
+            assert summaries(answer.body) == summaries_by_rule(api, used, nested=False)
     finally:
         _clear(service, api)

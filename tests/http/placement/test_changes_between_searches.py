@@ -109,11 +109,11 @@ class Service(RuleBasedStateMachine):
         path, earlier = f"/allocation_candidates?{query_string(self.standing[which])}", self.answers.get(which)
         position = "none" if earlier is None else str(earlier["position"])
         reply = self.sides[side]("GET", path, KILONOVA_CHANGES_SINCE=position)
-        if reply.status != 200 or "position" not in reply.json:
+        if reply.status != 200 or "position" not in reply.body:
             self.answers.pop(which, None)
             return
-        self.answers[which] = updated(earlier, reply.json)
-        whole = self.sides[side]("GET", path).json
+        self.answers[which] = updated(earlier, reply.body)
+        whole = self.sides[side]("GET", path).body
         assert candidates(self.answers[which]) == candidates(whole)
         assert summaries(self.answers[which]) == summaries(whole)
 

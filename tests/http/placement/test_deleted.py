@@ -38,11 +38,11 @@ def test_a_provider_that_follows_a_deleted_one_is_found_and_may_have_children(
     assert client("DELETE", f"/resource_providers/{old}").status == 204
     before(client)
     new = client.provider("new", VCPU=1)
-    assert list(client("GET", CANDIDATES).json["provider_summaries"]) == [new]
-    assert list(client("GET", f"{CANDIDATES}&in_tree={new}").json["provider_summaries"]) == [new]
-    assert client("GET", f"{CANDIDATES}&in_tree={old}").json["provider_summaries"] == {}
+    assert list(client("GET", CANDIDATES).body["provider_summaries"]) == [new]
+    assert list(client("GET", f"{CANDIDATES}&in_tree={new}").body["provider_summaries"]) == [new]
+    assert client("GET", f"{CANDIDATES}&in_tree={old}").body["provider_summaries"] == {}
     child = client.provider("child", new)
-    assert set(client("GET", CANDIDATES).json["provider_summaries"]) == {new, child}
+    assert set(client("GET", CANDIDATES).body["provider_summaries"]) == {new, child}
 
 
 # -- classes and traits ----------------------------------------------------------------------------------------------
@@ -99,12 +99,12 @@ def test_a_deleted_name_is_refused_and_no_other_is_stored(
         assert deleting("PUT", f"/{kind}/{follower}").status == 201
     refused = use(client, host)
     assert refused.status == 400
-    assert refused.error["detail"].endswith(
+    assert refused.body["errors"][0]["detail"].endswith(
         "No such trait CUSTOM_OLD." if use is _traits else "No such resource class CUSTOM_OLD."
     )
-    assert client("GET", f"/resource_providers/{host}/traits").json["traits"] == []
-    assert list(client("GET", f"/resource_providers/{host}/inventories").json["inventories"]) == ["VCPU"]
-    assert client("GET", f"/resource_providers/{host}/allocations").json["allocations"] == {}
+    assert client("GET", f"/resource_providers/{host}/traits").body["traits"] == []
+    assert list(client("GET", f"/resource_providers/{host}/inventories").body["inventories"]) == ["VCPU"]
+    assert client("GET", f"/resource_providers/{host}/allocations").body["allocations"] == {}
 
 
 def test_a_renamed_class_is_not_known_by_its_old_name(client: Client, other: Client) -> None:
@@ -120,4 +120,4 @@ def test_a_path_that_names_a_deleted_class_is_not_found(client: Client) -> None:
     path = f"/resource_providers/{client.provider('host')}/inventories/CUSTOM_OLD"
     for method, body in (("PUT", {"total": 1, "resource_provider_generation": 0}), ("DELETE", None)):
         refused = client(method, path, body)
-        assert (refused.status, refused.error["detail"]) == (404, "No such resource class CUSTOM_OLD.")
+        assert (refused.status, refused.body["errors"][0]["detail"]) == (404, "No such resource class CUSTOM_OLD.")

@@ -20,8 +20,8 @@ MILESTONES = ("1.0", "1.10", "1.20", "1.28", "1.38", "1.39")
 
 def described(client: Client, version: str | None) -> dict[str, Any]:
     answer = client.at(version).nobody()("GET", "/openapi.json")
-    assert answer.status == 200, answer.body
-    found: dict[str, Any] = answer.json
+    assert answer.status == 200, answer.data
+    found: dict[str, Any] = answer.body
     return found
 
 
@@ -122,5 +122,5 @@ def test_every_kind_of_error_looks_as_described(client: Client, version: str) ->
     ]
     assert [one.status for one in found] == [404, 405, 404, 400, 409, 400, 415, 403]
     for one in found:
-        jsonschema.validate(one.json, errors)
+        jsonschema.validate(one.body, errors)
     assert FAULT.schema(None)["properties"]["errors"]["items"]["properties"].keys() >= {"code", "request_id"}

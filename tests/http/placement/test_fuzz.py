@@ -20,7 +20,8 @@ from kilonova.placement.app import make_app
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from tests.http.bad_input.bodies import places, with_value
-from tests.http.placement.conftest import Client, Reply
+from tests.http.placement.conftest import Client
+from tests.support.api_client import Response
 
 pytestmark = pytest.mark.full
 
@@ -91,13 +92,13 @@ def host(service: Client) -> None:
 
 
 def _generation(service: Client) -> int:
-    found: int = service("GET", f"/resource_providers/{HOST}").json.get("generation", 0)
+    found: int = service("GET", f"/resource_providers/{HOST}").body.get("generation", 0)
     return found
 
 
 def description(version: str) -> dict[str, Any]:
     served = make_app(None)  # type: ignore[arg-type]  # it is the same whatever the database
-    found: dict[str, Any] = Client(served, version).nobody()("GET", "/openapi.json").json
+    found: dict[str, Any] = Client(served, version).nobody()("GET", "/openapi.json").body
     return found
 
 
@@ -218,14 +219,14 @@ _KINDS: dict[str, Any] = {
 }  # fmt: skip
 
 
-def _check(answer: Reply, document: dict[str, Any], operation: dict[str, Any], asked: list[str]) -> None:
-    assert str(answer.status) in operation["responses"] or answer.status == 404, (answer.status, answer.body)
+def _check(answer: Response, document: dict[str, Any], operation: dict[str, Any], asked: list[str]) -> None:
+    assert str(answer.status) in operation["responses"] or answer.status == 404, (answer.status, answer.data)
     if answer.status < 400:
         return
-    jsonschema.validate(answer.json, document["components"]["schemas"]["fault"])
-    assert answer.error["request_id"]
+    jsonschema.validate(answer.body, document["components"]["schemas"]["fault"])
+    assert answer.body["errors"][0]["request_id"]
     if answer.status == 400:
-        told = answer.error["detail"]
+        told = answer.body["errors"][0]["detail"]
         schema = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
         known = [row["name"] for row in operation["parameters"] if row.get("in") == "query"]
         words = [*asked, *map(repr, asked), *known, *_members(schema), "trait", "Requested resource", "JSON"]

@@ -17,7 +17,8 @@ from kilonova.placement.api import candidate_query
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from kilonova.wiring.placement import placement_app
-from tests.http.placement.conftest import Client, Reply, allocation
+from tests.http.placement.conftest import Client, allocation
+from tests.support.api_client import Response
 from tests.unit.core.test_metrics import values
 
 Samples = dict[tuple[str, str], float]
@@ -27,12 +28,12 @@ CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 class Service(Client):
     """A service whose every request is its administrator's."""
 
-    def __call__(self, method: str, path: str, body: Any = None, **headers: str) -> Reply:
+    def __call__(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
         return super().__call__(method, path, body, X_AUTH_TOKEN="admin", **headers)
 
     def numbers(self) -> Samples:
         """Placement's, without the start of their names."""
-        found = values(self.nobody()("GET", "/metrics").body.decode())
+        found = values(self.nobody()("GET", "/metrics").data.decode())
         return {(name.removeprefix("kilonova_placement_"), what): value for (name, what), value in found.items()}
 
 
@@ -103,7 +104,7 @@ def test_searches_are_counted_with_what_they_found_and_whether_they_were_cut(
         root = service.provider(name)
         for child in ("x", "y"):
             service.provider(f"{name}{child}", root, VCPU=8)
-    assert len(service("GET", CANDIDATES).json["allocation_requests"]) == 4
+    assert len(service("GET", CANDIDATES).body["allocation_requests"]) == 4
     before = service.numbers()
     assert (before["candidates_count", ""], before["candidates_sum", ""]) == (1, 4)
     assert before["candidate_search_seconds_count", ""] == 1

@@ -13,7 +13,7 @@ AGG_1, AGG_2 = "11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-
 def test_the_version_document_needs_no_token(client: Client) -> None:
     found = client.nobody()("GET", "/")
     assert found.status == 200
-    version = found.json["versions"][0]
+    version = found.body["versions"][0]
     assert (version["id"], version["min_version"], version["max_version"]) == ("v1.0", "1.0", "1.39")
     assert client.nobody()("GET", "").status == 200
 
@@ -43,20 +43,20 @@ def test_versions_are_negotiated(client: Client) -> None:
         assert found.status == status, text
     assert client.at("latest")("GET", "/").headers["openstack-api-version"] == "placement 1.39"
     assert client.at(None)("GET", "/").headers["openstack-api-version"] == "placement 1.0"
-    refused = client.at("1.99")("GET", "/").error
+    refused = client.at("1.99")("GET", "/").body["errors"][0]
     assert (refused["min_version"], refused["max_version"]) == ("1.0", "1.39")
 
 
 def test_a_created_provider_is_answered_from_1_20_on(client: Client) -> None:
     before = client.at("1.19")("POST", "/resource_providers", {"name": "a"})
-    assert (before.status, before.body) == (201, b"")
+    assert (before.status, before.data) == (201, b"")
     assert "content-type" not in before.headers
     after = client.at("1.20")("POST", "/resource_providers", {"name": "b"})
     assert after.status == 200
-    assert after.json["generation"] == 0
-    uuid = after.json["uuid"]
+    assert after.body["generation"] == 0
+    uuid = after.body["uuid"]
     assert after.headers["location"] == f"http://localhost/placement/resource_providers/{uuid}"
-    assert after.json["links"][0] == {"rel": "self", "href": f"/placement/resource_providers/{uuid}"}
+    assert after.body["links"][0] == {"rel": "self", "href": f"/placement/resource_providers/{uuid}"}
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ def test_a_created_provider_is_answered_from_1_20_on(client: Client) -> None:
 )
 def test_a_provider_has_the_keys_and_links_of_its_version(client: Client, version: str, keys: int, links: int) -> None:
     uuid = client.provider("a")
-    found = client.at(version)("GET", f"/resource_providers/{uuid}").json
+    found = client.at(version)("GET", f"/resource_providers/{uuid}").body
     assert (len(found), len(found["links"])) == (keys, links)
 
 
@@ -83,40 +83,46 @@ def test_names_and_uuids_are_unique_and_each_says_so(client: Client) -> None:
     uuid = client.provider("a")
     name = client("POST", "/resource_providers", {"name": "a"})
     assert name.status == 409
-    assert name.error["code"] == "placement.duplicate_name"
-    assert "Conflicting resource provider name:" in name.error["detail"]
+    assert name.body["errors"][0]["code"] == "placement.duplicate_name"
+    assert "Conflicting resource provider name:" in name.body["errors"][0]["detail"]
     same = client("POST", "/resource_providers", {"name": "b", "uuid": uuid})
     assert same.status == 409
-    assert same.error["code"] == "placement.duplicate_name"
-    assert "Conflicting resource provider name:" not in same.error["detail"]
+    assert same.body["errors"][0]["code"] == "placement.duplicate_name"
+    assert "Conflicting resource provider name:" not in same.body["errors"][0]["detail"]
     other = client.provider("c")
-    assert client("PUT", f"/resource_providers/{other}", {"name": "a"}).error["code"] == "placement.duplicate_name"
+    assert (
+        client("PUT", f"/resource_providers/{other}", {"name": "a"}).body["errors"][0]["code"]
+        == "placement.duplicate_name"
+    )
 
 
 def test_codes_come_with_1_23(client: Client) -> None:
-    assert "code" not in client.at("1.22")("GET", f"/resource_providers/{ids.new_uuid()}").error
-    assert client.at("1.23")("GET", f"/resource_providers/{ids.new_uuid()}").error["code"] == "placement.undefined_code"
+    assert "code" not in client.at("1.22")("GET", f"/resource_providers/{ids.new_uuid()}").body["errors"][0]
+    assert (
+        client.at("1.23")("GET", f"/resource_providers/{ids.new_uuid()}").body["errors"][0]["code"]
+        == "placement.undefined_code"
+    )
 
 
 def test_a_tree_is_built_moved_and_taken_down(client: Client) -> None:
     root, other = client.provider("root"), client.provider("other")
     child = client.provider("child", root)
     grandchild = client.provider("grandchild", child)
-    assert client("GET", f"/resource_providers/{grandchild}").json["root_provider_uuid"] == root
-    tree = client("GET", f"/resource_providers?in_tree={child}").json["resource_providers"]
+    assert client("GET", f"/resource_providers/{grandchild}").body["root_provider_uuid"] == root
+    tree = client("GET", f"/resource_providers?in_tree={child}").body["resource_providers"]
     assert [one["name"] for one in tree] == ["root", "child", "grandchild"]
     body = {"name": "child", "parent_provider_uuid": other}
     assert client.at("1.36")("PUT", f"/resource_providers/{child}", body).status == 400
     assert client("PUT", f"/resource_providers/{child}", body).status == 200
-    assert client("GET", f"/resource_providers/{grandchild}").json["root_provider_uuid"] == other
+    assert client("GET", f"/resource_providers/{grandchild}").body["root_provider_uuid"] == other
     loop = client("PUT", f"/resource_providers/{child}", {"name": "child", "parent_provider_uuid": grandchild})
     assert loop.status == 400
     refused = client("DELETE", f"/resource_providers/{child}")
     assert refused.status == 409
-    assert refused.error["code"] == "placement.resource_provider.cannot_delete_parent"
+    assert refused.body["errors"][0]["code"] == "placement.resource_provider.cannot_delete_parent"
     for uuid in (grandchild, child, other, root):
         assert client("DELETE", f"/resource_providers/{uuid}").status == 204
-    assert client("GET", "/resource_providers").json == {"resource_providers": []}
+    assert client("GET", "/resource_providers").body == {"resource_providers": []}
 
 
 def test_a_child_becomes_a_root_from_1_37_on(client: Client) -> None:
@@ -124,7 +130,7 @@ def test_a_child_becomes_a_root_from_1_37_on(client: Client) -> None:
     child = client.provider("child", root)
     body = {"name": "child", "parent_provider_uuid": None}
     assert client.at("1.36")("PUT", f"/resource_providers/{child}", body).status == 400
-    assert client("PUT", f"/resource_providers/{child}", body).json["root_provider_uuid"] == child
+    assert client("PUT", f"/resource_providers/{child}", body).body["root_provider_uuid"] == child
 
 
 @pytest.mark.parametrize(
@@ -149,8 +155,8 @@ def test_a_child_becomes_a_root_from_1_37_on(client: Client) -> None:
 def test_a_bad_provider_is_refused_and_nothing_is_made(client: Client, body: object) -> None:
     found = client("POST", "/resource_providers", body)
     assert found.status == 400
-    assert found.error["detail"]
-    assert client("GET", "/resource_providers").json == {"resource_providers": []}
+    assert found.body["errors"][0]["detail"]
+    assert client("GET", "/resource_providers").body == {"resource_providers": []}
 
 
 def test_a_provider_that_is_not_there_counts_more_than_what_is_wrong_with_the_body(client: Client) -> None:
@@ -173,7 +179,7 @@ def test_what_is_wrong_is_said_in_one_line(client: Client) -> None:
         ("PUT", "/resource_classes/cow", None),
         ("POST", "/resource_classes", {"name": "cow"}),
     ):
-        said = client(method, path, body).error["detail"]
+        said = client(method, path, body).body["errors"][0]["detail"]
         assert said.startswith("JSON does not validate: 'cow'")
         assert "\n" not in said
 
@@ -210,8 +216,8 @@ def test_the_list_filters(client: Client) -> None:
 
     def names(query: str) -> list[str]:
         found = client("GET", f"/resource_providers?{query}")
-        assert found.status == 200, found.body
-        return [one["name"] for one in found.json["resource_providers"]]
+        assert found.status == 200, found.data
+        return [one["name"] for one in found.body["resource_providers"]]
 
     assert names("") == ["a", "b", "c"]
     assert names("name=b") == ["b"]
@@ -276,8 +282,8 @@ def test_inventories_are_compared_and_counted(client: Client) -> None:
     uuid = client.provider("a", VCPU=8)
     path = f"/resource_providers/{uuid}/inventories"
     stale = client("PUT", path, {"inventories": {}, "resource_provider_generation": 0})
-    assert (stale.status, stale.error["code"]) == (409, "placement.concurrent_update")
-    full = client("GET", path + "/VCPU").json
+    assert (stale.status, stale.body["errors"][0]["code"]) == (409, "placement.concurrent_update")
+    full = client("GET", path + "/VCPU").body
     assert full == {
         "total": 8,
         "reserved": 0,
@@ -288,17 +294,17 @@ def test_inventories_are_compared_and_counted(client: Client) -> None:
         "resource_provider_generation": 1,
     }
     added = client("POST", path, {"resource_class": "DISK_GB", "total": 10})
-    assert (added.status, added.json["resource_provider_generation"]) == (201, 2)
+    assert (added.status, added.body["resource_provider_generation"]) == (201, 2)
     assert added.headers["location"].endswith("/inventories/DISK_GB")
     again = client("POST", path, {"resource_class": "DISK_GB", "total": 10})
-    assert (again.status, again.error["code"]) == (409, "placement.concurrent_update")
+    assert (again.status, again.body["errors"][0]["code"]) == (409, "placement.concurrent_update")
     changed = client("PUT", path + "/DISK_GB", {"total": 20, "resource_provider_generation": 2})
-    assert changed.json["resource_provider_generation"] == 3
+    assert changed.body["resource_provider_generation"] == 3
     assert client("PUT", path + "/MEMORY_MB", {"total": 20, "resource_provider_generation": 3}).status == 400
     assert client("DELETE", path + "/DISK_GB").status == 204
     assert client("DELETE", path + "/DISK_GB").status == 404
     assert client("DELETE", path).status == 204
-    assert client("GET", path).json == {"inventories": {}, "resource_provider_generation": 5}
+    assert client("GET", path).body == {"inventories": {}, "resource_provider_generation": 5}
 
 
 def test_an_inventory_in_use_stays(client: Client) -> None:
@@ -307,11 +313,11 @@ def test_an_inventory_in_use_stays(client: Client) -> None:
     path = f"/resource_providers/{uuid}/inventories"
     body = {"inventories": {"DISK_GB": {"total": 1}}, "resource_provider_generation": 2}
     for found in (client("PUT", path, body), client("DELETE", path)):
-        assert (found.status, found.error["code"]) == (409, "placement.inventory.inuse")
+        assert (found.status, found.body["errors"][0]["code"]) == (409, "placement.inventory.inuse")
     one = client("DELETE", path + "/VCPU")
-    assert (one.status, one.error["code"]) == (409, "placement.concurrent_update")
+    assert (one.status, one.body["errors"][0]["code"]) == (409, "placement.concurrent_update")
     refused = client("DELETE", f"/resource_providers/{uuid}")
-    assert (refused.status, refused.error["code"]) == (409, "placement.resource_provider.inuse")
+    assert (refused.status, refused.body["errors"][0]["code"]) == (409, "placement.resource_provider.inuse")
     assert client.generation(uuid) == 2
 
 
@@ -350,17 +356,17 @@ def test_traits_are_made_given_and_taken(client: Client) -> None:
     assert client("GET", "/traits/CUSTOM_GOLD").status == 204
     assert client("GET", "/traits/NO_SUCH").status == 404
     client.traits(uuid, "CUSTOM_GOLD", "HW_CPU_X86_AVX2")
-    shown = client("GET", f"/resource_providers/{uuid}/traits").json
+    shown = client("GET", f"/resource_providers/{uuid}/traits").body
     assert shown == {"traits": ["HW_CPU_X86_AVX2", "CUSTOM_GOLD"], "resource_provider_generation": 1}
     assert client("DELETE", "/traits/CUSTOM_GOLD").status == 409
     assert client("DELETE", "/traits/HW_CPU_X86_AVX2").status == 400
     stale = client("PUT", f"/resource_providers/{uuid}/traits", {"traits": [], "resource_provider_generation": 0})
-    assert (stale.status, stale.error["code"]) == (409, "placement.concurrent_update")
+    assert (stale.status, stale.body["errors"][0]["code"]) == (409, "placement.concurrent_update")
     unknown = {"traits": ["NO_SUCH"], "resource_provider_generation": 1}
     assert client("PUT", f"/resource_providers/{uuid}/traits", unknown).status == 400
-    assert client("GET", "/traits?associated=true").json["traits"] == ["HW_CPU_X86_AVX2", "CUSTOM_GOLD"]
-    assert client("GET", "/traits?name=startswith:CUSTOM").json["traits"] == ["CUSTOM_GOLD"]
-    unused = client("GET", "/traits?name=in:CUSTOM_GOLD,HW_CPU_X86_SSE&associated=false").json["traits"]
+    assert client("GET", "/traits?associated=true").body["traits"] == ["HW_CPU_X86_AVX2", "CUSTOM_GOLD"]
+    assert client("GET", "/traits?name=startswith:CUSTOM").body["traits"] == ["CUSTOM_GOLD"]
+    unused = client("GET", "/traits?name=in:CUSTOM_GOLD,HW_CPU_X86_SSE&associated=false").body["traits"]
     assert unused == ["HW_CPU_X86_SSE"]
     assert client("DELETE", f"/resource_providers/{uuid}/traits").status == 204
     assert client("DELETE", "/traits/CUSTOM_GOLD").status == 204
@@ -368,8 +374,8 @@ def test_traits_are_made_given_and_taken(client: Client) -> None:
 
 
 def test_standard_names_stand_in_a_new_service(client: Client) -> None:
-    traits = client("GET", "/traits").json["traits"]
-    classes = [one["name"] for one in client("GET", "/resource_classes").json["resource_classes"]]
+    traits = client("GET", "/traits").body["traits"]
+    classes = [one["name"] for one in client("GET", "/resource_classes").body["resource_classes"]]
     assert {"COMPUTE_NODE", "HW_CPU_X86_AVX2", "MISC_SHARES_VIA_AGGREGATE"} <= set(traits)
     assert {"VCPU", "MEMORY_MB", "DISK_GB", "PCPU", "VGPU"} <= set(classes)
 
@@ -379,7 +385,7 @@ def test_classes_are_made_renamed_and_deleted(client: Client) -> None:
     assert client.at("1.6")("POST", path, {"name": "CUSTOM_IRON"}).status == 201
     assert client.at("1.6")("POST", path, {"name": "CUSTOM_IRON"}).status == 409
     renamed = client.at("1.6")("PUT", f"{path}/CUSTOM_IRON", {"name": "CUSTOM_STEEL"})
-    assert renamed.json["name"] == "CUSTOM_STEEL"
+    assert renamed.body["name"] == "CUSTOM_STEEL"
     assert client("GET", f"{path}/CUSTOM_IRON").status == 404
     assert client("PUT", f"{path}/CUSTOM_IRON").status == 201
     assert client("PUT", f"{path}/CUSTOM_IRON").status == 204
@@ -396,9 +402,9 @@ def test_a_renamed_class_shows_its_new_name_in_candidates(client: Client) -> Non
     client("PUT", "/resource_classes/CUSTOM_IRON")
     uuid = client.provider("a", CUSTOM_IRON=1)
     query = "/allocation_candidates?resources=CUSTOM_{}:1"
-    assert uuid in client("GET", query.format("IRON")).json["provider_summaries"]
+    assert uuid in client("GET", query.format("IRON")).body["provider_summaries"]
     client.at("1.6")("PUT", "/resource_classes/CUSTOM_IRON", {"name": "CUSTOM_STEEL"})
-    found = client("GET", query.format("STEEL")).json["provider_summaries"][uuid]
+    found = client("GET", query.format("STEEL")).body["provider_summaries"][uuid]
     assert list(found["resources"]) == ["CUSTOM_STEEL"]
     assert client("GET", query.format("IRON")).status == 400
 
@@ -409,10 +415,10 @@ def test_an_aggregate_is_answered_and_found_as_it_was_sent(client: Client) -> No
     for uuid, text in hosts.items():
         client.aggregates(uuid, text)
     for uuid, text in hosts.items():
-        assert client("GET", f"/resource_providers/{uuid}/aggregates").json["aggregates"] == [text]
-        found = client("GET", f"/resource_providers?member_of={text}").json["resource_providers"]
+        assert client("GET", f"/resource_providers/{uuid}/aggregates").body["aggregates"] == [text]
+        found = client("GET", f"/resource_providers?member_of={text}").body["resource_providers"]
         assert [one["uuid"] for one in found] == [uuid]
-        candidates = client("GET", f"/allocation_candidates?resources=VCPU:1&member_of={text}").json
+        candidates = client("GET", f"/allocation_candidates?resources=VCPU:1&member_of={text}").body
         assert list(candidates["provider_summaries"]) == [uuid]
 
 
@@ -420,21 +426,21 @@ def test_an_aggregate_with_more_around_it_than_hyphens_is_answered_and_found_wit
     uuid = client.provider("host")
     for text in (f"urn:uuid:{AGG_1}", f"{{{AGG_1}}}", AGG_1):
         client.aggregates(uuid, text)
-        assert client("GET", f"/resource_providers/{uuid}/aggregates").json["aggregates"] == [AGG_1]
-        assert client("GET", f"/resource_providers?member_of={text}").json["resource_providers"]
+        assert client("GET", f"/resource_providers/{uuid}/aggregates").body["aggregates"] == [AGG_1]
+        assert client("GET", f"/resource_providers?member_of={text}").body["resource_providers"]
 
 
 def test_aggregates_are_a_list_before_1_19_and_carry_the_generation_after(client: Client) -> None:
     uuid = client.provider("a")
     path = f"/resource_providers/{uuid}/aggregates"
     old = client.at("1.18")("PUT", path, [AGG_2, AGG_1])
-    assert old.json == {"aggregates": [AGG_2, AGG_1]}
+    assert old.body == {"aggregates": [AGG_2, AGG_1]}
     assert client.generation(uuid) == 0
     body = {"aggregates": [AGG_1], "resource_provider_generation": 0}
-    assert client("PUT", path, body).json == {"aggregates": [AGG_1], "resource_provider_generation": 1}
+    assert client("PUT", path, body).body == {"aggregates": [AGG_1], "resource_provider_generation": 1}
     stale = client("PUT", path, body)
-    assert (stale.status, stale.error["code"]) == (409, "placement.concurrent_update")
-    assert client("GET", path).json == {"aggregates": [AGG_1], "resource_provider_generation": 1}
+    assert (stale.status, stale.body["errors"][0]["code"]) == (409, "placement.concurrent_update")
+    assert client("GET", path).body == {"aggregates": [AGG_1], "resource_provider_generation": 1}
     assert client.at("1.0")("GET", path).status == 404
     refused: list[object] = [[AGG_1], {"aggregates": ["cow"], "resource_provider_generation": 1}, {"aggregates": []}]
     assert [client("PUT", path, body).status for body in refused] == [400, 400, 400]

@@ -30,14 +30,14 @@ def test_candidates_are_capped(client: Client, cap: int, limit: str, count: int)
     found = _with(client, PlacementSettings(max_candidates=cap))(
         "GET", f"/allocation_candidates?resources=VCPU:1{limit}"
     )
-    assert len(found.json["allocation_requests"]) == count
+    assert len(found.body["allocation_requests"]) == count
 
 
 def test_random_candidates_are_a_choice_of_all(client: Client) -> None:
     for n in range(20):
         client.provider(f"host{n}", VCPU=1)
     chosen = _with(client, PlacementSettings(randomize=True))
-    seen = {chosen("GET", "/allocation_candidates?resources=VCPU:1&limit=3").body for _ in range(8)}
+    seen = {chosen("GET", "/allocation_candidates?resources=VCPU:1&limit=3").data for _ in range(8)}
     assert len(seen) > 1
 
 
@@ -50,7 +50,7 @@ def test_the_strategy_decides_how_many_trees_are_used(client: Client, breadth: b
     found = _with(client, PlacementSettings(breadth=breadth))(
         "GET", "/allocation_candidates?resources=VCPU:1,SRIOV_NET_VF:1&limit=2"
     )
-    assert len({one["root_provider_uuid"] for one in found.json["provider_summaries"].values()}) == trees
+    assert len({one["root_provider_uuid"] for one in found.body["provider_summaries"].values()}) == trees
 
 
 def test_an_owner_that_is_not_named_is_the_configured_one(client: Client) -> None:
@@ -58,5 +58,5 @@ def test_an_owner_that_is_not_named_is_the_configured_one(client: Client) -> Non
     other = _with(client, PlacementSettings(incomplete=IncompleteConsumer("nobody-project", "nobody-user")))
     body = {"allocations": [{"resource_provider": {"uuid": host}, "resources": {"VCPU": 1}}]}
     assert other.at("1.0")("PUT", f"/allocations/{consumer}", body).status == 204
-    shown = client("GET", f"/allocations/{consumer}").json
+    shown = client("GET", f"/allocations/{consumer}").body
     assert (shown["project_id"], shown["user_id"]) == ("nobody-project", "nobody-user")

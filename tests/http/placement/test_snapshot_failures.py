@@ -39,7 +39,7 @@ def test_a_snapshot_that_takes_no_changes_is_rebuilt_and_the_request_is_answered
     with monkeypatch.context() as patched:
         patched.setattr(snapshot_update, "_has_same_shape", _fail)
         patched.setattr(snapshot_update, "build", _without(snapshot_update.build, patched))
-        assert len(metered("GET", CANDIDATES).json["provider_summaries"]) == 2
+        assert len(metered("GET", CANDIDATES).body["provider_summaries"]) == 2
     assert _failures(metered) == {"update": 1}
     assert "It is rebuilt" in caplog.text
 
@@ -68,7 +68,7 @@ def test_a_snapshot_that_fails_a_request_is_rebuilt_and_the_request_is_answered(
 
 
 def test_a_claim_is_written_although_the_snapshot_fails(metered: Client) -> None:
-    host = metered("GET", "/resource_providers").json["resource_providers"][0]["uuid"]
+    host = metered("GET", "/resource_providers").body["resource_providers"][0]["uuid"]
     metered.app.service.api.snapshots.latest.snapshot.info.clear()
     assert metered.claim(ids.new_uuid(), {host: {"VCPU": 1}}).status == 204
     assert _failures(metered) == {"answer": 1}

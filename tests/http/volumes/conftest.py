@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 from kilonova.embedded.events import AppWithEvents
 from kilonova.embedded.volumes.app import make_app
 from kilonova.embedded.volumes.tables import USAGE
 from kilonova.sql.engine import Database
+from tests.support.api_client import ApiClient, Response, call_wsgi
 
 IMAGE = {"id": "3a3a6b1e-8b47-4d0f-9a52-0b9a4b7d1a11", "name": "cirros", "status": "active", "size": 3 << 30,
          "min_disk": 2, "min_ram": 64, "disk_format": "qcow2", "container_format": "bare", "checksum": "c",
@@ -31,7 +30,7 @@ def _image(ctx: Context, key: str) -> Mapping[str, Any]:
 
 
 @dataclass(frozen=True)
-class Client:
+class Client(ApiClient):
     """Requests as one account, at one microversion."""
 
     app: AppWithEvents
@@ -40,33 +39,12 @@ class Client:
     version: str = "3.54"
     prefix: str = "/v3"
 
-    def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any, dict[str, str]]:
-        """(status, document, headers) of a request; path begins after the prefix and may have a query."""
-        data = b"" if body is None else json.dumps(body)
-        where, _, query = path.partition("?")
+    def request(self, method: str, path: str, body: Any = None) -> Response:
+        """Send a request. The path begins after the prefix."""
         context = Context(project_id=self.project, user_id="u", roles=list(self.roles), overwrite=False)
-        environ = {
-            "REQUEST_METHOD": method,
-            "PATH_INFO": self.prefix + where,
-            "QUERY_STRING": query,
-            "SCRIPT_NAME": "/volume",
-            "wsgi.input": io.BytesIO(data),
-            "CONTENT_LENGTH": str(len(data)),
-            "CONTENT_TYPE": "application/json",
-            "wsgi.url_scheme": "http",
-            "HTTP_HOST": "cloud",
-            "kilonova.context": context,
-            "HTTP_OPENSTACK_API_VERSION": f"volume {self.version}",
-        }
-        seen: list[Any] = []
-        answer = b"".join(self.app(environ, lambda status, headers: seen.extend((status, dict(headers)))))
-        return int(seen[0].split()[0]), json.loads(answer) if answer else None, seen[1]
-
-    def ok(self, method: str, path: str, body: Any = None) -> Any:
-        """The document of a request that succeeds."""
-        status, document, _ = self.ask(method, path, body)
-        assert status < 300, document
-        return document
+        environ = {"SCRIPT_NAME": "/volume", "HTTP_HOST": "cloud", "kilonova.context": context}
+        environ["HTTP_OPENSTACK_API_VERSION"] = f"volume {self.version}"
+        return call_wsgi(self.app, method, self.prefix + path, body, environ)
 
     def make(self, **values: Any) -> dict[str, Any]:
         """A new volume, as its create answered."""
@@ -79,7 +57,7 @@ class Client:
 
     def act(self, volume: str, action: str, **values: Any) -> int:
         """The status that an action on a volume answers."""
-        return self.ask("POST", f"/volumes/{volume}/action", {action: values})[0]
+        return self.call("POST", f"/volumes/{volume}/action", {action: values})[0]
 
 
 @pytest.fixture

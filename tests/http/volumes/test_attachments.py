@@ -23,7 +23,7 @@ def _reserve(client: Any, volume: str, server: str = SERVER, **more: Any) -> dic
 def _complete(client: Any, attachment: str) -> None:
     body = {"attachment": {"connector": {"host": "h", "mountpoint": "/dev/vdb"}}}
     client.ok("PUT", f"/attachments/{attachment}", body)
-    assert client.ask("POST", f"/attachments/{attachment}/action", {"os-complete": None})[0] == 204
+    assert client.call("POST", f"/attachments/{attachment}/action", {"os-complete": None})[0] == 204
 
 
 def test_a_volume_is_reserved_attaching_in_use_and_available_again(service: Any, demo: Any) -> None:
@@ -35,7 +35,7 @@ def test_a_volume_is_reserved_attaching_in_use_and_available_again(service: Any,
     told = service.ok("PUT", f"/attachments/{made['id']}", body)["attachment"]
     assert told["connection_info"]["attachment_id"] == made["id"]
     assert demo.show(key)["status"] == "attaching"
-    assert service.ask("POST", f"/attachments/{made['id']}/action", {"os-complete": {}})[0] == 204
+    assert service.call("POST", f"/attachments/{made['id']}/action", {"os-complete": {}})[0] == 204
     shown = demo.show(key)
     assert shown["status"] == "in-use"
     assert [(one["server_id"], one["device"], one["host_name"]) for one in shown["attachments"]] == [
@@ -56,7 +56,7 @@ def test_a_second_server_needs_multiattach_and_the_same_server_does_not(service:
     key = demo.make()["id"]
     _complete(service, _reserve(service, key)["id"])
     body = {"attachment": {"volume_uuid": key, "instance_uuid": SECOND}}
-    status, document, _ = service.ask("POST", "/attachments", body)
+    status, document = service.call("POST", "/attachments", body)
     assert (status, list(document)) == (400, ["badRequest"])
     moving = _reserve(service, key)
     assert demo.show(key)["status"] == "in-use"
@@ -75,17 +75,17 @@ def test_a_users_own_delete_of_a_servers_attachment_is_a_conflict(database: Any,
     admin = replace(service, app=demo.app)  # the role service is not a service token
     _complete(service, made["id"])
     for client in (demo, admin):
-        assert client.ask("DELETE", f"/attachments/{made['id']}")[0] == 409
+        assert client.call("DELETE", f"/attachments/{made['id']}")[0] == 409
         assert client.act(key, "os-detach") == 409
     assert demo.show(key)["status"] == "in-use"
-    assert demo.ask("DELETE", f"/volumes/{key}")[0] == 400
+    assert demo.call("DELETE", f"/volumes/{key}")[0] == 400
 
 
 def test_attachments_are_unknown_before_their_version_and_elsewhere(service: Any, demo: Any, other: Any) -> None:
     made = _reserve(service, demo.make()["id"])
-    assert replace(demo, version="3.26").ask("GET", f"/attachments/{made['id']}")[0] == 404
-    assert other.ask("GET", f"/attachments/{made['id']}")[0] == 404
-    assert other.ask("POST", "/attachments", {"attachment": {"volume_uuid": made["volume_id"]}})[0] == 404
+    assert replace(demo, version="3.26").call("GET", f"/attachments/{made['id']}")[0] == 404
+    assert other.call("GET", f"/attachments/{made['id']}")[0] == 404
+    assert other.call("POST", "/attachments", {"attachment": {"volume_uuid": made["volume_id"]}})[0] == 404
 
 
 def test_detaching_begins_and_rolls_back(service: Any, demo: Any) -> None:
@@ -160,7 +160,7 @@ def test_only_administrators_reset_a_status(demo: Any, admin: Any) -> None:
     assert demo.act(key, "os-reset_status", status="error") == 403
     assert admin.act(key, "os-reset_status", status="error") == 202
     assert demo.show(key)["status"] == "error"
-    assert demo.ask("DELETE", f"/volumes/{key}")[0] == 202
+    assert demo.call("DELETE", f"/volumes/{key}")[0] == 202
 
 
 def test_of_many_servers_at_once_one_reserves_the_volume(service: Any, demo: Any) -> None:
@@ -168,7 +168,7 @@ def test_of_many_servers_at_once_one_reserves_the_volume(service: Any, demo: Any
     servers = [f"{SERVER[:-2]}{number:02x}" for number in range(8)]
     bodies = [{"attachment": {"volume_uuid": key, "instance_uuid": server}} for server in servers]
     with ThreadPoolExecutor(8) as pool:
-        statuses = [answer[0] for answer in pool.map(lambda body: service.ask("POST", "/attachments", body), bodies)]
+        statuses = [answer[0] for answer in pool.map(lambda body: service.call("POST", "/attachments", body), bodies)]
     assert sorted(statuses) == [200] + [400] * 7
 
 
@@ -178,6 +178,6 @@ def test_a_volume_has_so_many_attachments_and_no_more(service: Any, demo: Any, m
     for _ in range(2):
         _reserve(service, key)
     body = {"attachment": {"volume_uuid": key, "instance_uuid": SERVER}}
-    assert service.ask("POST", "/attachments", body)[0] == 400
+    assert service.call("POST", "/attachments", body)[0] == 400
     shared = demo.make(multiattach=True)["id"]
     assert [demo.act(shared, "os-attach", mountpoint="/dev/vdb") for _ in range(3)] == [202, 202, 400]

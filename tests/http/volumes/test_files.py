@@ -95,7 +95,7 @@ def test_a_slow_download_delays_no_other_volume_and_is_deleted_only_by_force(
     slow = demo.make(imageRef=IMAGE["id"])["id"]
     assert content(demo, folder, demo.make(source_volid=demo.make()["id"])["id"]) == b""
     assert demo.show(slow)["status"] == "creating"
-    assert demo.ask("DELETE", f"/volumes/{slow}")[0] == 400
+    assert demo.call("DELETE", f"/volumes/{slow}")[0] == 400
     admin.ok("DELETE", f"/volumes/{slow}?force=true")
     images.flowing.set()
     until(lambda: not list(folder.glob(f"*{slow}*")))
@@ -108,7 +108,7 @@ def test_no_host_gets_a_volume_while_its_content_is_replaced(demo: Client, folde
     assert replace(demo, version="3.68").act(volume, "os-reimage", image_id=IMAGE["id"]) == 202
     made = demo.ok("POST", "/attachments", {"attachment": {"volume_uuid": volume, "instance_uuid": SERVER}})
     connect = "PUT", f"/attachments/{made['attachment']['id']}", {"attachment": {"connector": {"host": "h"}}}
-    assert demo.ask(*connect)[0] == 400
+    assert demo.call(*connect)[0] == 400
     images.flowing.set()
     assert content(demo, folder, volume, "reserved") == b"image"
     assert demo.ok(*connect)["attachment"]["connection_info"]["data"]["device_path"] == f"{folder}/volume-{volume}"

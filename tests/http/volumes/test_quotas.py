@@ -30,7 +30,7 @@ def test_requests_at_once_neither_exceed_a_quota_nor_miscount(demo: Any, admin: 
     admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"volumes": 20, "gigabytes": 9}})
 
     def create_and_delete(number: int) -> int:
-        status, document, _ = demo.ask("POST", "/volumes", {"volume": {"size": 2}})
+        status, document = demo.call("POST", "/volumes", {"volume": {"size": 2}})
         if status == 202 and number % 2:
             demo.ok("DELETE", f"/volumes/{document['volume']['id']}")
         return int(status)

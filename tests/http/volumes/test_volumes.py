@@ -22,8 +22,8 @@ def test_a_create_answers_creating_and_the_volume_is_available_at_once(demo: Any
     assert (shown["status"], shown["name"], shown["metadata"]) == ("available", "v", {"a": "b"})
     assert shown["bootable"] == "false"
     assert shown["os-vol-tenant-attr:tenant_id"] == demo.project
-    assert demo.ask("DELETE", f"/volumes/{made['id']}")[0] == 202
-    assert demo.ask("GET", f"/volumes/{made['id']}")[0] == 404
+    assert demo.call("DELETE", f"/volumes/{made['id']}")[0] == 202
+    assert demo.call("GET", f"/volumes/{made['id']}")[0] == 404
 
 
 def test_the_keys_of_a_volume_are_cinders_own_at_each_version(demo: Any, admin: Any) -> None:
@@ -67,14 +67,14 @@ def test_the_keys_of_a_volume_are_cinders_own_at_each_version(demo: Any, admin: 
 
 
 def test_the_version_header_is_echoed_and_an_unknown_one_refused(demo: Any) -> None:
-    assert replace(demo, version="3.27").ask("GET", "/volumes")[2]["OpenStack-API-Version"] == "volume 3.27"
-    assert replace(demo, version="3.99").ask("GET", "/volumes")[0] == 406
+    assert replace(demo, version="3.27").request("GET", "/volumes").headers["OpenStack-API-Version"] == "volume 3.27"
+    assert replace(demo, version="3.99").call("GET", "/volumes")[0] == 406
 
 
 def test_both_forms_of_path_serve_and_another_projects_is_refused(demo: Any) -> None:
     key = demo.make()["id"]
     assert replace(demo, prefix=f"/v3/{demo.project}").show(key)["id"] == key
-    status, document, _ = replace(demo, prefix="/v3/" + "9" * 32).ask("GET", f"/volumes/{key}")
+    status, document = replace(demo, prefix="/v3/" + "9" * 32).call("GET", f"/volumes/{key}")
     assert (status, list(document)) == (400, ["badRequest"])
 
 
@@ -131,20 +131,20 @@ def test_a_volume_from_an_image_is_bootable_and_knows_its_image(demo: Any) -> No
     ],
 )
 def test_a_create_that_cannot_be_is_a_400(demo: Any, body: dict[str, Any]) -> None:
-    status, document, _ = demo.ask("POST", "/volumes", {"volume": {"size": 1} | body})
+    status, document = demo.call("POST", "/volumes", {"volume": {"size": 1} | body})
     assert (status, document["badRequest"]["code"]) == (400, 400)
     assert demo.ok("GET", "/volumes")["volumes"] == []
 
 
 def test_unknown_sources_and_types_are_a_404(demo: Any) -> None:
     for body in ({"snapshot_id": "nope"}, {"source_volid": "nope"}, {"volume_type": "nope"}):
-        assert demo.ask("POST", "/volumes", {"volume": {"size": 1} | body})[0] == 404
+        assert demo.call("POST", "/volumes", {"volume": {"size": 1} | body})[0] == 404
 
 
 def test_another_projects_volumes_do_not_exist(demo: Any, other: Any, admin: Any) -> None:
     key = demo.make()["id"]
-    assert other.ask("GET", f"/volumes/{key}")[0] == 404
-    assert other.ask("DELETE", f"/volumes/{key}")[0] == 404
+    assert other.call("GET", f"/volumes/{key}")[0] == 404
+    assert other.call("DELETE", f"/volumes/{key}")[0] == 404
     assert other.ok("GET", "/volumes?all_tenants=1")["volumes"] == []
     assert [row["id"] for row in admin.ok("GET", "/volumes?all_tenants=1")["volumes"]] == [key]
     assert admin.ok("GET", "/volumes/detail")["volumes"] == []
@@ -154,14 +154,14 @@ def test_readers_only_read(demo: Any) -> None:
     key = demo.make()["id"]
     reader = replace(demo, roles=("reader",))
     assert reader.show(key)["id"] == key
-    status, document, _ = reader.ask("DELETE", f"/volumes/{key}")
+    status, document = reader.call("DELETE", f"/volumes/{key}")
     assert (status, list(document)) == (403, ["forbidden"])
 
 
 def test_quotas_stop_a_project_with_413_and_can_be_raised(demo: Any, admin: Any) -> None:
     admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"volumes": 1, "gigabytes": 5}})
     demo.make(size=2)
-    status, document, _ = demo.ask("POST", "/volumes", {"volume": {"size": 1}})
+    status, document = demo.call("POST", "/volumes", {"volume": {"size": 1}})
     message = document["overLimit"]["message"]
     assert (status, message.split(":")[0]) == (413, "VolumeLimitExceeded")
     assert message.endswith(f"openstack quota set --volumes <number> {demo.project}")
@@ -171,7 +171,7 @@ def test_quotas_stop_a_project_with_413_and_can_be_raised(demo: Any, admin: Any)
         "reserved": 0,
     }
     assert demo.ok("GET", "/limits")["limits"]["absolute"]["totalVolumesUsed"] == 1
-    assert demo.ask("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"volumes": 9}})[0] == 403
+    assert demo.call("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"volumes": 9}})[0] == 403
     admin.ok("DELETE", f"/os-quota-sets/{demo.project}")
     demo.make()
 
@@ -190,15 +190,15 @@ def test_the_default_quota_class_holds_for_projects_without_quotas_of_their_own(
     }
     assert demo.ok("GET", f"/os-quota-sets/{demo.project}/defaults")["quota_set"]["volumes"] == 1
     demo.make()
-    assert demo.ask("POST", "/volumes", {"volume": {"size": 1}})[0] == 413
+    assert demo.call("POST", "/volumes", {"volume": {"size": 1}})[0] == 413
     other.make()
     other.make()
-    assert demo.ask("PUT", "/os-quota-class-sets/default", {"quota_class_set": {"volumes": 9}})[0] == 403
+    assert demo.call("PUT", "/os-quota-class-sets/default", {"quota_class_set": {"volumes": 9}})[0] == 403
 
 
 def test_creates_at_once_never_pass_a_quota(demo: Any) -> None:
     with ThreadPoolExecutor(8) as pool:
-        answers = list(pool.map(lambda _: demo.ask("POST", "/volumes", {"volume": {"size": 1}})[0], range(20)))
+        answers = list(pool.map(lambda _: demo.call("POST", "/volumes", {"volume": {"size": 1}})[0], range(20)))
     assert sorted(answers) == [202] * 10 + [413] * 10
 
 
@@ -211,15 +211,15 @@ def test_lists_filter_sort_and_page(demo: Any) -> None:
     rest = first["volumes_links"][0]["href"].split("/volume/v3")[1]
     assert [v["name"] for v in demo.ok("GET", rest)["volumes"]] == ["c"]
     for wrong in ("limit=x", "marker=nope", "sort=bogus", "metadata=x"):
-        assert demo.ask("GET", f"/volumes?{wrong}")[0] == 400
+        assert demo.call("GET", f"/volumes?{wrong}")[0] == 400
 
 
 def test_metadata_is_read_merged_replaced_and_dropped(demo: Any) -> None:
     path = f"/volumes/{demo.make(metadata={'a': '1'})['id']}/metadata"
     assert demo.ok("POST", path, {"metadata": {"b": "2"}})["metadata"] == {"a": "1", "b": "2"}
     assert demo.ok("PUT", path + "/b", {"meta": {"b": "3"}})["meta"] == {"b": "3"}
-    assert demo.ask("DELETE", path + "/a")[0] == 200
-    assert demo.ask("GET", path + "/a")[0] == 404
+    assert demo.call("DELETE", path + "/a")[0] == 200
+    assert demo.call("GET", path + "/a")[0] == 404
     assert demo.ok("PUT", path, {"metadata": {"z": "9"}})["metadata"] == {"z": "9"}
     assert demo.ok("GET", path)["metadata"] == {"z": "9"}
 
@@ -240,9 +240,9 @@ def test_snapshots_keep_their_volume_from_deletion_unless_cascaded(demo: Any) ->
     assert shown["os-extended-snapshot-attributes:progress"] == "100%"
     copy = demo.make(size=None, snapshot_id=shot["id"])["id"]
     assert demo.show(copy)["size"] == 2
-    assert demo.ask("POST", "/volumes", {"volume": {"size": 1, "snapshot_id": shot["id"]}})[0] == 400
-    assert demo.ask("DELETE", f"/volumes/{key}")[0] == 400
-    assert demo.ask("DELETE", f"/volumes/{key}?cascade=true")[0] == 202
+    assert demo.call("POST", "/volumes", {"volume": {"size": 1, "snapshot_id": shot["id"]}})[0] == 400
+    assert demo.call("DELETE", f"/volumes/{key}")[0] == 400
+    assert demo.call("DELETE", f"/volumes/{key}?cascade=true")[0] == 202
     assert demo.ok("GET", "/snapshots/detail")["snapshots"] == []
 
 
@@ -251,26 +251,26 @@ def test_types_are_used_by_name_and_made_by_administrators_only(demo: Any, admin
     (shared,) = (kind for kind in demo.ok("GET", "/types")["volume_types"] if kind["name"] == "multiattach")
     assert shared["extra_specs"] == {"multiattach": "<is> True"}
     assert demo.make(volume_type="multiattach")["multiattach"] is True
-    assert demo.ask("POST", "/types", {"volume_type": {"name": "fast"}})[0] == 403
+    assert demo.call("POST", "/types", {"volume_type": {"name": "fast"}})[0] == 403
     fast = admin.ok("POST", "/types", {"volume_type": {"name": "fast", "extra_specs": {"a": "b"}}})["volume_type"]
     assert admin.ok("GET", f"/types/{fast['id']}")["volume_type"].keys() - fast.keys() == {"qos_specs_id"}
-    assert admin.ask("POST", "/types", {"volume_type": {"name": "fast"}})[0] == 409
+    assert admin.call("POST", "/types", {"volume_type": {"name": "fast"}})[0] == 409
     admin.ok("POST", f"/types/{fast['id']}/extra_specs", {"extra_specs": {"c": "d"}})
     assert admin.ok("GET", f"/types/{fast['id']}/extra_specs/c") == {"c": "d"}
     assert demo.ok("GET", f"/types/{fast['id']}/extra_specs") == {"extra_specs": {}}  # how backends are chosen
-    assert demo.ask("GET", f"/types/{fast['id']}/extra_specs/c")[0] == 404
+    assert demo.call("GET", f"/types/{fast['id']}/extra_specs/c")[0] == 404
     demo.make(volume_type=fast["id"])
-    assert admin.ask("DELETE", f"/types/{fast['id']}")[0] == 400
-    assert admin.ask("DELETE", f"/types/{shared['id']}")[0] == 400
+    assert admin.call("DELETE", f"/types/{fast['id']}")[0] == 400
+    assert admin.call("DELETE", f"/types/{shared['id']}")[0] == 400
 
 
 def test_what_is_not_served_says_so(demo: Any) -> None:
     key = demo.make()["id"]
     for method, path, body in (("GET", "/capabilities/x", None), ("POST", f"/volumes/{key}/action", {"os-retype": {}})):
-        status, document, _ = demo.ask(method, path, body)
+        status, document = demo.call(method, path, body)
         assert (status, list(document)) == (501, ["notImplemented"])
-    assert demo.ask("GET", "/nowhere")[0] == 404
-    assert demo.ask("POST", f"/volumes/{key}/action", {"bogus": {}})[0] == 400
+    assert demo.call("GET", "/nowhere")[0] == 404
+    assert demo.call("POST", f"/volumes/{key}/action", {"bogus": {}})[0] == 400
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
@@ -280,19 +280,19 @@ def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(
     path = row.path.removeprefix("/v3")
     client = replace(admin, prefix=f"/v3/{admin.project}")
     assert [client.ok("GET", path + below) for below in ("", *row.below)] == [{row.key: []}] * (1 + len(row.below))
-    status, document, _ = demo.ask("POST", path, {})
+    status, document = demo.call("POST", path, {})
     assert (status, row.why in document["notImplemented"]["message"]) == (501, True)
-    assert demo.ask("GET", f"{path}/5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c")[0] == 501
+    assert demo.call("GET", f"{path}/5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c")[0] == 501
 
 
 def test_no_type_encrypts(admin: Any) -> None:
     assert admin.ok("GET", "/types/default/encryption") == {}
-    assert admin.ask("GET", "/types/nope/encryption")[0] == 404
+    assert admin.call("GET", "/types/nope/encryption")[0] == 404
 
 
 def test_small_documents(demo: Any, admin: Any) -> None:
     assert demo.ok("GET", "/os-availability-zone")["availabilityZoneInfo"][0]["zoneName"] == "nova"
     assert {row["alias"] for row in demo.ok("GET", "/extensions")["extensions"]} >= {"os-volume-actions"}
-    assert demo.ask("GET", "/os-services")[0] == 403
+    assert demo.call("GET", "/os-services")[0] == 403
     found = admin.ok("GET", "/os-services?binary=cinder-volume")["services"]
     assert [row["binary"] for row in found] == ["cinder-volume"]

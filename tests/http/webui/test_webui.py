@@ -16,8 +16,9 @@ from kilonova.compute import host_map
 from kilonova.http.transport import WsgiTransport
 from kilonova.webui import files, keys
 from kilonova.wiring import all_in_one
-from tests.http.compute.cloud import BASE, PASSWORD, Answer, Client, boot, login, remove
+from tests.http.compute.cloud import BASE, PASSWORD, Client, boot, login, remove
 from tests.scenario.stage import settings
+from tests.support.api_client import Response
 from tests.support.waiting import until
 
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
@@ -37,17 +38,17 @@ def admin(directory: Path) -> Iterator[Client]:
     cloud.stop()
 
 
-def sign_in(client: Client, method: str, body: Any, **headers: str) -> Answer:
-    return replace(client, token="").ask("POST", f"/sign-in/{method}", body, service="/page", **headers)
+def sign_in(client: Client, method: str, body: Any, **headers: str) -> Response:
+    return replace(client, token="").request("POST", f"/sign-in/{method}", body, service="/page", **headers)
 
 
 def test_browsers_get_the_page_and_other_clients_json(admin: Client) -> None:
-    page = admin.ask("GET", "/", service="", Accept=BROWSER)
+    page = admin.request("GET", "/", service="", Accept=BROWSER)
     assert page.body.startswith("<!doctype html>")
     assert page.headers["content-security-policy"].startswith("default-src 'none'")
     assert "unsafe" not in page.headers["content-security-policy"]
     for accept in ("", "*/*", "application/json", "application/json, text/html", "text/html;q=0", JAVA):
-        answer = admin.ask("GET", "/", service="", Accept=accept)
+        answer = admin.request("GET", "/", service="", Accept=accept)
         assert ("compute" in answer.body["services"], answer.headers["vary"]) == (True, "Accept")
 
 
