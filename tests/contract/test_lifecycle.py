@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from tests.contract.lifecycle import describe, live
+from tests.scenario.sent_notifications import CONFIG
 from tests.scenario.stage import image, network, stage
-from tests.scenario.test_notifications import CONFIG
 
 DIFFERENCES: Final = (
     # Nova starts an evacuated guest and stops it again. Here it never runs.

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import socket
 import sqlite3
-from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -12,43 +10,15 @@ import pytest
 
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS
+from tests.deploy.extra_processes import Extra, extra, free_port
 from tests.deploy.people import People, clear
-from tests.deploy.processes import Process, end
 from tests.scenario.stage import becomes, create
 from tests.support.waiting import until
 
+__all__ = ["extra"]  # fixtures
+
 pytestmark = pytest.mark.parametrize("people", ["postgresql"], indirect=True)
 SAID_WITHIN = 60.0
-
-
-class Extra:
-    """Processes of one test beside the deployment's."""
-
-    def __init__(self, people: People, directory: Path) -> None:
-        self._people, self._directory = people, directory
-        self.made: list[Process] = []
-
-    def start(self, *words: str, config: str) -> Process:
-        """A process with lines of configuration that win over the deployment's."""
-        file = self._directory / f"{len(self.made)}.conf"
-        file.write_text(config)
-        files = ("--config-file", str(self._people.made.config), "--config-file", str(file))
-        self.made.append(Process(f"extra-{len(self.made)}", [*words, *files], self._directory))
-        self.made[-1].start()
-        return self.made[-1]
-
-
-@pytest.fixture
-def extra(people: People, tmp_path: Path) -> Iterator[Extra]:
-    found = Extra(people, tmp_path)
-    yield found
-    end(found.made)
-
-
-def free_port() -> int:
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        return int(one.getsockname()[1])
 
 
 def at(url: str, port: int) -> str:

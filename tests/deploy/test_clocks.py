@@ -4,23 +4,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.deploy.load import Load
 from tests.deploy.people import People, clear, quiet
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
 
-FAKETIME = next(iter(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")), None)
-WITH_FAKETIME = {
-    "LD_PRELOAD": str(FAKETIME),
-    "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-    "PYTHONPATH": str(Path(__file__).parents[1] / "support/faketime"),
-}
 OFF = {"api": -600, "placement": 600, "conductor": 600, "scheduler": -600, "agent": 600}
 """Seconds by kind of process; service_down_time is 60."""
 SAID_WITHIN = 60.0

@@ -6,7 +6,7 @@ import pytest
 from websockets.sync.client import connect
 
 from tests.deploy.people import People
-from tests.http.compute.test_consoles import open_console, token_of
+from tests.http.compute.consoles import open_console, token_of
 from tests.ports import free_port
 from tests.scenario.stage import boot, delete
 

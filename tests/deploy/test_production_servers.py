@@ -24,11 +24,11 @@ from kilonova.sql import deadlocks, migrate
 from kilonova.sql.engine import Database
 from tests.deploy import own_servers
 from tests.deploy.balancer import Balancer
+from tests.deploy.clock_offsets import FAKETIME
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.own_servers import mariadb_url, run_sql
 from tests.deploy.people import FLAVOR, People, clear, quiet
 from tests.deploy.servers import SERVERS, databases
-from tests.deploy.test_clocks import FAKETIME
 from tests.rabbitmq import free_ports
 from tests.support.doctor import assert_named, doctor
 

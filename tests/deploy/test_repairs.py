@@ -13,7 +13,7 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import scheduler_api
 from kilonova.core import ids
-from tests.deploy.test_bad_input import extra, free_port
+from tests.deploy.extra_processes import extra, free_port
 from tests.http.compute.cloud import BASE
 from tests.scenario.stage import PLACEMENT
 from tests.support.waiting import until

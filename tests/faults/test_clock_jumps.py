@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.test_clocks import FAKETIME, WITH_FAKETIME
+from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.faults.trouble import SECONDS
 from tests.http.compute.cloud import Client
 from tests.scenario.stage import becomes, create

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.guests.cloud import GuestCloud, eventually
-from tests.http.compute.test_consoles import open_console
+from tests.http.compute.consoles import open_console
 from tests.suites.chromium import page
-from tests.suites.test_browser import PIXELS, STATUS, TERMINAL, shows
+from tests.suites.console_pages import PIXELS, STATUS, TERMINAL, shows
 
 
 @pytest.mark.full

@@ -8,18 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.http.compute.cloud import boot
+from tests.scenario.password_search import holders
 from tests.scenario.stage import becomes, create
 from tests.support.waiting import until
 from tests.upgrade.keep import people, up
 
 PASSWORD = "SeenNowhereOnTheDisk42"
 NETWORKS = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24")
-
-
-def holders(state: Path, word: str) -> list[str]:
-    """Names of the files below a state directory that hold a word."""
-    files = [path for path in state.rglob("*") if path.is_file() and not path.is_symlink()]
-    return sorted(path.relative_to(state).as_posix() for path in files if word.encode() in path.read_bytes())
 
 
 @pytest.mark.integration

@@ -8,18 +8,17 @@ import signal
 import sqlite3
 import subprocess
 import sys
-import threading
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from tests.http.compute.cloud import BASE, Client
-from tests.scenario.stage import IMAGE, NETWORK, VOLUME, create
+from tests.scenario.busy_cloud import at_work
+from tests.scenario.stage import IMAGE, NETWORK, VOLUME
 from tests.support.waiting import until
 from tests.upgrade.keep import people, up
-from tests.upgrade.test_old_state import unpack
+from tests.upgrade.released_state import unpack
 
 NETWORKS = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24")
 
@@ -28,44 +27,6 @@ def command(*words: object) -> subprocess.CompletedProcess[str]:
     """`kilonova` with these words, ended."""
     line = [sys.executable, "-m", "kilonova.cmd.main", *map(str, words)]
     return subprocess.run(line, capture_output=True, text=True, timeout=60, check=False)
-
-
-@contextmanager
-def at_work(demo: Client) -> Iterator[None]:
-    """Servers come and go, and so do images, in two threads."""
-    over, wrong = threading.Event(), []
-
-    def servers() -> None:
-        while not over.is_set():
-            made = [create(demo) for _ in range(3)]
-            for server in made[1:]:
-                demo.ok("DELETE", f"/servers/{server}", status=204)
-
-    def images() -> None:
-        body = {"name": "busy", "disk_format": "raw", "container_format": "bare"}
-        sent = {"X-Auth-Token": demo.token, "Content-Type": "application/octet-stream"}
-        while not over.is_set():
-            made = [demo.ok("POST", "/images", body, service=IMAGE)["id"] for _ in range(2)]
-            for image in made:
-                assert demo.transport.send("PUT", f"{BASE}{IMAGE}/images/{image}/file", sent, image.encode())[0] == 204
-            demo.ok("DELETE", f"/images/{made[0]}", service=IMAGE)
-
-    def run(what: object) -> None:
-        try:
-            what()  # type: ignore[operator]
-        except BaseException as error:
-            wrong.append(error)
-
-    threads = [threading.Thread(target=run, args=(work,)) for work in (servers, images)]
-    for thread in threads:
-        thread.start()
-    try:
-        yield
-    finally:
-        over.set()
-        for thread in threads:
-            thread.join()
-    assert wrong == []
 
 
 @pytest.fixture(scope="module")

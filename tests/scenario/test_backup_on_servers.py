@@ -19,8 +19,8 @@ from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
 from kilonova.wiring.standalone.up import AllClouds
 from tests.databases import CLOUD, Places
 from tests.deploy.servers import SERVERS, databases
+from tests.scenario.busy_cloud import at_work
 from tests.scenario.stage import NETWORK, Stage, stage
-from tests.scenario.test_backup import at_work
 from tests.support.waiting import until
 
 PAGE = Path(__file__).parents[2] / "docs/operate/backup.md"

@@ -16,7 +16,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.virt.simulated.screen import HEIGHT, WIDTH
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import Client, login
-from tests.http.compute.test_consoles import open_console, token_of
+from tests.http.compute.consoles import open_console, token_of
 from tests.scenario.stage import becomes, boot, delete, settings
 
 CONFIG = """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -11,55 +11,23 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd.main import main
 from kilonova.cmd.support import scheduler_api
 from tests.databases import Places
 from tests.http.compute.cloud import BASE
+from tests.scenario.scheduler_commands import SERVICE, Command, command, decided
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, flavor, stage
-from tests.support.waiting import until
 
-SERVICE = "/scheduler"
+__all__ = ["command"]  # fixtures
+
 CONFIG = "[quota]\ninstances = -1\ncores = -1\nram = -1\n[simulated]\nmemory_mb = 4096\nvcpus = 4\n"
 BEATING = {"agents", "services", "conductors", "compute_nodes"}
 """Tables that change by themselves."""
-
-Command = Callable[..., tuple[int, str]]
 
 
 @pytest.fixture(scope="module")
 def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
     with stage(tmp_path_factory.mktemp("explain") / "state", places, hosts=3, config=CONFIG) as made:
         yield made
-
-
-@pytest.fixture
-def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Command:
-    """The command line, as the administrator of the cloud: exit code, and what was printed."""
-
-    def client(_arguments: object) -> RestClient:
-        return RestClient("scheduler", BASE + SERVICE, here.transport, FixedToken(here.admin.token))
-
-    def run(*words: str) -> tuple[int, str]:
-        capsys.readouterr()
-        code = main(words)
-        printed = capsys.readouterr()
-        return code, printed.out + printed.err
-
-    def compute(_arguments: object) -> RestClient:
-        return RestClient("compute", f"{BASE}/compute/v2.1", here.transport, FixedToken(here.admin.token))
-
-    monkeypatch.setenv("COLUMNS", "80")
-    monkeypatch.setattr(scheduler_api, "client", client)
-    monkeypatch.setattr(scheduler_api, "compute", compute)
-    return run
-
-
-def decided(here: Stage, reference: str, query: str = "") -> dict[str, Any]:
-    """The decision about something, once it is written."""
-    path = f"/decisions/{reference}{query}"
-    until(lambda: here.admin.status("GET", path, service=SERVICE) == 200)
-    found: dict[str, Any] = here.admin.get(path, service=SERVICE)["decision"]
-    return found
 
 
 def stages(decision: dict[str, Any]) -> dict[str, Any]:

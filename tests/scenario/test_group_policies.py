@@ -12,8 +12,8 @@ from kilonova.core.errors import KilonovaError
 from kilonova.virt.simulated.faults import FaultPlan
 from tests.databases import Places
 from tests.http.compute.cloud import Client
+from tests.scenario.scheduler_commands import decided
 from tests.scenario.stage import Stage, becomes, delete, image, stage
-from tests.scenario.test_explain import decided
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.locking

@@ -11,14 +11,14 @@ import pytest
 
 from tests.databases import Places
 from tests.http.compute.cloud import Client
-from tests.scenario import test_explain, test_notifications, test_pinned_servers
+from tests.scenario import pinned_servers, scheduler_commands, sent_notifications
+from tests.scenario.scheduler_commands import Command
 from tests.scenario.stage import NOTHING, Stage, act, becomes, boot, delete, stage
-from tests.scenario.test_explain import Command
 from tests.support.waiting import until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
 AUTO = {"host": None, "block_migration": "auto"}
-command = test_explain.command
+command = scheduler_commands.command
 
 
 def on(here: Stage, host: str, **values: Any) -> str:
@@ -32,7 +32,7 @@ def in_progress(admin: Client, server: str, status: str) -> dict[str, Any]:
 
 
 def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: Path) -> None:
-    config = f"{test_notifications.CONFIG}[simulated]\nmigration_speed = 100000\ndirty_rate = 100000\n"
+    config = f"{sent_notifications.CONFIG}[simulated]\nmigration_speed = 100000\ndirty_rate = 100000\n"
     with stage(tmp_path / "state", config=config) as here:
         admin, first, second = here.admin.at("2.65"), on(here, ONE), on(here, ONE)
         act(admin, first, "os-migrateLive", AUTO)
@@ -52,14 +52,14 @@ def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: 
         assert [row["status"] for row in admin.get("/os-migrations")["migrations"]] == ["cancelled", "completed"]
         history = admin.get(f"/servers/{second}/os-instance-actions")["instanceActions"]
         assert [row["action"] for row in history] == ["live_migration_cancel", "live-migration", "create"]
-    sent = {row["event_type"] for row in test_notifications.sent(here)}
+    sent = {row["event_type"] for row in sent_notifications.sent(here)}
     names = ("pre", "post", "post_dest", "abort", "force_complete", "rollback", "rollback_dest")
     assert sent >= {f"instance.live_migration_{name}.{phase}" for name in names for phase in ("start", "end")}
 
 
 @pytest.fixture(scope="module")
 def cloud(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("live") / "state", places, config=test_pinned_servers.CONFIG) as made:
+    with stage(tmp_path_factory.mktemp("live") / "state", places, config=pinned_servers.CONFIG) as made:
         yield made
 
 
@@ -87,15 +87,15 @@ def test_checks_fail_within_the_request_until_version_2_33(here: Stage) -> None:
 
 
 def test_cpus_and_devices_are_claimed_anew_on_the_destination(here: Stage) -> None:
-    admin, free = here.admin.at("2.78"), test_pinned_servers.left(here, ONE)
-    flavor = test_pinned_servers.flavor(here, "pinned", 2, hw_cpu_policy="dedicated", pci_alias="gpu:1")
+    admin, free = here.admin.at("2.78"), pinned_servers.left(here, ONE)
+    flavor = pinned_servers.flavor(here, "pinned", 2, hw_cpu_policy="dedicated", pci_alias="gpu:1")
     servers = [on(here, host, flavorRef=flavor) for host in (ONE, TWO)]
     act(admin, servers[0], "os-migrateLive", AUTO)
     assert becomes(admin, servers[0], "ACTIVE")[HOST] == TWO
     pinnings = [admin.get(f"/servers/{server}/topology")["nodes"][0]["cpu_pinning"] for server in servers]
     assert len({cpu for pinning in pinnings for cpu in pinning.values()}) == 4
-    assert test_pinned_servers.left(here, ONE) == free
-    assert not test_pinned_servers.left(here, TWO)[1].get("20b5")
+    assert pinned_servers.left(here, ONE) == free
+    assert not pinned_servers.left(here, TWO)[1].get("20b5")
 
 
 def test_a_host_is_drained_and_restored(here: Stage, command: Command) -> None:

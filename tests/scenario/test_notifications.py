@@ -2,28 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
-from typing import Any
 
+from tests.http.compute.actions import act, becomes
 from tests.http.compute.cloud import remove
-from tests.http.compute.test_guest_orders import newest
-from tests.http.compute.test_rescue import act, becomes
-from tests.scenario.stage import Stage, boot, stage
+from tests.http.compute.guest_output import newest
+from tests.scenario.sent_notifications import CONFIG, sent
+from tests.scenario.stage import boot, stage
 from tests.support.waiting import until
-
-CONFIG = """
-[oslo_messaging_notifications]
-driver = log
-[notifications]
-notification_format = both
-"""
-
-
-def sent(here: Stage) -> list[dict[str, Any]]:
-    """The notifications in the log. The scheduler's come first: it has a queue of its own, so either may be ahead."""
-    rows = [json.loads(line[line.index("{") :]) for line in here.log() if '"event_type"' in line]
-    return sorted(rows, key=lambda row: not row["event_type"].startswith("scheduler."))
 
 
 def test_a_server_is_told_of_in_both_formats_with_the_user_who_asked(tmp_path: Path) -> None:

@@ -11,8 +11,8 @@ import pytest
 
 from tests.databases import Places
 from tests.scenario.moving import done, equipped, force_down, host_of, last_events, last_migration, refusal
+from tests.scenario.pinned_servers import CONFIG, flavor, left
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, delete, image, stage
-from tests.scenario.test_pinned_servers import CONFIG, flavor, left
 from tests.support.waiting import until
 
 TINY, SMALL, XLARGE = ({"flavorRef": number} for number in "125")

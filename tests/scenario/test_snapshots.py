@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from tests.http.compute.actions import IMAGE, act, becomes
 from tests.http.compute.cloud import Client, boot, login
-from tests.http.compute.test_guest_orders import console, newest
-from tests.http.compute.test_rescue import IMAGE, act, becomes
+from tests.http.compute.guest_output import console, newest
 from tests.scenario.stage import VOLUME, Stage, stage
 from tests.support.waiting import until
 

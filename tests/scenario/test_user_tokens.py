@@ -7,8 +7,8 @@ from kilonova.core import clock
 from kilonova.embedded.identity import tokens
 from kilonova.workflows.steps import user_token
 from tests.http.compute.cloud import login
+from tests.scenario.password_search import holders
 from tests.scenario.stage import IMAGE, act, becomes, boot, create, image, stage
-from tests.scenario.test_admin_password import holders
 from tests.support.waiting import until
 
 CONFIG = "[oslo_messaging_notifications]\ndriver = log\n[notifications]\nnotification_format = both\n"

@@ -13,30 +13,16 @@ from hypothesis import strategies as st
 from kilonova.bus.calls import Destinations, HostsChanged, SelectDestinations
 from kilonova.clients.placement import ConsumerConflict
 from kilonova.core import ids, json
-from kilonova.core.context import Context
 from kilonova.core.scheduling.errors import NoValidHost
-from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
+from kilonova.core.scheduling.request_spec import Destination, FlavorSpec
 from kilonova.db.queries import host_states
 from kilonova.scheduler import host_cache, host_selector
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
+from tests.scheduler.destinations import CONTEXT, ask, hosts, scheduler
 from tests.scheduler.refusals import no_valid_host
 from tests.scheduler.world import CELL, SMALL, Cloud, recent_traces, spec_of
 from tests.statements import recorded
-
-CONTEXT = Context(overwrite=False)
-
-
-def scheduler(cloud: Cloud, **options: Any) -> Scheduler:
-    return Scheduler(cloud, cloud.placement, SchedulerSettings(**options))
-
-
-def ask(made: Scheduler, spec: RequestSpec, *servers: str, alternates: bool = True) -> Destinations:
-    return made.select_destinations(CONTEXT, SelectDestinations(spec, servers or (ids.new_uuid(),), alternates))
-
-
-def hosts(found: Destinations) -> list[list[str]]:
-    return [[row.host for row in rows] for rows in found.selections]
 
 
 def test_a_server_gets_a_claimed_host_and_alternates(cloud: Cloud) -> None:

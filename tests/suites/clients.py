@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.scenario.test_command import NETWORKS, Command
+from tests.scenario.cloud_command import NETWORKS, Command
 from tests.suites.environment import guarded
-from tests.suites.test_scheduler_checks import client
+from tests.suites.openstack_client import client
 
 
 @pytest.fixture

@@ -13,25 +13,17 @@ from kilonova.db.cell_schema import console_auth_tokens
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.font import GLYPHS
-from kilonova.virt.simulated.screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, HEIGHT, LINES, WIDTH
+from kilonova.virt.simulated.screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, LINES, WIDTH
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import Client, login
-from tests.http.compute.test_consoles import open_console
+from tests.http.compute.consoles import open_console
 from tests.ports import free_port
 from tests.scenario.stage import boot, settings
 from tests.suites.chromium import Page, page
+from tests.suites.console_pages import PIXELS, SECONDS, STATUS, TERMINAL, shows
 from tests.support.waiting import until
 
-SECONDS = 60  # a browser is slow on a busy machine
 REFUSED = "The console cannot be opened. Its address may have expired: get a new one."
-STATUS = "document.getElementById('status').textContent"
-TERMINAL = "document.querySelector('.xterm-rows').innerText"
-BRIGHT = f"""Array.from({{length: {WIDTH * HEIGHT}}}, (_, at) => screen[4 * at] > 100 ? 1 : 0).join("")"""
-PIXELS = f"""(() => {{
-    const screen = document.querySelector("canvas").getContext("2d").getImageData(0, 0, {WIDTH}, {HEIGHT}).data;
-    return {BRIGHT};
-}})()"""
-"""A digit for each pixel of a VNC console."""
 
 
 @pytest.fixture(scope="module")
@@ -80,11 +72,6 @@ def expire_tokens(directory: Path) -> None:
     with database.write() as connection:
         connection.execute(sa.update(console_auth_tokens).values(expires=1))
     database.dispose()
-
-
-def shows(browser: Page, expression: str, text: str) -> None:
-    """Wait until the page shows a text."""
-    until(lambda: text in (browser.evaluate(expression) or ""), SECONDS)
 
 
 def test_a_serial_console_answers_what_is_typed(browser: Page, demo: Client, server: dict[str, Any]) -> None:

@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import pytest
 
-from tests.scenario.test_command import Command, call, login
+from tests.scenario.cloud_command import Command, call, login
 from tests.suites.clients import cloud
 from tests.suites.environment import guarded
+from tests.suites.openstack_client import client
 from tests.suites.programs import TOOLS, Shell, program
-from tests.suites.test_scheduler_checks import client
 from tools.distribution import ROOT
 
 __all__ = ["cloud"]

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from kilonova.cmd.main import main
 from tests.suites.environment import guarded
-from tests.suites.test_scheduler_checks import client
+from tests.suites.openstack_client import client
 
 TOUR = Path(__file__).parents[2] / "docs/guided-tour.md"
 STEP = re.compile(r"```sh\n(.*?)```\n(?:```text\n(.*?)```)?", re.DOTALL)

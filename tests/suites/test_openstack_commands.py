@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.scenario.test_command import Command
+from tests.scenario.cloud_command import Command
 from tests.suites.clients import answers, cloud
 
 __all__ = ["cloud"]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.scenario.test_command import Command
+from tests.scenario.cloud_command import Command
 from tests.suites.clients import cloud, output
-from tests.suites.test_scheduler_checks import client
+from tests.suites.openstack_client import client
 
 __all__ = ["cloud"]
 

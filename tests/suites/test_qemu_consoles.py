@@ -15,7 +15,7 @@ from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.db.queries.console_tokens import ConsoleToken
 from tests.suites.chromium import Page, page
-from tests.suites.test_browser import SECONDS, STATUS
+from tests.suites.console_pages import SECONDS, STATUS
 from tests.support.waiting import until
 from tests.unit.http.listening import listening
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 import time
@@ -14,10 +13,9 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.deploy import peers
-from tests.scenario.test_command import NETWORKS, Command, call, login
+from tests.scenario.cloud_command import NETWORKS, Command, call, login
+from tests.suites.openstack_client import ROOT, client
 
-ROOT = Path(__file__).parents[2]
 SCRIPT = ROOT / "examples/scheduler-checks.sh"
 CONFIG = """
 [DEFAULT]
@@ -25,15 +23,6 @@ debug = True
 [filter_scheduler]
 enabled_filters = ComputeFilter,ImagePropertiesFilter,SameHostFilter
 """
-
-
-def client() -> Path:
-    """Where the openstack command is. Skips where it is not installed."""
-    own = (ROOT / ".venv-client/bin/openstack", peers.ENVIRONMENT / "bin/openstack")
-    found = next((str(path) for path in own if path.exists()), None) or shutil.which("openstack")
-    if found is None:
-        pytest.skip("the openstack command is not installed: make client, or make peers")
-    return Path(found).parent
 
 
 @pytest.fixture(scope="module")

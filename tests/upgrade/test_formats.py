@@ -11,7 +11,7 @@ import pytest
 from kilonova.agent.state import AgentState
 from kilonova.sql.local_store import FileNewer
 from kilonova.virt.simulated.store import GuestStore
-from tests.upgrade.test_old_state import unpack
+from tests.upgrade.released_state import unpack
 from tools.released import environment_of, release_names
 
 FILES = {"agent.db": lambda path: AgentState(path.parent), "guests.db": lambda path: GuestStore(str(path))}

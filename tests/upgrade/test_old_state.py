@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import lzma
 import re
 import signal
-import tarfile
 from collections.abc import Iterator, Set
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,6 +16,7 @@ from tests.http.compute.cloud import Client
 from tests.scenario.stage import IMAGE, NETWORK, VOLUME, act, becomes, delete, image, volume_becomes
 from tests.support.waiting import until
 from tests.upgrade.keep import SNAPSHOT, people, seen, up
+from tests.upgrade.released_state import unpack
 from tools.released import RELEASES, release_names
 
 WITH_ALL_FILES = [name for name in release_names() if name != "66f92a6"]
@@ -30,13 +28,6 @@ OUTCOMES = {
     "imaged": "ACTIVE",
     "migrated": "ACTIVE",
 }
-
-
-def unpack(release: str, place: Path) -> dict[str, Any]:
-    """Extract the archive of a release, and return what is expected of it."""
-    with tarfile.open(RELEASES / release / "state.tar.xz") as archive:
-        archive.extractall(place, filter="data")
-    return json.loads((place / "expected.json").read_text())
 
 
 @dataclass(frozen=True)

@@ -13,11 +13,11 @@ from kilonova.core.scheduling.request_spec import Destination, GroupSpec, ImageS
 from kilonova.scheduler import registry
 from kilonova.scheduler.request import SchedulingContext
 from kilonova.scheduler.settings import SchedulerSettings
+from tests.scheduler.destinations import ask, hosts, scheduler
 from tests.scheduler.states import aggregate, request, state
-from tests.scheduler.test_select_destinations import ask, hosts, scheduler
 from tests.scheduler.world import Cloud, spec_of
-from tests.unit.scheduler.test_example_plugin import installed
-from tests.unit.scheduler.test_numa_and_pci import BUSY, CELLS, GPUS, flavor, gpus, host
+from tests.unit.scheduler.numa_hosts import BUSY, CELLS, GPUS, flavor, gpus, host
+from tests.unit.scheduler.plugin_packages import installed
 from tools.released import release_names
 
 pytestmark = pytest.mark.integration

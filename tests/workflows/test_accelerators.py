@@ -24,6 +24,7 @@ from kilonova.workflows.steps.accelerators import ABANDONED_AFTER_S
 from tests.workflows.census import allocations, assert_stable, living
 from tests.workflows.cloud import QUOTAS, Cloud
 from tests.workflows.harness import Crash
+from tests.workflows.lease_takeover import rob
 from tests.workflows.stories import (
     PROFILE,
     boot,
@@ -34,7 +35,6 @@ from tests.workflows.stories import (
     tell_through_kills,
     tidy,
 )
-from tests.workflows.test_server_rivals import rob
 
 
 def accelerated(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:

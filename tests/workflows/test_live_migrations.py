@@ -12,25 +12,18 @@ from kilonova.compute.servers import external_events, lock_and_reset
 from kilonova.compute.servers.lookup import find
 from kilonova.core import ids, states
 from kilonova.db import cell_schema
-from kilonova.db.queries import migrations, servers
+from kilonova.db.queries import servers
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.network.ports import _SIMULATED
 from kilonova.virt.simulated.faults import FaultPlan, parse
 from kilonova.virt.simulated.settings import MigrationLink
 from tests.workflows.census import assert_stable, living, ports
 from tests.workflows.cloud import Cloud
+from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.live_stories import HOST, migrate_live, on_host, steer
 from tests.workflows.moving import evacuate, force_down
 from tests.workflows.stories import from_volume, guaranteed_port, order, remove
 from tests.workflows.walk import Places, _reconcile
-
-OTHER = "sim-0002"
-ENDLESS = MigrationLink(speed=8, dirty_rate=8)
-
-
-def status(cloud: Cloud, server: str) -> str:
-    with cloud.files["cell1"].read() as connection:
-        return migrations.list_page(connection, {"instance_uuid": server}, None, 1)[0].status
 
 
 def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:

@@ -9,29 +9,13 @@ import sqlalchemy as sa
 
 from kilonova.compute.servers.password_encryption import PasswordsUnsupported
 from kilonova.core import ids, json
-from kilonova.core.server import Server
-from kilonova.db import api_schema, cell_schema
-from tests.workflows.census import assert_stable
+from kilonova.db import api_schema
 from tests.workflows.cloud import KEY, Cloud
+from tests.workflows.server_faults import fault
+from tests.workflows.stored_passwords import finish, stored
 from tests.workflows.stories import boot
-from tests.workflows.test_server_failures import fault
 
 PASSWORD = "opensesame"
-
-
-def finish(cloud: Cloud) -> Server:
-    cloud.run()
-    (server,) = assert_stable(cloud).values()
-    return server
-
-
-def stored(cloud: Cloud) -> list[str]:
-    """Parameters of the workflows that are under way, in the API database and in the cell."""
-    found: list[str] = []
-    for name, table in (("api", api_schema.workflows), ("cell1", cell_schema.workflows)):
-        with cloud.files[name].read() as connection:
-            found += connection.execute(sa.select(table.c.params)).scalars()
-    return [text for text in found if text != "{}"]
 
 
 def test_a_guest_gets_the_password_that_the_user_gave(cloud: Cloud) -> None:

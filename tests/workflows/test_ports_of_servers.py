@@ -8,13 +8,8 @@ from kilonova.embedded.network import ports as embedded_ports
 from tests.workflows.census import assert_stable, living, ports
 from tests.workflows.live_stories import HOST, on_host
 from tests.workflows.moving import confirm, migrate
+from tests.workflows.network_changes import change_network
 from tests.workflows.stories import attach_interface, booted, detach_interface, order, port, rebuild, remove
-
-
-def change_network(cloud, **values):
-    (private,) = cloud.network.list_networks(name="private")
-    cloud.network._update("network", private["id"], values, {})
-    return private["id"]
 
 
 def settled(cloud, server):

@@ -25,6 +25,7 @@ from kilonova.workflows.steps import accelerators
 from tests.workflows import moving
 from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import PROJECT, QUOTAS
+from tests.workflows.database_backups import restore, save
 from tests.workflows.repairs import applied, by_hand, pending, run_twice
 from tests.workflows.stories import (
     attach,
@@ -40,7 +41,6 @@ from tests.workflows.stories import (
     report_event,
     volume,
 )
-from tests.workflows.test_restored_databases import restore, save
 
 MANY = ComputeSettings().max_affected_servers + 1
 BEYOND_THE_LIMIT = [(1, 0), pytest.param(MANY, MANY - 1, marks=pytest.mark.full)]

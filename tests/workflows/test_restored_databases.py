@@ -4,8 +4,7 @@ repairs that remove something.
 
 from __future__ import annotations
 
-import shutil
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 import pytest
 
@@ -13,39 +12,10 @@ from kilonova.compute.servers.port_binding import unbind
 from kilonova.conductor.reconciler_loop import INITIAL_DELAY_S, RECONCILERS
 from kilonova.core.server import Server
 from tests.workflows.census import assert_stable, guests, living, volumes
-from tests.workflows.cloud import DATABASES, Cloud
+from tests.workflows.cloud import Cloud
+from tests.workflows.database_backups import FILES, restore, save
 from tests.workflows.repairs import by_hand, pending
 from tests.workflows.stories import attach, boot, booted, detach, from_volume, order, port, remove, volume
-
-FILES = ("guests", *(name for name in DATABASES if name not in ("images", "cell0")))
-
-
-def save(cloud: Cloud, moment: str) -> None:
-    """Copy every file as it is now."""
-    _closed(cloud)
-    for name in FILES:
-        shutil.copy(cloud.folder / f"{name}.db", cloud.folder / f"{name}.{moment}")
-    _open(cloud)
-
-
-def restore(cloud: Cloud, moment: str, names: Iterable[str]) -> None:
-    """Put the files of a moment into the place of those of now, while nothing runs."""
-    _closed(cloud)
-    for name in names:
-        shutil.copy(cloud.folder / f"{name}.{moment}", cloud.folder / f"{name}.db")
-    _open(cloud)
-
-
-def _closed(cloud: Cloud) -> None:
-    cloud.stop_agent()
-    for database in cloud.files.values():
-        database.dispose()
-
-
-def _open(cloud: Cloud) -> None:
-    cloud._open_services()
-    cloud.kill(whole=True)
-    cloud.start_agent()
 
 
 def five_minutes(cloud: Cloud) -> None:

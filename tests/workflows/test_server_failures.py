@@ -12,11 +12,11 @@ import sqlalchemy as sa
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
-from kilonova.db.queries import servers
 from kilonova.embedded.volumes.tables import VOLUMES
 from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import HOSTS, QUOTAS, Cloud
 from tests.workflows.harness import Faults
+from tests.workflows.server_faults import fault
 from tests.workflows.stories import (
     XLARGE,
     Interruption,
@@ -33,10 +33,6 @@ from tests.workflows.stories import (
 EVERYWHERE = {f"sim-000{n}" for n in range(1, HOSTS + 1)}
 PORTS, CLAIMS = ("network", "POST"), ("placement", "PUT")
 NO_ADDRESS = b'{"NeutronError": {"type": "IpAddressGenerationFailure", "message": "none left", "detail": ""}}'
-
-
-def fault(cloud: Cloud, uuid: str, cell: str = "cell1") -> str:
-    return str(servers.get_faults(cloud.files[cell], [uuid])[uuid].message)
 
 
 def only(alive: dict[str, Server]) -> Server:

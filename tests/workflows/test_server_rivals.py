@@ -14,6 +14,7 @@ from kilonova.workflows.create import boot as booting
 from kilonova.workflows.steps import disks, ports
 from tests.workflows.census import assert_stable, living
 from tests.workflows.cloud import Cloud
+from tests.workflows.lease_takeover import rob
 from tests.workflows.stories import boot, from_volume, remove, tell, tidy, volume
 
 Into = Callable[..., None]
@@ -247,14 +248,3 @@ def lose(cloud: Cloud, uuid: str, *, deleted: bool) -> None:
     if deleted:
         remove(cloud, uuid)
     rob(cloud)
-
-
-def rob(cloud: Cloud) -> None:
-    """Another conductor adopted what this one has in hand, and lets it go again."""
-    for database, tables in cloud.databases():
-        with database.write() as connection:
-            connection.execute(
-                tables.workflows.update()
-                .where(tables.workflows.c.state == "running")
-                .values(owner=None, epoch=tables.workflows.c.epoch + 1)
-            )

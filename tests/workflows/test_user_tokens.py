@@ -10,10 +10,10 @@ from tests.workflows import moving
 from tests.workflows.census import assert_stable, snapshots, volumes
 from tests.workflows.cloud import PROJECT, TOKEN
 from tests.workflows.image_requests import create_image
+from tests.workflows.network_changes import change_network
+from tests.workflows.server_faults import fault
+from tests.workflows.stored_passwords import finish, stored
 from tests.workflows.stories import boot, booted, from_volume, rebuild, remove, tell_through_kills
-from tests.workflows.test_passwords import finish, stored
-from tests.workflows.test_ports_of_servers import change_network
-from tests.workflows.test_server_failures import fault
 from tests.workflows.workflow_stories import server_on_a_volume
 
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import clock
+from tests.http.bad_input.list_requests import LISTS, ask, by_service
 from tests.http.bad_input.services import TARGETS, Target
-from tests.http.bad_input.test_requests import LISTS, ask, by_service
 from tests.http.compute.cloud import BASE, PASSWORD, Client, boot, login
 
 

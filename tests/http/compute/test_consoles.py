@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
-from urllib.parse import parse_qs, urlsplit
 
 import pytest
 import sqlalchemy as sa
@@ -14,24 +13,9 @@ from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.http.compute.cloud import BASE, Client, boot, remove
+from tests.http.compute.consoles import open_console, token_of
 from tests.scenario.stage import stage
 from tests.support.waiting import until
-
-
-def open_console(client: Client, server: dict[str, Any], protocol: str, console_type: str) -> str:
-    """The address of a console."""
-    body = {"remote_console": {"protocol": protocol, "type": console_type}}
-    found = client.at("latest").ok("POST", f"/servers/{server['id']}/remote-consoles", body, status=200)
-    assert found["remote_console"] | {"url": ""} == {"protocol": protocol, "type": console_type, "url": ""}
-    return str(found["remote_console"]["url"])
-
-
-def token_of(url: str) -> str:
-    """The token in the address of a console."""
-    arguments = parse_qs(urlsplit(url).query)
-    if "path" in arguments:
-        arguments = parse_qs(urlsplit(arguments["path"][0]).query)
-    return arguments["token"][0]
 
 
 @pytest.mark.parametrize(

@@ -4,28 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from tests.http.compute.actions import act, becomes
 from tests.http.compute.cloud import Client
-from tests.http.compute.test_rescue import act, becomes
-from tests.support.waiting import until
-
-
-def console(client: Client, server: dict[str, Any]) -> str:
-    text: str = act(client, server, "os-getConsoleOutput", {})["output"]
-    return text
-
-
-def newest(client: Client, server: dict[str, Any]) -> tuple[str, list[tuple[str, str]]]:
-    """The action that began last, with the results of its events once it has ended."""
-
-    def found() -> tuple[str, list[tuple[str, str]]] | None:
-        path = f"/servers/{server['id']}/os-instance-actions"
-        last = client.at("2.58").get(path)["instanceActions"][0]
-        shown = client.at("2.58").get(f"{path}/{last['request_id']}")["instanceAction"]
-        events = [(event["event"], event["result"]) for event in shown["events"]]
-        return (last["action"], events) if events and all(result for _, result in events) else None
-
-    action: tuple[str, list[tuple[str, str]]] = until(found)
-    return action
+from tests.http.compute.guest_output import console, newest
 
 
 def test_a_guest_gets_another_password(demo: Client, server: dict[str, Any]) -> None:

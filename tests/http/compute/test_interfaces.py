@@ -9,6 +9,7 @@ import pytest
 
 from kilonova.core import ids
 from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.interfaces import attach, detach, listed
 from tests.support.waiting import until
 
 NET = "/networking/v2.0"
@@ -26,23 +27,6 @@ def port(demo: Client, private: str) -> Iterator[dict[str, Any]]:
     made = demo.ok("POST", "/ports", {"port": {"network_id": private}}, service=NET)["port"]
     yield made
     demo.ok("DELETE", f"/ports/{made['id']}", service=NET)
-
-
-def attach(client: Client, server: dict[str, Any], status: int = 200, **wanted: Any) -> Any:
-    path = f"/servers/{server['id']}/os-interface"
-    if status >= 400:
-        return client.refused(status, "POST", path, {"interfaceAttachment": wanted})
-    return client.ok("POST", path, {"interfaceAttachment": wanted}, status=status)["interfaceAttachment"]
-
-
-def listed(client: Client, server: dict[str, Any]) -> list[str]:
-    found = client.get(f"/servers/{server['id']}/os-interface")["interfaceAttachments"]
-    return [interface["port_id"] for interface in found]
-
-
-def detach(client: Client, server: dict[str, Any], port: str) -> None:
-    client.ok("DELETE", f"/servers/{server['id']}/os-interface/{port}", status=202)
-    until(lambda: port not in listed(client, server))
 
 
 def macs(admin: Client, server: dict[str, Any]) -> set[str]:

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.http.transport import WsgiTransport
 from tests.http.compute.cloud import PASSWORD, Client, boot, login, remove
-from tests.http.compute.test_interfaces import attach
+from tests.http.compute.interfaces import attach
 from tests.scenario.stage import IMAGE, NETWORK
 
 IDENTITY = "/identity/v3"

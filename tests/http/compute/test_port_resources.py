@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from tests.http.compute.cloud import Client, boot, remove
-from tests.http.compute.test_interfaces import attach, detach
+from tests.http.compute.interfaces import attach, detach
+from tests.http.compute.qos_policies import NET, PLACEMENT, guarantee
 from tests.support.waiting import until
 
-NET, PLACEMENT = "/networking/v2.0", "/placement"
 BANDWIDTH = "NET_BW_EGR_KILOBIT_PER_SEC"
 ALL = 10_000_000
 """What a host has, in kbit/s."""
@@ -28,16 +28,6 @@ def network(admin: Client) -> Iterator[str]:
     admin.ok("POST", "/subnets", {"subnet": subnet}, service=NET)
     yield made
     admin.ok("DELETE", f"/networks/{made}", service=NET)
-
-
-def guarantee(admin: Client, rate: int) -> str:
-    """The id of a new policy for everybody that guarantees so much."""
-    made = admin.ok("POST", "/qos/policies", {"policy": {"name": "q", "shared": True}}, service=NET)["policy"]["id"]
-    rule = {"minimum_bandwidth_rule": {"min_kbps": rate}}
-    admin.ok("POST", f"/qos/policies/{made}/minimum_bandwidth_rules", rule, service=NET)
-    offered = "/resource_providers?name=sim-0004:Open%20vSwitch%20agent:data"  # of the last host that no test removes
-    until(lambda: admin.get(offered, service=PLACEMENT)["resource_providers"])
-    return str(made)
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
+from tests.http.compute.actions import IMAGE, act, becomes
 from tests.http.compute.cloud import Client, boot, remove
-from tests.http.compute.test_guest_orders import console, newest
-from tests.http.compute.test_rescue import IMAGE, act, becomes
+from tests.http.compute.guest_output import console, newest
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 

@@ -7,25 +7,8 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
+from tests.http.compute.actions import IMAGE, act, becomes
 from tests.http.compute.cloud import Client, boot, remove
-from tests.support.waiting import until
-
-IMAGE = "/image/v2"
-
-
-def act(client: Client, server: Any, name: str, body: Any = None, **more: Any) -> Any:
-    return client.ok("POST", f"/servers/{server['id']}/action", {name: body}, **more)
-
-
-def becomes(client: Client, server: Any, status: str) -> dict[str, Any]:
-    """The server, once it has this status and nothing is under way."""
-
-    def found() -> dict[str, Any] | None:
-        shown: dict[str, Any] = client.get(f"/servers/{server['id']}")["server"]
-        return shown if shown["status"] == status and shown["OS-EXT-STS:task_state"] is None else None
-
-    shown: dict[str, Any] = until(found)
-    return shown
 
 
 @pytest.mark.parametrize("first", [None, "os-stop"])

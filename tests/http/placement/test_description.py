@@ -13,7 +13,7 @@ from kilonova.placement.app import OPS
 from kilonova.placement.error_format import FAULT
 from kilonova.placement.versions import LINES, VERSIONS
 from tests.http.placement.conftest import Client
-from tests.unit.http.test_openapi import references
+from tests.unit.http.schema_references import references
 
 MILESTONES = ("1.0", "1.10", "1.20", "1.28", "1.38", "1.39")
 

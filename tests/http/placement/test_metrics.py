@@ -19,7 +19,7 @@ from kilonova.sql.engine import Database
 from kilonova.wiring.placement import placement_app
 from tests.http.placement.conftest import Client, allocation
 from tests.support.api_client import Response
-from tests.unit.core.test_metrics import values
+from tests.unit.core.metric_values import values
 
 Samples = dict[tuple[str, str], float]
 CANDIDATES = "/allocation_candidates?resources=VCPU:1"

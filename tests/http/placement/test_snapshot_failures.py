@@ -13,7 +13,7 @@ from kilonova.placement.app import make_app
 from kilonova.placement.candidates import search, snapshot_update
 from kilonova.placement.metrics import METRICS
 from tests.http.placement.conftest import Client
-from tests.unit.core.test_metrics import look
+from tests.unit.core.metric_values import look
 
 CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.scenario.test_command import call
+from tests.scenario.cloud_command import call
 from tests.suites.programs import Shell, program, without
 from tools.distribution import ROOT, copy_tracked
 

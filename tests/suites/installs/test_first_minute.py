@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.scenario.test_command import NETWORKS
+from tests.scenario.cloud_command import NETWORKS
 from tests.suites.installs import unlocked
 from tests.suites.programs import Shell, without
 from tools.distribution import ROOT, copy_tracked

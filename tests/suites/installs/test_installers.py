@@ -16,7 +16,7 @@ import requests
 import yaml
 
 from kilonova import __version__
-from tests.scenario.test_command import NETWORKS, call, login
+from tests.scenario.cloud_command import NETWORKS, call, login
 from tests.suites.programs import Shell, program, without
 
 

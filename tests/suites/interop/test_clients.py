@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from tests.scenario.test_command import Command
+from tests.scenario.cloud_command import Command
 from tests.suites.clients import answers, cloud, output
 
 __all__ = ["cloud"]

@@ -12,7 +12,7 @@ from kilonova.conf.load import load
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.versions import show
 from tests.http.compute.cloud import PASSWORD, Client
-from tests.http.compute.test_port_resources import guarantee
+from tests.http.compute.qos_policies import guarantee
 from tests.ports import free_port
 from tests.scenario.stage import NETWORK, Stage, image, network, serving, stage
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,40 +11,11 @@ import pytest
 
 from kilonova.conf.load import load
 from kilonova.core import log
-from kilonova.core.context import Context, preserved
+from kilonova.core.context import Context
 from tests.support.waiting import until
+from tests.unit.core.log_capture import _root_logger, text_of, written
 
-
-@pytest.fixture(autouse=True)
-def _root_logger() -> Iterator[None]:
-    root = logging.getLogger()
-    before, level = list(root.handlers), root.level
-    levels = {name: logging.getLogger(name).level for name in ("urllib3", "keystonemiddleware", "sqlalchemy")}
-    with preserved():
-        yield
-    for handler in list(root.handlers):
-        root.removeHandler(handler)
-        handler.close()
-    for handler in before:
-        root.addHandler(handler)
-    root.setLevel(level)
-    for name, old in levels.items():
-        logging.getLogger(name).setLevel(old)
-    logging.captureWarnings(False)
-
-
-def written(tmp_path: Path, **options: Any) -> Path:
-    """Set up logging into a file and answer it."""
-    path = tmp_path / "x.log"
-    log.setup(load(overrides={"log_file": str(path), **options}, warn=False), "kilonova")
-    return path
-
-
-def text_of(path: Path) -> str:
-    """What was logged until now; lines below ERROR wait a moment for the writer."""
-    for handler in logging.getLogger().handlers:
-        handler.flush()
-    return path.read_text()
+__all__ = ["_root_logger"]  # fixtures
 
 
 def test_lines_are_written_by_themselves_and_errors_at_once(tmp_path: Path) -> None:

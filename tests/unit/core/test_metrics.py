@@ -7,33 +7,17 @@ import subprocess
 import sys
 import threading
 from pathlib import Path
-from typing import Any
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from kilonova.core.metrics import DIRECTORY, Meters, Metric, MetricsDirectoryMissing
-from kilonova.http.transport import WsgiTransport
+from tests.unit.core.metric_values import look, values
 
 EGGS = Metric("eggs_total", "counter", "Eggs.", ("colour",))
 WAIT = Metric("wait_seconds", "histogram", "Seconds of waiting.", buckets=(0.1, 1.0))
 HENS = Metric("hens", "gauge", "Hens.")
 ROWS = (EGGS, WAIT, HENS)
-
-
-def look(meters: Any) -> dict[tuple[str, str], float]:
-    """(name, values of labels but the process's) to value of every sample."""
-    status, _, body = WsgiTransport(meters).send("GET", "http://h/metrics", {}, None)
-    assert status == 200
-    return values(body.decode())
-
-
-def values(text: str) -> dict[tuple[str, str], float]:
-    return {
-        (sample.name, " ".join(value for name, value in sample.labels.items() if name != "pid")): sample.value
-        for family in text_string_to_metric_families(text)
-        for sample in family.samples
-    }
 
 
 def test_what_was_recorded_before_somebody_looked_is_there() -> None:

@@ -17,8 +17,12 @@ from kilonova.http.metrics import METRICS
 from kilonova.http.middleware import MiddlewareSettings, pipeline
 from kilonova.http.op import AnyOp, AnyRequest, Op
 from kilonova.http.transport import WsgiTransport
-from tests.unit.core.test_log import _root_logger, text_of, written  # noqa: F401
-from tests.unit.core.test_metrics import look
+from tests.unit.core.log_capture import (
+    _root_logger,  # noqa: F401
+    text_of,  # noqa: F401
+    written,  # noqa: F401
+)
+from tests.unit.core.metric_values import look
 
 
 def weigh(req: AnyRequest) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from kilonova.http.openapi import document, plain
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, parse, show
 from tests.http.bad_input.bodies import least, places, with_value
+from tests.unit.http.schema_references import references
 
 NEWEST = VERSIONS.maximum
 DOCUMENT: dict[str, Any] = json.loads(openapi_document())
@@ -28,13 +29,6 @@ SERVED = [op for op in OPS if NEWEST in op.range]
 def described(op: AnyOp) -> dict[str, Any]:
     found: dict[str, Any] = DOCUMENT["paths"][op.path][op.method.lower()]
     return found
-
-
-def references(value: Any) -> list[str]:
-    if isinstance(value, dict):
-        own = [value["$ref"]] if isinstance(value.get("$ref"), str) else []
-        return own + [ref for inner in value.values() for ref in references(inner)]
-    return [ref for inner in value for ref in references(inner)] if isinstance(value, list) else []
 
 
 def test_the_frame_is_openapi_3_1() -> None:

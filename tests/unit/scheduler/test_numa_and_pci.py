@@ -8,12 +8,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kilonova.core.numa.cpus import of
-from kilonova.core.numa.topology import HostCell, HostTopology, Pages
+from kilonova.core.numa.topology import HostTopology
 from kilonova.core.numa.wire import host_text
 from kilonova.core.pci.devices import Offered, PciDevice
-from kilonova.core.pci.pools import pools_of, to_text
-from kilonova.core.pci.requests import PciRequest
+from kilonova.core.pci.pools import pools_of
 from kilonova.core.scheduling.host_fit import HardwareRequest
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.scheduler.filters import numa_topology_filter, pci_passthrough_filter
@@ -29,35 +27,8 @@ from kilonova.scheduler.host_state import (
 from kilonova.scheduler.topology import limits_for, requested_hardware
 from kilonova.scheduler.verdict import PASS, Verdict
 from kilonova.scheduler.weighers import pci
-from tests.scheduler.states import WHEN, request, row, state
-
-CELLS = tuple(
-    HostCell(
-        number,
-        of(range(8 * number, 8 * number + 2)),
-        of(range(8 * number + 2, 8 * number + 8)),
-        4096,
-        pages=(Pages(4, 524288), Pages(2048, 1024)),
-        socket=number,
-    )
-    for number in (0, 1)
-)
-BUSY = replace(CELLS[0], pinned=of([2, 3, 4, 5])), replace(CELLS[1], pinned=of([10, 11, 12, 13, 14]))
-GPUS = pools_of([Offered(PciDevice(f"0000:8{n}:00.0", "10de", "20b5", numa_node=n)) for n in (0, 1)])
-
-
-def host(cells: tuple[HostCell, ...] = CELLS, pools: Any = (), **values: Any) -> HostState:
-    topology = host_text(HostTopology(cells)) if cells else None
-    return state(numa_topology=topology, pci_stats=to_text(pools) if pools else None, **values)
-
-
-def flavor(vcpus: int = 2, memory_mb: int = 1024, **specs: str) -> FlavorSpec:
-    named = {f"hw:{key}": value for key, value in specs.items()}
-    return FlavorSpec(id=1, flavorid="1", name="f", memory_mb=memory_mb, vcpus=vcpus, root_gb=1, extra_specs=named)
-
-
-def gpus(count: int = 1, policy: Any = None) -> tuple[PciRequest, ...]:
-    return (PciRequest("r", count, ({"vendor_id": "10de", "product_id": "20b5"},), "gpu", policy),)
+from tests.scheduler.states import WHEN, request, row
+from tests.unit.scheduler.numa_hosts import BUSY, CELLS, GPUS, flavor, gpus, host
 
 
 def numa(there: HostState, asked: FlavorSpec, **spec: Any) -> Verdict | None:

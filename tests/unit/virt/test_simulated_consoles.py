@@ -13,7 +13,7 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.screen import CELL_HEIGHT, COLUMNS, LINES, WIDTH, PixelFormat, Screen
 from kilonova.virt.simulated.shell import COMMANDS, Shell
 from kilonova.virt.simulated.store import Guest
-from tests.unit.virt.test_simulated_driver import guest
+from tests.unit.virt.guest_specs import guest
 
 
 @pytest.fixture

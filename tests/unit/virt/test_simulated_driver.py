@@ -29,23 +29,10 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.faults import FaultInvalid, parse
 from kilonova.virt.simulated.settings import Delays, SimulatedSettings, Sizes, generate_host_names
 from kilonova.virt.simulated.store import GuestStore, Incident
+from tests.unit.virt.guest_specs import guest
 
 HOST = "sim-0001"
 VIF = Vif("port-1", "fa:16:3e:00:00:01", fixed_ips=(FixedIp("10.0.0.7"),))
-
-
-def guest(uuid: str | None = None, **changes: object) -> GuestSpec:
-    values: dict[str, object] = {
-        "uuid": uuid or ids.new_uuid(),
-        "name": "instance-1",
-        "hostname": "web",
-        "project_id": "p",
-        "user_id": "u",
-        "vcpus": 2,
-        "memory_mb": 1024,
-        "root_gb": 10,
-    }
-    return GuestSpec(**(values | changes))  # type: ignore[arg-type]
 
 
 class Images(dict[str, bytes]):

@@ -9,7 +9,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import all_in_one
 from kilonova.wiring.metrics import TABLES
 from tests.scenario.stage import settings
-from tests.unit.core.test_metrics import look
+from tests.unit.core.metric_values import look
 
 SERVICES = {
     "compute/v2.1/": "compute", "identity": "identity", "image": "image", "metadata": "metadata",

@@ -13,7 +13,7 @@ from kilonova.placement.store.schema import inventories
 from kilonova.placement.store.snapshot_cache import SnapshotCache
 from kilonova.placement.store.transactions import Transaction, TransactionRace, Writer
 from kilonova.sql.engine import Database
-from tests.unit.core.test_metrics import look
+from tests.unit.core.metric_values import look
 from tests.unit.placement.store.conftest import Store
 
 RACE, LOST = (("kilonova_placement_write_conflicts_total", kind) for kind in ("race", "lost"))

@@ -1,0 +1,12 @@
+"""Clock offsets, for several test modules."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+FAKETIME = next(iter(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")), None)
+WITH_FAKETIME = {
+    "LD_PRELOAD": str(FAKETIME),
+    "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+    "PYTHONPATH": str(Path(__file__).parents[1] / "support/faketime"),
+}

@@ -1,0 +1,42 @@
+"""Extra processes, for several test modules."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.deploy.people import People
+from tests.deploy.processes import Process, end
+
+
+class Extra:
+    """Processes of one test beside the deployment's."""
+
+    def __init__(self, people: People, directory: Path) -> None:
+        self._people, self._directory = people, directory
+        self.made: list[Process] = []
+
+    def start(self, *words: str, config: str) -> Process:
+        """A process with lines of configuration that win over the deployment's."""
+        file = self._directory / f"{len(self.made)}.conf"
+        file.write_text(config)
+        files = ("--config-file", str(self._people.made.config), "--config-file", str(file))
+        self.made.append(Process(f"extra-{len(self.made)}", [*words, *files], self._directory))
+        self.made[-1].start()
+        return self.made[-1]
+
+
+@pytest.fixture
+def extra(people: People, tmp_path: Path) -> Iterator[Extra]:
+    found = Extra(people, tmp_path)
+    yield found
+    end(found.made)
+
+
+def free_port() -> int:
+    with socket.socket() as one:
+        one.bind(("127.0.0.1", 0))
+        return int(one.getsockname()[1])

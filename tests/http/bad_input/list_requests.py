@@ -1,0 +1,38 @@
+"""List requests, for several test modules."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from tests.http.bad_input.services import TARGETS, Target
+from tests.http.compute.cloud import BASE, Client
+
+LISTS = {
+    "compute": "/servers", "placement": "/resource_providers", "identity": "/v3/projects", "image": "/v2/images",
+    "network": "/v2.0/networks", "volume": "/v3/volumes", "scheduler": "/decisions",
+}  # fmt: skip
+"""A path of each service that lists with GET."""
+by_service = pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)
+
+
+def ask(
+    client: Client,
+    target: Target,
+    method: str,
+    path: str,
+    body: bytes | None = None,
+    token: str | None = None,
+    version: str | None = None,
+    **headers: str,
+) -> tuple[int, Any, dict[str, str]]:
+    """(status, document or text, headers). token "" sends none."""
+    sent = target.headers(version or target.versions[-1])
+    sent |= {} if token == "" else {"X-Auth-Token": token or client.token}
+    sent |= {} if body is None else {"Content-Type": "application/json"}
+    sent |= {name.replace("_", "-"): value for name, value in headers.items()}
+    status, answered, data = client.transport.send(method, BASE + target.prefix + path, sent, body)
+    document = json.loads(data) if data and "json" in answered.get("content-type", "") else data.decode()
+    return status, document, answered

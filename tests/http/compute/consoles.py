@@ -1,0 +1,24 @@
+"""Consoles, for several test modules."""
+
+from __future__ import annotations
+
+from typing import Any
+from urllib.parse import parse_qs, urlsplit
+
+from tests.http.compute.cloud import Client
+
+
+def open_console(client: Client, server: dict[str, Any], protocol: str, console_type: str) -> str:
+    """The address of a console."""
+    body = {"remote_console": {"protocol": protocol, "type": console_type}}
+    found = client.at("latest").ok("POST", f"/servers/{server['id']}/remote-consoles", body, status=200)
+    assert found["remote_console"] | {"url": ""} == {"protocol": protocol, "type": console_type, "url": ""}
+    return str(found["remote_console"]["url"])
+
+
+def token_of(url: str) -> str:
+    """The token in the address of a console."""
+    arguments = parse_qs(urlsplit(url).query)
+    if "path" in arguments:
+        arguments = parse_qs(urlsplit(arguments["path"][0]).query)
+    return arguments["token"][0]

@@ -1,0 +1,48 @@
+"""Scheduler commands, for several test modules."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from kilonova.clients.rest import FixedToken, RestClient
+from kilonova.cmd.main import main
+from kilonova.cmd.support import scheduler_api
+from tests.http.compute.cloud import BASE
+from tests.scenario.stage import Stage
+from tests.support.waiting import until
+
+SERVICE = "/scheduler"
+Command = Callable[..., tuple[int, str]]
+
+
+@pytest.fixture
+def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Command:
+    """The command line, as the administrator of the cloud: exit code, and what was printed."""
+
+    def client(_arguments: object) -> RestClient:
+        return RestClient("scheduler", BASE + SERVICE, here.transport, FixedToken(here.admin.token))
+
+    def run(*words: str) -> tuple[int, str]:
+        capsys.readouterr()
+        code = main(words)
+        printed = capsys.readouterr()
+        return code, printed.out + printed.err
+
+    def compute(_arguments: object) -> RestClient:
+        return RestClient("compute", f"{BASE}/compute/v2.1", here.transport, FixedToken(here.admin.token))
+
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setattr(scheduler_api, "client", client)
+    monkeypatch.setattr(scheduler_api, "compute", compute)
+    return run
+
+
+def decided(here: Stage, reference: str, query: str = "") -> dict[str, Any]:
+    """The decision about something, once it is written."""
+    path = f"/decisions/{reference}{query}"
+    until(lambda: here.admin.status("GET", path, service=SERVICE) == 200)
+    found: dict[str, Any] = here.admin.get(path, service=SERVICE)["decision"]
+    return found
