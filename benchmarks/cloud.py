@@ -1,8 +1,8 @@
-"""What a whole cloud costs, measured through its HTTP API in one run: Kilonova and, where given, a peer beside it.
+"""Benchmarks a whole cloud through its HTTP API: Kilonova and, optionally, a peer cloud for comparison.
 
-`python -m benchmarks.cloud` starts Kilonova in a temporary directory; `--peer-openrc FILE` measures a cloud that runs
-already the same way and prints ratios. Clients are processes, so that their interpreter is not what is measured.
-`foreign` is how many cores were busy with something else meanwhile: where it is not near 0, compare CPU, not seconds.
+`python -m benchmarks.cloud` starts Kilonova in a temporary directory; `--peer-openrc FILE` also measures a running
+cloud in the same way and prints ratios. Clients are separate processes, so that the client's GIL is not the bottleneck.
+`foreign` is the number of cores that were busy with other work: if it is not near 0, compare CPU time, not seconds.
 """
 
 from __future__ import annotations
@@ -26,21 +26,25 @@ from benchmarks.target import Api, Refused, Target, busy_cores, log_in, openrc, 
 
 Figures = dict[str, Any]
 T = TypeVar("T")
-PATIENCE = 300.0  # seconds for a batch to become ACTIVE, or to go
+PATIENCE = 300.0  # seconds for a batch of servers to become ACTIVE or be deleted
 
 
 # -- measuring ------------------------------------------------------------------------------------------------------
 
 
 class Metered(Protocol):
-    """Something whose processes use CPU."""
+    """A benchmark target that reports the CPU seconds used by its processes."""
 
     def cpu(self) -> float: ...
 
 
 @contextmanager
 def metered(target: Metered) -> Iterator[Figures]:
-    """Afterwards: seconds that passed, CPU seconds of the target, and cores busy with anything but it and us."""
+    """Measure the block; the yielded dictionary is filled in when it ends.
+
+    seconds: wall-clock time. cpu: the target's CPU seconds. foreign: cores busy with anything but the target and the
+    benchmark.
+    """
     figures: Figures = {}
     before, cpu, ours = busy_cores()[0], target.cpu(), _our_cpu()
     started = time.perf_counter()
@@ -57,7 +61,7 @@ def _our_cpu() -> float:
 
 
 def together(clients: int, work: Callable[[int], list[T]]) -> list[T]:
-    """`work(number)` in so many processes at once; what all of them measured."""
+    """Run `work(number)` in `clients` concurrent processes, and return their concatenated results."""
     if clients == 1:
         return work(0)
     context = multiprocessing.get_context("fork")
@@ -72,17 +76,17 @@ def together(clients: int, work: Callable[[int], list[T]]) -> list[T]:
     children = [context.Process(target=run, args=(number,), daemon=True) for number in range(clients)]
     for child in children:
         child.start()
-    answers = [queue.get() for _ in children]
+    results = [queue.get() for _ in children]
     for child in children:
         child.join()
-    for answer in answers:
-        if isinstance(answer, str):
-            raise RuntimeError(answer)
-    return [one for answer in answers for one in answer]
+    for result in results:
+        if isinstance(result, str):
+            raise RuntimeError(result)
+    return [item for result in results for item in result]
 
 
 def percentile(values: list[float], percent: int, digits: int = 1) -> float:
-    """Return the value in milliseconds that so many percent do not exceed."""
+    """Return a percentile of durations given in seconds, converted to milliseconds."""
     ordered = sorted(values)
     return round(ordered[min(len(ordered) - 1, len(ordered) * percent // 100)] * 1000, digits)
 
@@ -91,7 +95,7 @@ def percentile(values: list[float], percent: int, digits: int = 1) -> float:
 
 
 def boot(api: Api, target: Target, name: str, count: int = 1, networks: Any = "none") -> str:
-    """POST /servers; the id of the (first) server."""
+    """Create `count` servers with one POST, and return the id of the first."""
     server: Figures = {"name": name, "flavorRef": target.flavor, "imageRef": target.image, "networks": networks}
     if count > 1:
         server |= {"min_count": count, "max_count": count}
@@ -99,33 +103,36 @@ def boot(api: Api, target: Target, name: str, count: int = 1, networks: Any = "n
 
 
 def listed(api: Api, query: str) -> list[str]:
-    """Return the ids of the servers that match, 1,000 at most."""
+    """Return the ids of up to 1,000 servers that match a query string."""
     return [server["id"] for server in api.call("GET", f"/servers?limit=1000&{query}")["servers"]]
 
 
-def until(fulfilled: Callable[[], bool], shortest: float = 0.005) -> float:
-    """Ask until it is so, with pauses of nine times what asking takes; how many seconds that took."""
+def until(condition: Callable[[], bool], shortest: float = 0.005) -> float:
+    """Poll until a condition is true, and return the seconds that took. Raises TimeoutError after `TIMEOUT`.
+
+    Each pause is nine times as long as the poll, within `shortest` and two seconds.
+    """
     started = time.perf_counter()
     while True:
-        asked = time.perf_counter()
-        if fulfilled():
+        polled_at = time.perf_counter()
+        if condition():
             return time.perf_counter() - started
-        if asked - started > PATIENCE:
+        if polled_at - started > PATIENCE:
             raise TimeoutError("the servers are not as they should be")
-        time.sleep(min(2.0, max(shortest, 9 * (time.perf_counter() - asked))))
+        time.sleep(min(2.0, max(shortest, 9 * (time.perf_counter() - polled_at))))
 
 
 def until_active(api: Api, prefix: str, count: int) -> None:
-    """Wait until so many servers of the name are ACTIVE. RuntimeError when one is in ERROR."""
+    """Wait until `count` servers with this name prefix are ACTIVE. Raises RuntimeError if any is in ERROR."""
 
-    def fulfilled() -> bool:
+    def condition() -> bool:
         if len(listed(api, f"name={prefix}&status=ACTIVE")) >= count:
             return True
         if listed(api, f"name={prefix}&status=ERROR"):
             raise RuntimeError(f"a server of {prefix} is in ERROR")
         return False
 
-    until(fulfilled)
+    until(condition)
 
 
 def _active(api: Api, server: str) -> bool:
@@ -141,32 +148,32 @@ def _none_of(api: Api, prefix: str, servers: frozenset[str]) -> bool:
 
 
 def remove(target: Target, prefix: str, clients: int) -> Figures:
-    """Delete every server of the name, from so many clients, until none is listed."""
+    """Delete all servers with this name prefix from concurrent clients; return the rate and the CPU per delete."""
     api = target.compute()
-    gone = 0
+    deleted = 0
     total: Figures = {"seconds": 0.0, "cpu": 0.0, "foreign": 0.0}
     while found := listed(api, f"name={prefix}"):
-        gone += len(found)
+        deleted += len(found)
 
         def work(number: int, found: list[str] = found) -> list[float]:
-            own, spent = target.compute(), []
+            client, durations = target.compute(), []
             for server in found[number::clients]:
                 started = time.perf_counter()
-                status, _, body = own.send("DELETE", f"/servers/{server}")
+                status, _, body = client.send("DELETE", f"/servers/{server}")
                 if status not in (204, 404):
                     raise Refused(f"DELETE {server}: {status} {body[:300]!r}")
-                spent.append(time.perf_counter() - started)
-            return spent
+                durations.append(time.perf_counter() - started)
+            return durations
 
         with metered(target) as meter:
             together(clients, work)
             until(partial(_none_of, api, prefix, frozenset(found)))
         total = {key: total[key] + meter[key] for key in ("seconds", "cpu")} | {"foreign": meter["foreign"]}
-    if not gone:
+    if not deleted:
         return {}
     return {
-        "delete_per_s": round(gone / total["seconds"], 1),
-        "delete_cpu_ms": round(total["cpu"] / gone * 1000, 1),
+        "delete_per_s": round(deleted / total["seconds"], 1),
+        "delete_cpu_ms": round(total["cpu"] / deleted * 1000, 1),
         "foreign": total["foreign"],
     }
 
@@ -175,7 +182,7 @@ def remove(target: Target, prefix: str, clients: int) -> Figures:
 
 
 def idle(target: Target, seconds: float) -> Figures:
-    """Resident memory, and CPU when nobody asks for anything."""
+    """Measure the resident memory and CPU usage of an idle cloud."""
     with metered(target) as meter:
         time.sleep(seconds)
     used = meter["cpu"] / meter["seconds"] * 100
@@ -183,7 +190,7 @@ def idle(target: Target, seconds: float) -> Figures:
 
 
 def single(target: Target, count: int, networks: Any) -> Figures:
-    """Return one server at a time, from one client: POST, until ACTIVE, DELETE, until it is gone."""
+    """Measure the latency of creating, activating and deleting servers one at a time from a single client."""
     api = target.compute()
     post: list[float] = []
     active: list[float] = []
@@ -209,21 +216,21 @@ def single(target: Target, count: int, networks: Any) -> Figures:
 
 
 def burst(target: Target, count: int, clients: int, networks: Any) -> Figures:
-    """So many servers, one POST each, until all are ACTIVE; then all are deleted."""
+    """Measure creating `count` servers from concurrent clients, one POST each, and then deleting them."""
     prefix = f"burst{clients}"
 
     def work(number: int) -> list[float]:
-        api, spent = target.compute(), []
+        api, durations = target.compute(), []
         for index in range(number, count, clients):
             started = time.perf_counter()
             boot(api, target, f"{prefix}-{index}", networks=networks)
-            spent.append(time.perf_counter() - started)
-        return spent
+            durations.append(time.perf_counter() - started)
+        return durations
 
     with metered(target) as meter:
         post = together(clients, work)
         until_active(target.compute(), prefix, count)
-    made = {
+    figures = {
         "per_s": round(count / meter["seconds"], 1),
         "cpu_ms": round(meter["cpu"] / count * 1000, 1),
         "post_p50_ms": percentile(post, 50),
@@ -231,11 +238,11 @@ def burst(target: Target, count: int, clients: int, networks: Any) -> Figures:
         "foreign": meter["foreign"],
     }
     deleted = remove(target, prefix, clients)
-    return deleted | made
+    return deleted | figures
 
 
 def multi(target: Target, count: int, networks: Any) -> Figures:
-    """Return one POST for so many servers, until all are ACTIVE."""
+    """Measure a single POST for `count` servers, until all are ACTIVE."""
     api = target.compute()
     with metered(target) as meter:
         boot(api, target, "multi", count, networks)
@@ -249,7 +256,7 @@ def multi(target: Target, count: int, networks: Any) -> Figures:
 
 
 def reading(target: Target, servers: int, seconds: float, networks: Any) -> Figures:
-    """GET of all servers in detail, of one, and of the flavors, while so many are there."""
+    """Measure listing servers, showing a server and listing flavors, in a cloud with `servers` servers."""
     api = target.compute()
     while (have := len(listed(api, "name=fill"))) < servers:
         batch, count = f"fill{have}-", min(20, servers - have)
@@ -264,14 +271,14 @@ def reading(target: Target, servers: int, seconds: float, networks: Any) -> Figu
         ("flavors", "/flavors/detail"),
     ):
         api.call("GET", path)
-        spent: list[float] = []
+        durations: list[float] = []
         with metered(target) as meter:
-            while sum(spent) < seconds:
+            while sum(durations) < seconds:
                 started = time.perf_counter()
                 api.call("GET", path)
-                spent.append(time.perf_counter() - started)
-        figures[f"{name}_p50_ms"] = percentile(spent, 50)
-        figures[f"{name}_cpu_ms"] = round(meter["cpu"] / len(spent) * 1000, 1)
+                durations.append(time.perf_counter() - started)
+        figures[f"{name}_p50_ms"] = percentile(durations, 50)
+        figures[f"{name}_cpu_ms"] = round(meter["cpu"] / len(durations) * 1000, 1)
         figures["foreign"] = meter["foreign"]
     for name, paths in (("show8", [f"/servers/{server}" for server in ids]), ("flavors8", ["/flavors/detail"])):
         figures[f"{name}_per_s"] = _answers_a_second(target, paths, 8, seconds)
@@ -280,40 +287,40 @@ def reading(target: Target, servers: int, seconds: float, networks: Any) -> Figu
 
 
 def _answers_a_second(target: Target, paths: list[str], clients: int, seconds: float) -> float:
-    """How many GETs of the paths so many clients get answered in a second."""
+    """Return the GET requests per second that concurrent clients achieve on these paths."""
 
     def work(number: int) -> list[float]:
         api = target.compute()
-        spent: list[float] = []
+        durations: list[float] = []
         end = time.perf_counter() + seconds
         while (started := time.perf_counter()) < end:
-            api.call("GET", paths[(number + clients * len(spent)) % len(paths)])
-            spent.append(time.perf_counter() - started)
-        return spent
+            api.call("GET", paths[(number + clients * len(durations)) % len(paths)])
+            durations.append(time.perf_counter() - started)
+        return durations
 
     started = time.perf_counter()
     return round(len(together(clients, work)) / (time.perf_counter() - started), 1)
 
 
 SECTIONS: dict[str, Callable[[Target, argparse.Namespace], Figures]] = {
-    "idle": lambda target, chosen: idle(target, chosen.idle),
-    "single": lambda target, chosen: single(target, chosen.singles, chosen.networks),
-    "burst1": lambda target, chosen: burst(target, chosen.burst // 2, 1, chosen.networks),
-    "burst8": lambda target, chosen: burst(target, chosen.burst, 8, chosen.networks),
-    "multi50": lambda target, chosen: multi(target, 50, chosen.networks),
-    "reading": lambda target, chosen: reading(target, chosen.servers, chosen.seconds, chosen.networks),
+    "idle": lambda target, args: idle(target, args.idle),
+    "single": lambda target, args: single(target, args.singles, args.networks),
+    "burst1": lambda target, args: burst(target, args.burst // 2, 1, args.networks),
+    "burst8": lambda target, args: burst(target, args.burst, 8, args.networks),
+    "multi50": lambda target, args: multi(target, 50, args.networks),
+    "reading": lambda target, args: reading(target, args.servers, args.seconds, args.networks),
 }
 
 
-def measured(target: Target, chosen: argparse.Namespace) -> Figures:
-    """Every section that was chosen, against one cloud."""
+def measured(target: Target, args: argparse.Namespace) -> Figures:
+    """Run the selected benchmark sections against one cloud, and return the median figures of each."""
     figures: Figures = {}
-    for name in chosen.sections:
+    for name in args.sections:
         _say(f"{target.name}: {name}")
-        times = 1 if name in ("idle", "reading") else chosen.runs
+        times = 1 if name in ("idle", "reading") else args.runs
         try:
-            runs = [SECTIONS[name](target, chosen) for _ in range(times)]
-        except (OSError, RuntimeError, TimeoutError, Refused) as error:  # the other sections still say something
+            runs = [SECTIONS[name](target, args) for _ in range(times)]
+        except (OSError, RuntimeError, TimeoutError, Refused) as error:  # go on with the other sections
             _say(f"  {target.name} failed: {error}")
             remove(target, ".", 8)
             continue
@@ -326,11 +333,11 @@ def measured(target: Target, chosen: argparse.Namespace) -> Figures:
 # -- Kilonova -------------------------------------------------------------------------------------------------------
 
 
-def kilonova(chosen: argparse.Namespace) -> Figures:
-    """Start Kilonova, measure it, stop it, start it again; then with many hosts."""
+def kilonova(args: argparse.Namespace) -> Figures:
+    """Start Kilonova and benchmark it, including its first start, a restart, and starts with many hosts."""
     figures: Figures = {}
     with tempfile.TemporaryDirectory() as directory:
-        with process.running(Path(directory), chosen.hosts) as cloud:
+        with process.running(Path(directory), args.hosts) as cloud:
             target = log_in("kilonova", cloud.login, [cloud.pid])
             api = target.compute()
             started = time.perf_counter()
@@ -339,18 +346,18 @@ def kilonova(chosen: argparse.Namespace) -> Figures:
             first = time.perf_counter() - started
             figures["start"] = {"ready_s": cloud.ready_s, "first_active_s": round(cloud.ready_s + first, 2)}
             remove(target, "first", 1)
-            figures |= measured(target, chosen)
-        with process.running(Path(directory), chosen.hosts) as cloud:
+            figures |= measured(target, args)
+        with process.running(Path(directory), args.hosts) as cloud:
             figures["start"]["again_s"] = cloud.ready_s
     _say(f"kilonova: start {figures['start']}")
-    for hosts in chosen.many:
-        figures[f"hosts {hosts}"] = _many(hosts, chosen.idle)
+    for hosts in args.many:
+        figures[f"hosts {hosts}"] = _many(hosts, args.idle)
         _say(f"  {hosts} hosts: {figures[f'hosts {hosts}']}")
     return figures
 
 
 def _many(hosts: int, seconds: float) -> Figures:
-    """Start with many hosts, twice: until it is ready, until it rests; what it costs to do nothing."""
+    """Measure first start, restart and idle cost of a cloud with many hosts."""
     with tempfile.TemporaryDirectory() as directory:
         with process.running(Path(directory), hosts) as cloud:
             target = log_in("kilonova", cloud.login, [cloud.pid])
@@ -362,7 +369,10 @@ def _many(hosts: int, seconds: float) -> Figures:
 
 
 def until_it_rests(target: Target) -> float:
-    """Seconds until it uses less than a tenth of a core for two seconds: until then it still reports its hosts."""
+    """Wait until the cloud uses under 10% of a core for two seconds; return the seconds until it became idle.
+
+    A cloud that has just started is busy reporting its hosts.
+    """
     started, calm = time.perf_counter(), 0
     while calm < 2:
         before = target.cpu()
@@ -371,9 +381,9 @@ def until_it_rests(target: Target) -> float:
     return time.perf_counter() - started - calm
 
 
-def there(name: str, login: Path, pids: Path | None, chosen: argparse.Namespace) -> Figures:
-    """Measure a cloud that runs already."""
-    return measured(log_in(name, openrc(login), pids_in(pids or login.parent / "run")), chosen)
+def there(name: str, login: Path, pids: Path | None, args: argparse.Namespace) -> Figures:
+    """Benchmark a cloud that is already running, given its openrc file."""
+    return measured(log_in(name, openrc(login), pids_in(pids or login.parent / "run")), args)
 
 
 def _say(text: str) -> None:
@@ -381,29 +391,29 @@ def _say(text: str) -> None:
 
 
 def main() -> None:
-    """Measure and print."""
+    """Run the benchmark and print the table of results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("--peer-openrc", type=Path, metavar="FILE", help="OS_* of an administrator of the cloud to compare with")
-    add("--peer-pids", type=Path, metavar="DIR", help="its *.pid files (default: run/ beside the openrc)")
+    add("--peer-pids", type=Path, metavar="DIR", help="the peer's *.pid files (default: run/ beside its openrc)")
     add("--openrc", type=Path, metavar="FILE", help="measure a Kilonova that runs already, with run/*.pid beside it")
     add("--hosts", type=int, default=40, help="simulated hypervisors (default %(default)s)")
-    add("--many", type=int, nargs="*", default=[1000, 10000], help="also start with so many hosts (%(default)s)")
-    add("--sections", nargs="*", choices=list(SECTIONS), default=list(SECTIONS), help="which (default: all)")
-    add("--runs", type=int, default=3, help="times that a section is run; medians are shown (default %(default)s)")
+    add("--many", type=int, nargs="*", default=[1000, 10000], help="host counts for start-up tests (%(default)s)")
+    add("--sections", nargs="*", choices=list(SECTIONS), default=list(SECTIONS), help="sections to run (default: all)")
+    add("--runs", type=int, default=3, help="runs of each section; medians are shown (default %(default)s)")
     add("--singles", type=int, default=20)
-    add("--burst", type=int, default=100, help="servers of a burst (default %(default)s)")
-    add("--servers", type=int, default=1000, help="servers while lists are read (default %(default)s)")
-    add("--seconds", type=float, default=5.0, help="of reading one thing again and again (default %(default)s)")
-    add("--idle", type=float, default=10.0, help="seconds of doing nothing (default %(default)s)")
-    add("--networks", choices=("none", "auto"), default="none", help="of the servers (default %(default)s)")
-    add("--json", type=Path, metavar="FILE", help="write the figures there as well")
-    chosen = parser.parse_args()
-    figures = {"kilonova": there("kilonova", chosen.openrc, None, chosen) if chosen.openrc else kilonova(chosen)}
-    if chosen.peer_openrc:
-        figures["peer"] = there("peer", chosen.peer_openrc, chosen.peer_pids, chosen)
-    if chosen.json:
-        chosen.json.write_text(json.dumps(figures, indent=1) + "\n")
+    add("--burst", type=int, default=100, help="servers created in a burst (default %(default)s)")
+    add("--servers", type=int, default=1000, help="servers during the read benchmarks (default %(default)s)")
+    add("--seconds", type=float, default=5.0, help="seconds for each read benchmark (default %(default)s)")
+    add("--idle", type=float, default=10.0, help="seconds for the idle measurement (default %(default)s)")
+    add("--networks", choices=("none", "auto"), default="none", help="networks of new servers (default %(default)s)")
+    add("--json", type=Path, metavar="FILE", help="also write the results to this JSON file")
+    args = parser.parse_args()
+    figures = {"kilonova": there("kilonova", args.openrc, None, args) if args.openrc else kilonova(args)}
+    if args.peer_openrc:
+        figures["peer"] = there("peer", args.peer_openrc, args.peer_pids, args)
+    if args.json:
+        args.json.write_text(json.dumps(figures, indent=1) + "\n")
     print(report.table(figures))
 
 

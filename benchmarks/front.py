@@ -1,9 +1,8 @@
-"""Answers a second of the HTTP server with one client and with many: this code beside that of another checkout.
+"""Benchmarks the HTTP server's requests per second with one and many clients, against another checkout.
 
-    python -m benchmarks.front --other ../old     (a checkout with a .venv of its own)
-
-Each turn starts both clouds one after the other, so that a machine that is busy at times is so for both; the figures
-are medians of all turns. What is asked for is one server, over kept connections.
+`python -m benchmarks.front --other ../old` compares with a checkout that has its own .venv. Each round starts both
+clouds in turn, so that background load affects both alike; the figures are medians of all rounds. Each request shows
+one server, over a keep-alive connection.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ HERE = Path(__file__).resolve().parents[1]
 
 @dataclass(slots=True)
 class Client:
-    """A connection that asks again as soon as it has its answer."""
+    """A keep-alive HTTP connection that repeats its request as soon as the response is complete."""
 
     connection: socket.socket
     request: bytes
@@ -42,7 +41,10 @@ class Client:
         self.connection.sendall(self.request)
 
     def answered(self) -> bool:
-        """Take what has come; whether the answer is complete. RuntimeError when it is not 200."""
+        """Read the available data, and return whether the response is complete.
+
+        Raises RuntimeError unless it is 200.
+        """
         self.received += self.connection.recv(1 << 20)
         head, end, body = bytes(self.received).partition(b"\r\n\r\n")
         if not end:
@@ -54,61 +56,61 @@ class Client:
 
 
 def ask_together(url: str, token: str, clients: int, seconds: float) -> list[float]:
-    """How long each request took, from so many clients for so many seconds."""
+    """Send GET requests from concurrent clients for `seconds`, and return the duration of each request."""
     place = urlsplit(url)
     request = f"GET {place.path} HTTP/1.1\r\nHost: {place.netloc}\r\nX-Auth-Token: {token}\r\n\r\n".encode()
-    spent: list[float] = []
+    durations: list[float] = []
     with selectors.DefaultSelector() as selector:
         for _ in range(clients):
             client = Client(socket.create_connection((place.hostname or "", place.port or 80)), request)
             selector.register(client.connection, selectors.EVENT_READ, client)
             client.ask()
         until = time.perf_counter() + seconds
-        while time.perf_counter() < until or not spent:
+        while time.perf_counter() < until or not durations:
             for key, _ in selector.select(1):
                 client = key.data
                 if client.answered():
-                    spent.append(time.perf_counter() - client.sent)
+                    durations.append(time.perf_counter() - client.sent)
                     client.ask()
         for key in list(selector.get_map().values()):
             key.data.connection.close()
-    return spent
+    return durations
 
 
 def measure(target: Target, clients: list[int], seconds: float) -> dict[int, tuple[float, float, float]]:
-    """(answers a second, p99 in ms, CPU ms an answer) for each number of clients."""
+    """Return (requests per second, p99 in ms, CPU ms per request) for each number of clients."""
     server = f"{target.compute_url}/servers/{boot(target.compute(), target, 'front')}"
     ask_together(server, target.token, 1, 1.0)
     figures = {}
     for number in clients:
         with metered(target) as meter:
-            spent = ask_together(server, target.token, number, seconds)
+            durations = ask_together(server, target.token, number, seconds)
         figures[number] = (
-            len(spent) / meter["seconds"],
-            percentile(spent, 99),
-            meter["cpu"] / len(spent) * 1000,
+            len(durations) / meter["seconds"],
+            percentile(durations, 99),
+            meter["cpu"] / len(durations) * 1000,
         )
     return figures
 
 
 def main() -> None:
-    """Measure in turns and print a table."""
+    """Measure the checkouts alternately and print a table."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--other", type=Path, help="a checkout to compare with")
     parser.add_argument("--clients", type=int, nargs="+", default=[1, 8, 32, 128])
-    parser.add_argument("--seconds", type=float, default=3.0, help="for each number of clients (default %(default)s)")
-    parser.add_argument("--turns", type=int, default=5, help="default %(default)s")
+    parser.add_argument("--seconds", type=float, default=3.0, help="duration per client count (default %(default)s)")
+    parser.add_argument("--turns", type=int, default=5, help="number of rounds (default %(default)s)")
     arguments = parser.parse_args()
     checkouts = [*([arguments.other.resolve()] if arguments.other else []), HERE]
-    found: dict[tuple[Path, int], list[tuple[float, float, float]]] = defaultdict(list)
+    results: dict[tuple[Path, int], list[tuple[float, float, float]]] = defaultdict(list)
     for _ in range(arguments.turns):
         for checkout in checkouts:
             with tempfile.TemporaryDirectory() as directory, running(Path(directory) / "state", 1, checkout) as cloud:
                 target = log_in(checkout.name, cloud.login, [cloud.pid])
                 for number, figures in measure(target, arguments.clients, arguments.seconds).items():
-                    found[checkout, number].append(figures)
+                    results[checkout, number].append(figures)
     print("| checkout | clients | answers a second | p99, ms | CPU of an answer, ms |\n| --- | --- | --- | --- | --- |")
-    for (checkout, number), turns in sorted(found.items(), key=lambda row: (row[0][1], checkouts.index(row[0][0]))):
+    for (checkout, number), turns in sorted(results.items(), key=lambda row: (row[0][1], checkouts.index(row[0][0]))):
         rate, p99, cpu = (statistics.median(figures) for figures in zip(*turns, strict=True))
         print(f"| {checkout.name} | {number} | {rate:.0f} | {p99:.0f} | {cpu:.2f} |")
 

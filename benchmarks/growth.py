@@ -1,8 +1,8 @@
-"""CPU of each request in clouds of different sizes: the same answer must cost the same.
+"""Checks that the CPU cost of each API request does not grow with the size of the cloud.
 
-`python -m benchmarks.growth` creates some hundred servers through the API, copies the cloud once for each size, fills
-the copies by copying rows (`server_copies`), starts them all and asks each the same things in turns. Other clouds have
-as many servers as the smallest, but also rows of deleted servers (`--deleted`) or more hosts (`--hosts`).
+`python -m benchmarks.growth` creates a few hundred servers through the API, copies the cloud once for each size, fills
+the copies by duplicating rows (`server_copies`), starts them all and sends each the same requests in turn. Further
+clouds have as many servers as the smallest, but also rows of deleted servers (`--deleted`) or more hosts (`--hosts`).
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from benchmarks.target import Api, Target, log_in
 WORK = ("create → ACTIVE", "delete")
 REQUESTS = (*READS, *WORK)
 READING_S = 0.3
-"""Seconds for which one request is repeated in a turn."""
+"""Seconds for which each read request is repeated in a round."""
 BURST = 40
-"""Servers that are created and deleted in a turn."""
+"""Number of servers that are created and deleted in a round."""
 REPETITIONS = 5
-"""How often a request is measured again that seems too expensive."""
+"""How many times a request that seems too expensive is measured again."""
 Costs = dict[str, list[float]]
 """CPU of a request in milliseconds, in each cloud."""
 
@@ -44,7 +44,7 @@ memory_mb = 1000000000
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """A cloud's living servers, deleted servers, and hosts."""
+    """The size of a benchmark cloud: its numbers of servers, deleted servers and hosts."""
 
     servers: int
     deleted: int
@@ -53,7 +53,7 @@ class Size:
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """A stopped cloud with servers to copy. before: its totals without them."""
+    """A stopped cloud whose servers are copied to fill larger clouds. before: its usage totals without the servers."""
 
     state: Path
     living: list[str]
@@ -65,7 +65,7 @@ class Template:
 
 
 def make_template(directory: Path, living: int, deleted: int, hosts: int) -> Template:
-    """Create a cloud with so many servers, and so many deleted ones."""
+    """Create the template cloud with `living` servers and `deleted` deleted servers."""
     state = directory / "template"
     (directory / "kilonova.conf").write_text(_HOSTS)
     ranges = ("--private-cidr", server_copies.NETWORK, "--public-cidr", "127.64.0.0/16")
@@ -76,13 +76,13 @@ def make_template(directory: Path, living: int, deleted: int, hosts: int) -> Tem
         if gone:
             delete(target, gone)
         before = server_copies.totals(state)
-        made = create(target, server_copies.NAME, living, "grown")
+        servers = create(target, server_copies.NAME, living, "grown")
         until_it_rests(target)
-    return Template(state, made, gone, before)
+    return Template(state, servers, gone, before)
 
 
 def fill(template: Template, size: Size, state: Path) -> None:
-    """Copy the cloud and its servers, until there are as many as the size says."""
+    """Copy the template cloud to `state`, and duplicate its servers until it has the given size."""
     shutil.copytree(template.state, state)
     if size.deleted:
         server_copies.add_copies(state, template.deleted, -(-size.deleted // len(template.deleted)) - 1)
@@ -101,12 +101,12 @@ def _cloud(state: Path, hosts: int, options: Sequence[str] = ()) -> Iterator[Tar
 
 
 def _subject(target: Target, page: int) -> Subject:
-    """Create the server that requests name, and find what else they name."""
+    """Create the probe server, and collect the ids and addresses that the requests' paths need."""
     (server,) = create(target, PROBE, 1, PROBE)
     api = target.compute()
-    found = api.call("GET", f"/servers/{server}")["server"]
+    detail = api.call("GET", f"/servers/{server}")["server"]
     oldest = api.call("GET", "/servers?sort_key=created_at&sort_dir=asc&limit=21")["servers"]
-    address = found["addresses"]["private"][0]["addr"]
+    address = detail["addresses"]["private"][0]["addr"]
     return Subject(target, page, server, address, "sim-0001", oldest[-1]["id"])
 
 
@@ -114,13 +114,13 @@ def _subject(target: Target, page: int) -> Subject:
 
 
 def cpu_of(target: Target) -> float:
-    """Seconds of CPU that the cloud's one process has used, to the microsecond."""
+    """Return the CPU seconds that the cloud's single process has used, with microsecond precision."""
     (pid,) = target.roots
     return time.clock_gettime(~pid << 3 | 2)  # the id that clock_getcpuclockid(3) gives
 
 
 def _read(subject: Subject, name: str) -> list[float]:
-    """CPU of each of several requests, in milliseconds."""
+    """Repeat a read request, and return the cloud's CPU milliseconds for each repetition."""
     api, path = path_of(name, subject)
     api.call("GET", path)
     costs: list[float] = []
@@ -133,7 +133,7 @@ def _read(subject: Subject, name: str) -> list[float]:
 
 
 def _create_and_delete(target: Target) -> list[float]:
-    """CPU of creating and of deleting a server, in milliseconds."""
+    """Return the cloud's CPU milliseconds for creating a server and for deleting a server."""
     before = cpu_of(target)
     servers = create(target, "burst-{}", BURST, "burst")
     created = cpu_of(target)
@@ -142,45 +142,49 @@ def _create_and_delete(target: Target) -> list[float]:
 
 
 def measure(subjects: Sequence[Subject], requests: Sequence[str], rounds: int) -> Costs:
-    """Return the least cost of each request in each cloud. Clouds take turns, since a machine's speed changes.
+    """Return the minimum CPU cost of each request in each cloud.
 
-    Other work on the machine, and the periodic work of a cloud, only add to a cost: the least is nearest to the truth.
+    The clouds are measured alternately, because a machine's speed varies. Background load and a cloud's periodic tasks
+    only add to a cost, so the minimum is the best estimate.
     """
-    found: dict[tuple[str, int], list[float]] = defaultdict(list)
+    samples: dict[tuple[str, int], list[float]] = defaultdict(list)
     for _ in range(rounds):
         for name in requests:
             for number, subject in enumerate(subjects):
                 if name in READS:
-                    found[name, number] += _read(subject, name)
+                    samples[name, number] += _read(subject, name)
         for number, subject in enumerate(subjects):
             if set(WORK) & set(requests):
                 for name, cost in zip(WORK, _create_and_delete(subject.target), strict=True):
-                    found[name, number].append(cost)
-    return {name: [min(found[name, number]) for number in range(len(subjects))] for name in requests}
+                    samples[name, number].append(cost)
+    return {name: [min(samples[name, number]) for number in range(len(subjects))] for name in requests}
 
 
 def too_expensive(costs: Costs, ceiling: float) -> list[str]:
-    """Return the requests that cost more than so many times as much as in the first cloud."""
+    """Return the requests that cost more than `ceiling` times as much in some cloud as in the first cloud."""
     return [name for name, values in costs.items() if max(values) > ceiling * values[0]]
 
 
 def doubted(subjects: Sequence[Subject], costs: Costs, ceiling: float, rounds: int) -> Costs:
-    """The same costs, after more measurements of those above the ceiling: the least cost in each cloud counts."""
-    found = dict(costs)
+    """Measure the requests that exceed `ceiling` again, and return the costs with the minimum of all attempts."""
+    best = dict(costs)
     for _ in range(REPETITIONS):
-        above = too_expensive(found, ceiling)
+        above = too_expensive(best, ceiling)
         if not above:
             break
         _say(f"measuring again: {', '.join(above)}")
         for name, values in measure(subjects, above, rounds).items():
-            found[name] = [min(both) for both in zip(found[name], values, strict=True)]
-    return found
+            best[name] = [min(both) for both in zip(best[name], values, strict=True)]
+    return best
 
 
 def costs_by_size(
     sizes: Sequence[Size], requests: Sequence[str], template: int, rounds: int, ceiling: float | None = None
 ) -> Costs:
-    """Make a cloud of each size, measure the requests in all of them, and remove them. ceiling: see `doubted`."""
+    """Create a cloud of each size, measure the requests in each, and remove the clouds.
+
+    ceiling: requests that cost more than this multiple of the first cloud's cost are measured again.
+    """
     with tempfile.TemporaryDirectory() as name, ExitStack() as clouds:
         directory = Path(name)
         most = max(size.deleted for size in sizes)
@@ -190,7 +194,7 @@ def costs_by_size(
             _say(f"making {size}")
             fill(source, size, directory / f"cloud{number}")
             target = clouds.enter_context(_cloud(directory / f"cloud{number}", size.hosts))
-            subjects.append(_subject(target, min(1000, *(one.servers for one in sizes))))
+            subjects.append(_subject(target, min(1000, *(cloud_size.servers for cloud_size in sizes))))
         _say("measuring")
         costs = measure(subjects, requests, rounds)
         return doubted(subjects, costs, ceiling, rounds) if ceiling else costs
@@ -200,7 +204,7 @@ def costs_by_size(
 
 
 def table(sizes: Sequence[Size], costs: Costs) -> str:
-    """Return a Markdown table: milliseconds of CPU, and how many times those of the first cloud."""
+    """Format the costs as a Markdown table: CPU milliseconds, and the ratio to the first cloud."""
     heads = [_title(sizes[0], sizes[0]), *(_title(size, sizes[0]) for size in sizes[1:])]
     lines = ["| request | " + " | ".join(heads) + " |", "| --- " * (len(sizes) + 1) + "|"]
     for name, values in costs.items():
@@ -220,12 +224,19 @@ def _say(text: str) -> None:
 
 
 def main() -> None:
-    """Measure and print."""
+    """Run the benchmark and print the table of results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("--sizes", type=int, nargs="+", default=[1000, 10000, 100000], metavar="SERVERS", help="default: %(default)s")
-    add("--deleted", type=int, nargs="*", default=[], metavar="SERVERS", help="also a cloud with so many deleted ones")
-    add("--hosts", type=int, nargs="+", default=[100], help="the first for all clouds, each other for one more")
+    add(
+        "--deleted",
+        type=int,
+        nargs="*",
+        default=[],
+        metavar="SERVERS",
+        help="add a cloud with this many deleted servers",
+    )
+    add("--hosts", type=int, nargs="+", default=[100], help="hosts of all clouds; each further number adds a cloud")
     add("--requests", default=".", metavar="REGEX", help=f"of {', '.join(REQUESTS)}")
     add(
         "--ceiling",
@@ -233,19 +244,19 @@ def main() -> None:
         metavar="RATIO",
         help="measure a request again that costs more than this times the first cloud's, and fail if it still does",
     )
-    add("--rounds", type=int, default=3, help="turns of all clouds (default %(default)s)")
-    chosen = parser.parse_args()
-    least, hosts = chosen.sizes[0], chosen.hosts[0]
+    add("--rounds", type=int, default=3, help="measurement rounds over all clouds (default %(default)s)")
+    args = parser.parse_args()
+    least, hosts = args.sizes[0], args.hosts[0]
     sizes = [
-        *(Size(servers, 0, hosts) for servers in chosen.sizes),
-        *(Size(least, deleted, hosts) for deleted in chosen.deleted),
-        *(Size(least, 0, more) for more in chosen.hosts[1:]),
+        *(Size(servers, 0, hosts) for servers in args.sizes),
+        *(Size(least, deleted, hosts) for deleted in args.deleted),
+        *(Size(least, 0, more) for more in args.hosts[1:]),
     ]
-    requests = [name for name in REQUESTS if re.search(chosen.requests, name)]
-    costs = costs_by_size(sizes, requests, min(500, least), chosen.rounds, chosen.ceiling)
+    requests = [name for name in REQUESTS if re.search(args.requests, name)]
+    costs = costs_by_size(sizes, requests, min(500, least), args.rounds, args.ceiling)
     print(table(sizes, costs))
-    if chosen.ceiling:
-        above = too_expensive(costs, chosen.ceiling)
+    if args.ceiling:
+        above = too_expensive(costs, args.ceiling)
         sys.exit(f"too expensive in a larger cloud: {', '.join(above)}" if above else 0)
 
 

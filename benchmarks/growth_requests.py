@@ -1,4 +1,4 @@
-"""The requests whose cost must not depend on the size of the cloud, one row each."""
+"""The API requests of `benchmarks.growth`, whose cost must not depend on the size of the cloud."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ PROBE = "probe"
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """What requests to one cloud name. page: servers of a large page, as many in clouds of every size."""
+    """A benchmark cloud, and the values that fill the placeholders in the paths of `READS`.
+
+    page: the number of servers on a large page, which is the same in clouds of every size.
+    """
 
     target: Target
     page: int
@@ -65,7 +68,7 @@ READS: dict[str, tuple[str, str]] = {
 
 
 def path_of(name: str, subject: Subject) -> tuple[Api, str]:
-    """Return a connection to the service of a row of READS, and the path with what it names in this cloud."""
+    """Return a connection to the service of the request `name` in READS, and its path with the values filled in."""
     service, path = READS[name]
     target = subject.target
     names = {"flavor": target.flavor, "image": target.image, "project": target.project}
@@ -75,20 +78,20 @@ def path_of(name: str, subject: Subject) -> tuple[Api, str]:
 
 
 def create(target: Target, name: str, count: int, tag: str) -> list[str]:
-    """Create so many servers with a port each, from eight clients, until all are ACTIVE; their ids.
+    """Create `count` servers with a port each from eight clients, wait until all are ACTIVE, and return their ids.
 
-    name: a format for the number of a server.
+    name: a format string for a server's number.
     """
 
     def work(number: int) -> list[str]:
-        api, made = target.compute(), []
+        api, server_ids = target.compute(), []
         for index in range(number, count, CLIENTS):
             server: dict[str, Any] = {"name": name.format(index), "networks": "auto", "tags": [tag]}
             server |= {"flavorRef": target.flavor, "imageRef": target.image}
-            made.append(str(api.call("POST", "/servers", {"server": server})["server"]["id"]))
-        for one in made:
-            _until(partial(_is_active, api, one))
-        return made
+            server_ids.append(str(api.call("POST", "/servers", {"server": server})["server"]["id"]))
+        for server_id in server_ids:
+            _until(partial(_is_active, api, server_id))
+        return server_ids
 
     return together(min(CLIENTS, count), work)
 
@@ -97,31 +100,31 @@ def delete(target: Target, servers: list[str]) -> None:
     """Delete the servers, from eight clients, until all are gone."""
 
     def work(number: int) -> list[str]:
-        api, mine = target.compute(), servers[number::CLIENTS]
-        for server in mine:
+        api, share = target.compute(), servers[number::CLIENTS]
+        for server in share:
             api.call("DELETE", f"/servers/{server}")
-        for server in mine:
+        for server in share:
             _until(partial(_is_gone, api, server))
-        return mine
+        return share
 
     together(min(CLIENTS, len(servers)), work)
 
 
 def _is_active(api: Api, server: str) -> bool:
-    found = api.call("GET", f"/servers/{server}")["server"]
-    if found["status"] == "ERROR":
-        raise Refused(f"server {server} is in ERROR: {found.get('fault')}")
-    return bool(found["status"] == "ACTIVE")
+    detail = api.call("GET", f"/servers/{server}")["server"]
+    if detail["status"] == "ERROR":
+        raise Refused(f"server {server} is in ERROR: {detail.get('fault')}")
+    return bool(detail["status"] == "ACTIVE")
 
 
 def _is_gone(api: Api, server: str) -> bool:
     return api.send("GET", f"/servers/{server}")[0] == 404
 
 
-def _until(fulfilled: Callable[[], bool]) -> None:
-    """Ask every 50 ms, so that asking costs little beside what is asked about. TimeoutError after five minutes."""
+def _until(condition: Callable[[], bool]) -> None:
+    """Poll a condition every 50 ms, so that polling adds little load. Raises TimeoutError after five minutes."""
     end = time.monotonic() + PATIENCE
-    while not fulfilled():
+    while not condition():
         if time.monotonic() > end:
             raise TimeoutError("the servers are not as they should be")
         time.sleep(0.05)

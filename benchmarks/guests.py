@@ -31,7 +31,10 @@ def _seconds(work: Callable[[], object]) -> float:
 
 
 def _megabytes(pids: Iterable[int], kind: str) -> float:
-    """kind: Rss counts shared pages in each process, and Pss divides them among their users."""
+    """Return the total memory of processes in MB.
+
+    kind: `Rss` counts shared pages in each process; `Pss` divides them among the processes that share them.
+    """
     texts = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
     return sum(int(re.findall(rf"\n{kind}: +(\d+)", text)[0]) for text in texts) * 1024 / 1e6
 
@@ -43,7 +46,7 @@ def _memory(label: str, pids: list[int], less: tuple[float, float] = (0, 0)) -> 
 
 
 def simulated(directory: Path) -> tuple[float, float]:
-    """Return the memory of a simulated cloud with one host and one server."""
+    """Print and return the memory (RSS, PSS) of a simulated cloud with one host and one server, as a baseline."""
     with process.running(directory, 1) as running, main_cloud(directory).connect() as cloud:
         image, network = next(cloud.image.images()), next(cloud.network.networks(name="private"))
         server = cloud.compute.create_server(
@@ -55,7 +58,7 @@ def simulated(directory: Path) -> tuple[float, float]:
 
 
 def boot(cloud: GuestCloud, name: str) -> Guest:
-    """From the request to ACTIVE, and from there to the end of a command over ssh."""
+    """Boot a guest, and print the time from the request to ACTIVE and from there to the first ssh command."""
     active = _seconds(
         lambda: cloud.create(name, security_groups=[{"name": "ssh"}, {"name": "default"}]).becomes("ACTIVE")
     )
@@ -66,11 +69,11 @@ def boot(cloud: GuestCloud, name: str) -> Guest:
     return guest
 
 
-def footprint(cloud: GuestCloud, guest: Guest, of_simulated: tuple[float, float]) -> None:
-    """Memory, and the CPU that is used while nothing happens."""
+def footprint(cloud: GuestCloud, guest: Guest, baseline: tuple[float, float]) -> None:
+    """Print the memory and idle CPU usage of a guest and of the cloud's other processes."""
     others = {"control plane": cloud.pid, **cloud.yard.get_pids()}
     _memory("memory of a guest with 192 MiB", guest.qemu())
-    _memory("memory of all else, above a simulated cloud", list(others.values()), of_simulated)
+    _memory("memory of all else, above a simulated cloud", list(others.values()), baseline)
     for name, pid in others.items():
         _memory(f"  {name}", [pid])
     for label, pids in (("an idle guest", guest.qemu()), ("all else, idle", list(others.values()))):
@@ -80,7 +83,7 @@ def footprint(cloud: GuestCloud, guest: Guest, of_simulated: tuple[float, float]
 
 
 def throughput(first: Guest, second: Guest) -> None:
-    """Downloads over one TCP connection."""
+    """Print a guest's download speed over one TCP connection, from another guest and from the test host."""
     second.run(f"truncate -s {_TRANSFER_MIB}M /run/{_TRANSFER_MIB}; httpd -h /run")
     for label, address in (("another guest", second.fixed_ip), ("the test host", os.environ["KILONOVA_TEST_OUTSIDE"])):
         speed = first.run(f"curl -sfo /dev/null -w '%{{speed_download}}' {address}/{_TRANSFER_MIB}")
@@ -88,7 +91,10 @@ def throughput(first: Guest, second: Guest) -> None:
 
 
 def migration(cloud: GuestCloud) -> None:
-    """The downtime as libvirt reports it, and as a client sees it to whom the guest sends a line every 20 ms."""
+    """Live-migrate a guest four times, and print the downtime.
+
+    It is measured by libvirt, and by an ssh client to which the guest sends a line every 20 ms.
+    """
     guest, arrivals = cloud.boot("moving"), list[float]()
     with subprocess.Popen(guest.ssh("while echo; do read -t 0.02; done"), stdin=PIPE, stdout=PIPE) as session:
         Thread(target=lambda: arrivals.extend(time.perf_counter() for _ in session.stdout or ()), daemon=True).start()
@@ -115,13 +121,13 @@ def _migrate(cloud: GuestCloud, guest: Guest, arrivals: list[float]) -> None:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Run the benchmarks with real guests and print the results."""
     with tempfile.TemporaryDirectory() as place:
-        of_simulated = simulated(Path(place, "simulated"))
+        baseline = simulated(Path(place, "simulated"))
         with running(Path(place, "one")) as cloud:
             _show("first start", f"{cloud.start_seconds:.1f} s")
             first = boot(cloud, "first")
-            footprint(cloud, first, of_simulated)
+            footprint(cloud, first, baseline)
             throughput(first, boot(cloud, "second"))
             cloud.kilonova("down")
             cloud.start()

@@ -19,7 +19,7 @@ from kilonova.testing.process import main_cloud
 
 
 def _held(pid: int) -> tuple[float, int, int]:
-    """Megabytes of resident memory, threads and open files."""
+    """Return a process's resident memory in MB, its number of threads and its number of open files."""
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
     threads, files = (len(os.listdir(f"/proc/{pid}/{name}")) for name in ("task", "fd"))
     return pages * os.sysconf("SC_PAGE_SIZE") / 1e6, threads, files
@@ -51,7 +51,7 @@ def _create_servers(lab: Lab, count: int) -> None:
 
 
 def state(main: Lab, pid: int) -> None:
-    """Snapshots of a cloud with ten servers, resets, and single lab clouds."""
+    """Time snapshot save and restore of a cloud with ten servers, resets, and the creation of single lab clouds."""
     _create_servers(main, 10)
     _timed("snapshot save", pid, partial(main.save, "ten"), 5)
     _timed("snapshot restore", pid, partial(main.restore, "ten"), 5)
@@ -60,20 +60,23 @@ def state(main: Lab, pid: int) -> None:
 
 
 def clouds(main: Lab, pid: int, count: int) -> None:
-    """Many lab clouds at once."""
+    """Measure the time, memory and idle CPU of `count` lab clouds that exist at the same time."""
     before = _held(pid)
     _timed("create lab clouds without pauses", pid, partial(main.call, "POST", "/clouds"), count)
     _growth("a new lab cloud holds", pid, before, count)
     _timed(f"one second of {count} idle clouds", pid, partial(time.sleep, 1), 30)
-    made, unused = main.call("GET", "/clouds")["clouds"], _held(pid)
-    for one in made[:10]:
-        _create_servers(Lab(one["url"], one["credentials"]), 1)
-    _growth("its first server adds", pid, unused, len(made[:10]))
-    _timed("delete a lab cloud", pid, lambda: main.call("DELETE", f"/clouds/{made.pop()['id']}"), count)
+    created, unused = main.call("GET", "/clouds")["clouds"], _held(pid)
+    for cloud in created[:10]:
+        _create_servers(Lab(cloud["url"], cloud["credentials"]), 1)
+    _growth("its first server adds", pid, unused, len(created[:10]))
+    _timed("delete a lab cloud", pid, lambda: main.call("DELETE", f"/clouds/{created.pop()['id']}"), count)
 
 
 def turnover(main: Lab, pid: int, count: int) -> None:
-    """One lab cloud after the other, as tests use them. The first round fills the caches of the process."""
+    """Measure the resources leaked by creating and deleting lab clouds in sequence, as tests do.
+
+    The first round fills the caches of the process.
+    """
     for label in ("first", "next"):
         before = _held(pid)
         for _ in range(count):

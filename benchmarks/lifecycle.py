@@ -1,9 +1,8 @@
-"""CPU of the long operations on servers, beside another cloud in the same run.
+"""Benchmarks the CPU cost of snapshot, rebuild, shelve, resize and live migration, against a peer cloud.
 
-    python -m benchmarks.lifecycle --peer-openrc FILE
-
-An action is sent for each server. Nobody polls until the cloud is at rest again, because a poll costs the two clouds
-different amounts. The CPU that a cloud uses at rest is subtracted.
+Run it with `python -m benchmarks.lifecycle --peer-openrc FILE`. Each action is sent for each server. Nothing is polled
+until the cloud is idle again, because a poll costs the two clouds different amounts. A cloud's idle CPU usage is
+subtracted.
 """
 
 from __future__ import annotations
@@ -30,7 +29,10 @@ Step = tuple[dict[str, Any], str]
 
 
 def operations(image: str, flavor: str) -> dict[str, list[Step]]:
-    """What is measured. flavor: one that the servers do not have."""
+    """Return the measured operations by name, each as a list of (action, resulting status).
+
+    flavor: the flavor to resize to, which the servers must not have yet.
+    """
     return {
         "snapshot": [({"createImage": {"name": NAME}}, "ACTIVE")],
         "rebuild": [({"rebuild": {"imageRef": image}}, "ACTIVE")],
@@ -47,28 +49,31 @@ def _load(target: Target, seconds: float = 1.0) -> float:
 
 
 def _finish(target: Target, status: str) -> float:
-    """Wait until all servers have the status and no task; the seconds of CPU that looking has cost. Refused."""
-    looking = 0.0
+    """Wait until all servers have the status and no task state; return the CPU seconds that polling cost.
+
+    Raises RequestFailed if a server goes to ERROR or the wait times out.
+    """
+    polling_cpu = 0.0
     for _ in range(600):
         if _load(target) < AT_REST:
             before = target.cpu()
-            found = target.compute().call("GET", f"/servers/detail?name={NAME}")["servers"]
-            looking += target.cpu() - before
-            if faults := [one.get("fault") for one in found if one["status"] == "ERROR"]:
+            servers = target.compute().call("GET", f"/servers/detail?name={NAME}")["servers"]
+            polling_cpu += target.cpu() - before
+            if faults := [server.get("fault") for server in servers if server["status"] == "ERROR"]:
                 raise Refused(f"{target.name}: {faults[0]}")
-            if all((one["status"], one["OS-EXT-STS:task_state"]) == (status, None) for one in found):
-                return looking
+            if all((server["status"], server["OS-EXT-STS:task_state"]) == (status, None) for server in servers):
+                return polling_cpu
     raise Refused(f"{target.name}: the servers do not become {status}")
 
 
 def _cost(target: Target, servers: Sequence[str], step: Step, idle: float) -> float:
-    """Milliseconds of CPU for each server. Refused if the action has failed for one."""
+    """Run an action on all servers, and return the CPU milliseconds per server. Raises RequestFailed if it fails."""
     (action, status), api = step, target.compute()
     before, started = target.cpu(), time.monotonic()
     for server in servers:
         api.call("POST", f"/servers/{server}/action", action)
-    looking = _finish(target, status)
-    used = target.cpu() - before - looking - idle * (time.monotonic() - started)
+    polling_cpu = _finish(target, status)
+    used = target.cpu() - before - polling_cpu - idle * (time.monotonic() - started)
     for server in servers:
         if api.call("GET", f"/servers/{server}/os-instance-actions?limit=1")["instanceActions"][0]["message"]:
             raise Refused(f"{target.name}: {action} has failed for server {server}")
@@ -77,25 +82,25 @@ def _cost(target: Target, servers: Sequence[str], step: Step, idle: float) -> fl
 
 @contextmanager
 def _servers(target: Target, count: int, network: bool) -> Iterator[list[str]]:
-    """Active servers and a second flavor. They are deleted at the end, and so are their images."""
+    """Create active servers and a second flavor for the block; delete them and their snapshots afterwards."""
     api, images = target.compute(), Api(target.urls["image"], target.token)
     private = Api(target.urls["network"], target.token).call("GET", "/v2.0/networks?name=private")["networks"][0]
     api.call("POST", "/flavors", {"flavor": {"id": NAME, "name": NAME, "vcpus": 1, "ram": 128, "disk": 0}})
     networks = [{"uuid": private["id"]}] if network else "none"
     body = {"server": {"name": NAME, "flavorRef": target.flavor, "imageRef": target.image, "networks": networks}}
-    made = [api.call("POST", "/servers", body)["server"]["id"] for _ in range(count)]
+    server_ids = [api.call("POST", "/servers", body)["server"]["id"] for _ in range(count)]
     try:
         _finish(target, "ACTIVE")
-        yield made
+        yield server_ids
     finally:
-        for path in (*(f"/servers/{server}" for server in made), f"/flavors/{NAME}"):
+        for path in (*(f"/servers/{server}" for server in server_ids), f"/flavors/{NAME}"):
             target.compute().call("DELETE", path)
         for image in images.call("GET", f"/v2/images?name={NAME}&limit=1000")["images"]:
             images.call("DELETE", f"/v2/images/{image['id']}")
 
 
 def measure(target: Target, count: int, runs: int, network: bool) -> dict[str, float]:
-    """Milliseconds of CPU for each operation: the median of the runs."""
+    """Return the CPU milliseconds per server of each operation, as the median of the runs."""
     costs: dict[str, list[float]] = {}
     with _servers(target, count, network) as servers:
         idle = statistics.median(_load(target, 3) for _ in range(3))
@@ -103,23 +108,23 @@ def measure(target: Target, count: int, runs: int, network: bool) -> dict[str, f
             for name, steps in operations(target.image, target.flavor if run % 2 else NAME).items():
                 costs.setdefault(name, []).append(sum(_cost(target, servers, step, idle) for step in steps))
                 print(f"{target.name}, {name}: {costs[name][-1]:.1f} ms", file=sys.stderr)
-    return {name: statistics.median(found) for name, found in costs.items()}
+    return {name: statistics.median(samples) for name, samples in costs.items()}
 
 
 def main() -> int:
-    """Print the table. The exit code is 1 if a ratio is less than wanted."""
+    """Print the table of results. Return 1 if Kilonova is not at least `TARGET_RATIO` times cheaper than the peer."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.lifecycle", description=__doc__)
-    parser.add_argument("--peer-openrc", type=Path, help="its processes are those in run/*.pid beside the file")
+    parser.add_argument("--peer-openrc", type=Path, help="openrc of the peer cloud, with its run/*.pid beside it")
     parser.add_argument("--servers", type=int, default=10)
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--network", action="store_true", help="give each server a port in the network private")
-    asked = parser.parse_args()
-    size = asked.servers, asked.runs, asked.network
+    args = parser.parse_args()
+    size = args.servers, args.runs, args.network
     ranges = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24")
     with tempfile.TemporaryDirectory() as folder, running(Path(folder), hosts=4, options=ranges) as cloud:
         ours = measure(log_in("Kilonova", cloud.login, [cloud.pid]), *size)
     peer: dict[str, float] = {}
-    if file := asked.peer_openrc:
+    if file := args.peer_openrc:
         peer = measure(log_in("peer", openrc(file), pids_in(file.parent / "run")), *size)
     print("| operation | Kilonova | peer | ratio |\n| --- | --- | --- | --- |")
     for name, cost in ours.items():

@@ -1,4 +1,4 @@
-"""Measures the web page in Chromium: first paint, size, smoothness, and what an open tab costs the cloud.
+"""Benchmarks the web UI in Chromium: first paint, size, scrolling, and the cloud's CPU cost of an open tab.
 
 python -m benchmarks.page --hosts 1000 --servers 2000
 """
@@ -31,7 +31,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--hosts", type=int, default=1000)
     parser.add_argument("--servers", type=int, default=2000)
-    parser.add_argument("--screenshot", type=Path, help="save a picture of the page in this file")
+    parser.add_argument("--screenshot", type=Path, help="save a screenshot of the web UI to this file")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory, running(Path(directory), arguments.hosts) as cloud:
         while len(cloud.call("GET", "placement/resource_providers")["resource_providers"]) < arguments.hosts:

@@ -1,4 +1,4 @@
-"""A Kilonova of our own, started as a user would start it, for as long as it is measured."""
+"""Runs `kilonova up` as a child process for the duration of a benchmark."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """ready_s: seconds from the start of the process to the line that says ready."""
+    """A running `kilonova up` process.
+
+    ready_s: seconds from its start until it printed "ready". login: the administrator's OS_* variables.
+    """
 
     pid: int
     ready_s: float
@@ -26,9 +29,9 @@ class Running:
 def running(
     state_dir: Path, hosts: int, checkout: Path | None = None, options: Sequence[str] = ()
 ) -> Iterator[Running]:
-    """Start `kilonova up` on a free port and wait until it is ready; stop it at the end.
+    """Run `kilonova up` on a free port during the block, which starts once the cloud is ready.
 
-    checkout: another one, whose .venv is used. options: further options of the command.
+    checkout: another checkout to run, with its own .venv. options: further options of the command.
     """
     python = str(checkout / ".venv/bin/python") if checkout else sys.executable
     command = [python, "-m", "kilonova.cmd.main", "up", "--state-dir", str(state_dir), "--port", "0"]
@@ -45,7 +48,7 @@ def running(
 
 
 def cpu_seconds(pid: int) -> float:
-    """Return the processor time that a process has used."""
+    """Return the CPU seconds that a process has used."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 

@@ -1,4 +1,4 @@
-"""Kilonova as one process per service, to be measured beside a peer that is laid out the same way.
+"""Runs Kilonova with one process per service, to benchmark it against a peer with the same layout.
 
 `python -m benchmarks.region DIRECTORY` starts it on MariaDB and RabbitMQ with the process counts of the peer: two for
 Compute and two for Placement behind one port each (gunicorn, which must be installed), two conductors, two schedulers,
@@ -6,7 +6,7 @@ four agents of ten hosts, the embedded services. It writes `openrc` and `run/*.p
 
     python -m benchmarks.cloud --openrc DIRECTORY/openrc --peer-openrc FILE
 
-The servers are those of KILONOVA_TEST_MARIADB and KILONOVA_TEST_RABBITMQ; what it makes on them is gone at the end.
+The servers are those of KILONOVA_TEST_MARIADB and KILONOVA_TEST_RABBITMQ; what it creates there is deleted at the end.
 """
 
 from __future__ import annotations
@@ -31,39 +31,39 @@ export OS_USER_DOMAIN_ID=default OS_PROJECT_DOMAIN_ID=default
 """
 
 
-def gunicorn(made: Deployment, service: str, port: int, threads: int) -> Process:
-    """Two workers of a service on one port."""
+def gunicorn(deployment: Deployment, service: str, port: int, threads: int) -> Process:
+    """Return a gunicorn process, not yet started, that serves a service with two workers on one port."""
     words = ["--bind", f"127.0.0.1:{port}", "--workers", "2", "--threads", str(threads), "--keep-alive", "60"]
     command = [sys.executable, "-m", "gunicorn"]
-    return Process(service, [*words, f"kilonova.wsgi.{service}:application"], made.directory, command)
+    return Process(service, [*words, f"kilonova.wsgi.{service}:application"], deployment.directory, command)
 
 
-def start(made: Deployment, threads: int) -> list[Process]:
-    """Everything, ready."""
+def start(deployment: Deployment, threads: int) -> list[Process]:
+    """Start all services and agents, wait until they are ready, and return their processes."""
     served = [
-        gunicorn(made, "placement", made.ports.placement, threads),
-        gunicorn(made, "compute", made.ports.compute, threads),
+        gunicorn(deployment, "placement", deployment.ports.placement, threads),
+        gunicorn(deployment, "compute", deployment.ports.compute, threads),
     ]
-    made.add("embedded", "embedded")
+    deployment.add("embedded", "embedded")
     for number in (1, 2):
         for service in TWICE:
-            made.add(f"{service}-{number}", service, "--instance", str(number))
+            deployment.add(f"{service}-{number}", service, "--instance", str(number))
     for number in range(1, AGENTS + 1):
-        made.agent(number, hosts=HOSTS)
-    for process in (*served, *made.processes.values()):
-        process.start(KILONOVA_CONFIG=str(made.config))
-    for process in made.processes.values():
+        deployment.agent(number, hosts=HOSTS)
+    for process in (*served, *deployment.processes.values()):
+        process.start(KILONOVA_CONFIG=str(deployment.config))
+    for process in deployment.processes.values():
         process.says("ready: ")
-    return [*served, *made.processes.values()]
+    return [*served, *deployment.processes.values()]
 
 
 def main() -> None:
-    """Run until a signal."""
+    """Run the deployment until SIGINT or SIGTERM."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("directory", type=Path, help="a new directory")
-    parser.add_argument("--threads", type=int, default=8, help="of each HTTP worker (default %(default)s)")
-    chosen = parser.parse_args()
-    directory: Path = chosen.directory
+    parser.add_argument("--threads", type=int, default=8, help="threads per HTTP worker (default %(default)s)")
+    args = parser.parse_args()
+    directory: Path = args.directory
     stopped = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stopped.set())
@@ -74,8 +74,8 @@ def main() -> None:
         ports = Ports.free()
         config = configuration(directory, ports, url, transport_url, pool="max_pool_size = 5\nmax_overflow = 5")
         make_tables(config, url, {"cell1": transport_url})
-        made = Deployment(directory, ports, config, url, DATABASES)
-        processes = start(made, chosen.threads)
+        deployment = Deployment(directory, ports, config, url, DATABASES)
+        processes = start(deployment, args.threads)
         stack.callback(lambda: end(processes))
         for process in processes:
             (directory / "run" / f"{process.name}.pid").write_text(f"{process.pid}\n")

@@ -1,4 +1,4 @@
-"""The figures of a run as a table of words: ours, the target of each, and how many times better than the peer."""
+"""Formats the results of `benchmarks.cloud` as a table: Kilonova, the target, the peer and their ratio."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ TARGETS: dict[str, str] = {
     "hosts 10000.again_s": "≤ 10",
     "hosts 10000.idle_cpu_percent": "< 10",
 }
-"""Section.figure to what is wanted of it; the figures without a target are shown as well."""
+"""Performance targets by `section.figure`. Figures without a target are shown as well."""
 
 
 def table(figures: dict[str, dict[str, Any]]) -> str:
-    """Return a Markdown table."""
+    """Format the benchmark results of Kilonova and the peer as a Markdown table."""
     ours, peer = figures["kilonova"], figures.get("peer", {})
     rows = [("figure", "kilonova", "target", "peer", "times better"), ("---",) * 5]
     for section, values in ours.items():
@@ -39,7 +39,7 @@ def table(figures: dict[str, dict[str, Any]]) -> str:
 
 
 def better(name: str, ours: float, peer: float | None) -> str:
-    """How many times better ours is: rates by more, everything else by less."""
+    """Format how many times better Kilonova is than the peer: higher is better for rates, lower for the rest."""
     if not peer or not ours:
         return ""
     ratio = ours / peer if name.endswith("per_s") else peer / ours

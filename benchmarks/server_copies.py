@@ -1,8 +1,9 @@
 """Fills a stopped cloud with servers, by copying the rows of servers that were created through its API.
 
-No table is named here. In every SQLite database of the state directory, a row belongs to a server if it holds the
-server's id, or the id of another row that belongs to the server: an address belongs to a server through its port.
-Copies get ids, names, MAC and IP addresses of their own. Totals, such as the used part of an inventory, are adapted.
+The code does not depend on the schema. In every SQLite database of the state directory, a row belongs to a server if it
+holds the server's id, or the id of another row that belongs to the server: an address belongs to a server through its
+port. Copies get their own ids, names, MAC and IP addresses. Totals, such as the used part of an inventory, are
+adjusted.
 """
 
 from __future__ import annotations
@@ -33,10 +34,10 @@ Totals = dict[tuple[str, str, tuple[Any, ...]], dict[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A table and the names of its columns.
+    """The columns and keys of an SQLite table.
 
-    number: the integer primary key. unique: each set of columns that is unique. references: the table and column that
-    a foreign key refers to. shared: integers that are no part of a key.
+    integers: integer columns that are not part of a key. number: the integer primary key. unique: each set of columns
+    that is unique. references: for each foreign key column, the table and column that it refers to.
     """
 
     name: str
@@ -48,19 +49,20 @@ class Table:
 
 
 def totals(state: Path) -> Totals:
-    """Integers that may depend on the number of servers. Read them before there are any."""
-    found: Totals = {}
+    """Read all integer columns that may be usage totals. Call it before the servers to copy are created."""
+    result: Totals = {}
     for path in _databases(state):
         with closing(sqlite3.connect(path)) as connection:
             for table in _tables(connection):
-                found |= {(path.stem, table.name, key): values for key, _, values in _integers(connection, table)}
-    return found
+                result |= {(path.stem, table.name, key): values for key, _, values in _integers(connection, table)}
+    return result
 
 
 def add_copies(state: Path, servers: Iterable[str], copies: int, before: Totals | None = None) -> None:
-    """Copy every row of the servers so many times.
+    """Add `copies` copies of all database rows that belong to the given servers.
 
-    before: totals from before the servers were created; None if totals do not count the servers, as deleted ones.
+    before: the totals from before the servers were created; None if no total counts the servers, as for deleted
+    servers.
     """
     connections = {path.stem: sqlite3.connect(path) for path in _databases(state)}
     for connection in connections.values():
@@ -91,8 +93,8 @@ def _databases(state: Path) -> list[Path]:
 
 
 def _tables(connection: sqlite3.Connection) -> list[Table]:
-    """Return all tables; those that refer to no other come first."""
-    found = []
+    """Return all tables of a database; tables without foreign keys come first."""
+    tables = []
     names = connection.execute("SELECT name FROM main.sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%'")
     for (name,) in names.fetchall():
         info = connection.execute(f'PRAGMA main.table_info("{name}")').fetchall()
@@ -110,18 +112,18 @@ def _tables(connection: sqlite3.Connection) -> list[Table]:
         )
         references = {row[3]: (row[2], row[4]) for row in connection.execute(f'PRAGMA main.foreign_key_list("{name}")')}
         number = primary[0] if len(primary) == 1 and "INT" in kinds[primary[0]] else None
-        found.append(Table(name, tuple(kinds), integers, number, keys, references))
-    return sorted(found, key=lambda table: len(table.references))
+        tables.append(Table(name, tuple(kinds), integers, number, keys, references))
+    return sorted(tables, key=lambda table: len(table.references))
 
 
 # -- rows that belong to servers ------------------------------------------------------------------------------------
 
 
 def _choose(connection: sqlite3.Connection, ids: set[str]) -> set[str]:
-    """Put the rows that hold one of the ids into temporary tables `of <table>`. Returns the ids of the rows."""
+    """Copy the rows that contain any of the ids into temporary tables `of <table>`; return those rows' own ids."""
     connection.execute("CREATE TEMP TABLE IF NOT EXISTS ids (id TEXT PRIMARY KEY)")
-    connection.executemany("INSERT OR IGNORE INTO ids VALUES (?)", [(one,) for one in ids])
-    found = set()
+    connection.executemany("INSERT OR IGNORE INTO ids VALUES (?)", [(value_id,) for value_id in ids])
+    row_ids = set()
     for table in _tables(connection):
         belongs = [f'substr("{column}", 1, 36) IN (SELECT id FROM ids)' for column in table.columns]
         for column, (target, key) in table.references.items():
@@ -133,8 +135,8 @@ def _choose(connection: sqlite3.Connection, ids: set[str]) -> set[str]:
         )
         for (column,) in (key for key in table.unique if len(key) == 1):
             values = connection.execute(f'SELECT substr("{column}", 1, 36) FROM "of {table.name}"')
-            found |= {value for (value,) in values if re.fullmatch(_ID, str(value))}
-    return found
+            row_ids |= {value for (value,) in values if re.fullmatch(_ID, str(value))}
+    return row_ids
 
 
 def _is_chosen(connection: sqlite3.Connection, table: str) -> bool:
@@ -146,7 +148,7 @@ def _is_chosen(connection: sqlite3.Connection, table: str) -> bool:
 
 
 def _step(connection: sqlite3.Connection, table: Table) -> str:
-    """Return the SQL for what is added to integer ids, so that those of all copies are free."""
+    """Return an SQL expression for the offset that gives each copy's rows unused integer ids."""
     low, high = connection.execute(
         f'SELECT min("{table.number}"), max("{table.number}") FROM "of {table.name}"'
     ).fetchone()
@@ -181,7 +183,7 @@ def _copy(connection: sqlite3.Connection, table: Table, steps: dict[str, str], c
 
 
 def _renaming(ids: set[str]) -> Callable[[Any, int], Any]:
-    """Return a function that gives a value of a row the ids, names and addresses of a copy."""
+    """Return an SQL function that replaces the ids, names and addresses in a value by those of a given copy."""
 
     @cache
     def parts(value: str | bytes) -> list[str]:
@@ -191,7 +193,7 @@ def _renaming(ids: set[str]) -> Callable[[Any, int], Any]:
         if not isinstance(value, str | bytes):
             return value
         pieces = list(parts(value))
-        for index in range(1, len(pieces), 2):  # what the expression found stands between the other text
+        for index in range(1, len(pieces), 2):  # re.split puts the matches at the odd indices
             pieces[index] = _new_name(pieces[index], copy, ids)
         text = "".join(pieces)
         return text if isinstance(value, str) else text.encode("latin-1")
@@ -222,7 +224,7 @@ def _new_address(address: int, copy: int) -> int:
 def _integers(
     connection: sqlite3.Connection, table: Table
 ) -> Iterator[tuple[tuple[Any, ...], tuple[str, ...], dict[str, int]]]:
-    """For each row and unique key: the key's values, its columns, and the integers outside of keys."""
+    """Yield for each row and unique key: the key's values, its columns, and the row's non-key integers."""
     if not table.integers:
         return
     for key in table.unique:
@@ -234,9 +236,10 @@ def _integers(
 def _raise_totals(
     connection: sqlite3.Connection, database: str, chosen: list[Table], before: Totals, copies: int
 ) -> None:
-    """Add what the servers changed once more for each copy.
+    """Increase the usage totals by the original servers' usage, once per copy.
 
-    Totals are in rows that do not belong to servers, but whose key is in rows that do: project and user, for example.
+    Totals are in rows that do not belong to servers, but whose key (project and user, for example) occurs in rows that
+    do.
     """
     groups = {column for table in chosen for column in table.columns} - {"id"}
     for table in _tables(connection):
@@ -249,7 +252,7 @@ def _raise_totals(
             old = before.get((database, table.name, values), {})
             for column, value in integers.items():
                 if value and value != old.get(column, 0):
-                    where = " AND ".join(f'"{one}" = ?' for one in key)
+                    where = " AND ".join(f'"{key_column}" = ?' for key_column in key)
                     grown = (value - (old.get(column) or 0)) * copies
                     connection.execute(
                         f'UPDATE main."{table.name}" SET "{column}" = "{column}" + ? WHERE {where}', (grown, *values)

@@ -1,6 +1,6 @@
-"""A cloud that is measured: how to log in, its compute and image APIs, and what its processes use.
+"""The cloud under benchmark: login, a minimal API client, and the CPU and memory usage of its processes.
 
-Knows nothing of Kilonova: any OpenStack cloud on this machine can be a target. Standard library only.
+It is independent of Kilonova: any OpenStack cloud on this machine can be a target. Uses only the standard library.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-MICROVERSION = "2.96"  # the newest that the peer knows
+MICROVERSION = "2.96"  # the newest that the peer supports
 FLAVOR, IMAGE = "bench-nano", "bench-tiny"
 _TICKS = os.sysconf("SC_CLK_TCK")
 _PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
 class Refused(Exception):
-    """An answer that the benchmark cannot go on with."""
+    """A request of the benchmark got an unexpected response."""
 
 
 @dataclass(slots=True)
 class Api:
-    """One kept connection to one service. Not to be shared between threads or processes."""
+    """A keep-alive HTTP connection to one service. Must not be shared between threads or processes."""
 
     url: str
     token: str = ""
@@ -37,7 +37,7 @@ class Api:
     def send(
         self, method: str, path: str, body: Any = None, content_type: str = "application/json"
     ) -> tuple[int, http.client.HTTPMessage, bytes]:
-        """Status, headers and body of one request. A broken connection is an OSError or HTTPException."""
+        """Send a request; return its status, headers and body. Raises OSError or HTTPException on connection errors."""
         place = urlsplit(self.url)
         if self._connection is None:
             self._connection = http.client.HTTPConnection(place.hostname or "", place.port or 80, timeout=300)
@@ -49,15 +49,15 @@ class Api:
             headers["Content-Type"] = content_type
         try:
             self._connection.request(method, place.path.rstrip("/") + path, data, headers)
-            answer = self._connection.getresponse()
-            return answer.status, answer.headers, answer.read()
+            response = self._connection.getresponse()
+            return response.status, response.headers, response.read()
         except (OSError, http.client.HTTPException):
             self._connection.close()
             self._connection = None
             raise
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
-        """Return the decoded answer of a request that must succeed. Refused when it does not."""
+        """Send a request and return the parsed JSON response. Raises RequestFailed if the status is 300 or above."""
         status, _, data = self.send(method, path, body)
         if status >= 300:
             raise Refused(f"{method} {self.url}{path}: {status} {data[:300]!r}")
@@ -66,9 +66,9 @@ class Api:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A cloud with somebody logged in as administrator.
+    """A cloud under benchmark, with an administrator's token.
 
-    roots: the ids of its processes, without their children. urls: the public URL of each type of service.
+    roots: the ids of its top-level processes. urls: the public URL of each service type.
     """
 
     name: str
@@ -85,23 +85,23 @@ class Target:
         return Api(self.compute_url, self.token)
 
     def cpu(self) -> float:
-        """Seconds of CPU that its processes have used so far."""
+        """Return the CPU seconds that the cloud's processes have used so far."""
         return sum(process.cpu for process in family(self.roots))
 
     def rss(self) -> float:
-        """Resident memory of its processes in MB (pages that several of them share count for each)."""
+        """Return the resident memory of the cloud's processes in MB. Shared pages count once per process."""
         return sum(process.rss for process in family(self.roots))
 
 
 def log_in(name: str, login: dict[str, str], roots: Iterable[int]) -> Target:
-    """Return a target by the OS_* variables of an administrator.
+    """Log in to a cloud with an administrator's OS_* variables, and prepare it for benchmarks.
 
-    Quotas are lifted, flavor and image made if need be.
+    Lifts the compute quotas, and creates the benchmark's flavor and image if they are missing.
     """
     auth_url = login["OS_AUTH_URL"].rstrip("/")
-    token, found = issue_token(auth_url if auth_url.endswith("/v3") else f"{auth_url}/v3", login)
-    urls = _public_urls(found["catalog"], login.get("OS_REGION_NAME"))
-    compute, project = Api(urls["compute"], token), found["project"]["id"]
+    token, details = issue_token(auth_url if auth_url.endswith("/v3") else f"{auth_url}/v3", login)
+    urls = _public_urls(details["catalog"], login.get("OS_REGION_NAME"))
+    compute, project = Api(urls["compute"], token), details["project"]["id"]
     quota = {"quota_set": {"instances": -1, "cores": -1, "ram": -1, "force": True}}
     compute.call("PUT", f"/os-quota-sets/{project}", quota)
     images = urls["image"].rstrip("/")
@@ -111,29 +111,32 @@ def log_in(name: str, login: dict[str, str], roots: Iterable[int]) -> Target:
 
 def openrc(path: Path) -> dict[str, str]:
     """Return the OS_* variables that a shell file exports."""
-    found = {}
+    variables = {}
     for line in path.read_text().splitlines():
         words = shlex.split(line, comments=True)
         for word in words[1:] if words[:1] == ["export"] else words[:1]:
             name, equals, value = word.partition("=")
             if equals and name.startswith("OS_"):
-                found[name] = value
-    return found
+                variables[name] = value
+    return variables
 
 
 def issue_token(url: str, login: dict[str, str]) -> tuple[str, dict[str, Any]]:
-    """Return a token and what it says, by the OS_* variables of a login. url: with its version. Refused."""
+    """Get a Keystone token with the OS_* variables in `login`; return the token and its details.
+
+    url: the identity URL with its version. Raises RequestFailed if the login fails.
+    """
 
     def domain(kind: str) -> dict[str, str]:
         by_id = login.get(f"OS_{kind}_DOMAIN_ID")
         return {"id": by_id} if by_id else {"name": login.get(f"OS_{kind}_DOMAIN_NAME", "Default")}
 
     user = {"name": login["OS_USERNAME"], "password": login["OS_PASSWORD"], "domain": domain("USER")}
-    asked = {
+    auth = {
         "identity": {"methods": ["password"], "password": {"user": user}},
         "scope": {"project": {"name": login["OS_PROJECT_NAME"], "domain": domain("PROJECT")}},
     }
-    status, headers, body = Api(url).send("POST", "/auth/tokens", {"auth": asked})
+    status, headers, body = Api(url).send("POST", "/auth/tokens", {"auth": auth})
     if status != 201:
         raise Refused(f"{url} gives no token: {status} {body[:300]!r}")
     return str(headers["X-Subject-Token"]), json.loads(body)["token"]
@@ -152,20 +155,20 @@ def _flavor(compute: Api) -> str:
     for flavor in compute.call("GET", "/flavors")["flavors"]:
         if flavor["name"] == FLAVOR:
             return str(flavor["id"])
-    wanted = {"name": FLAVOR, "vcpus": 1, "ram": 64, "disk": 0}
-    return str(compute.call("POST", "/flavors", {"flavor": wanted})["flavor"]["id"])
+    fields = {"name": FLAVOR, "vcpus": 1, "ram": 64, "disk": 0}
+    return str(compute.call("POST", "/flavors", {"flavor": fields})["flavor"]["id"])
 
 
 def _image(images: Api) -> str:
     for image in images.call("GET", f"/images?name={IMAGE}")["images"]:
         if image["status"] == "active":
             return str(image["id"])
-    wanted = {"name": IMAGE, "disk_format": "raw", "container_format": "bare", "visibility": "public"}
-    made = str(images.call("POST", "/images", wanted)["id"])
-    status, _, body = images.send("PUT", f"/images/{made}/file", bytes(1024), "application/octet-stream")
+    fields = {"name": IMAGE, "disk_format": "raw", "container_format": "bare", "visibility": "public"}
+    image_id = str(images.call("POST", "/images", fields)["id"])
+    status, _, body = images.send("PUT", f"/images/{image_id}/file", bytes(1024), "application/octet-stream")
     if status != 204:
         raise Refused(f"the image cannot be uploaded: {status} {body[:300]!r}")
-    return made
+    return image_id
 
 
 # -- processes ------------------------------------------------------------------------------------------------------
@@ -173,7 +176,7 @@ def _image(images: Api) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """A line of /proc. cpu in seconds, rss in MB."""
+    """A process's ids and usage, from /proc/PID/stat. cpu: in seconds. rss: in MB."""
 
     pid: int
     parent: int
@@ -183,26 +186,26 @@ class Process:
 
 
 def family(roots: Iterable[int]) -> list[Process]:
-    """Return the processes, their descendants and whoever is in a session that one of the roots leads."""
-    everybody = {process.pid: process for process in _processes()}
-    wanted = set(roots)
-    chosen = {pid for pid, process in everybody.items() if pid in wanted or process.session in wanted}
+    """Return the given processes, their descendants, and all processes in the sessions that they lead."""
+    processes = {process.pid: process for process in _processes()}
+    root_pids = set(roots)
+    selected = {pid for pid, process in processes.items() if pid in root_pids or process.session in root_pids}
     grown = True
     while grown:
-        more = {pid for pid, process in everybody.items() if process.parent in chosen} - chosen
+        more = {pid for pid, process in processes.items() if process.parent in selected} - selected
         grown = bool(more)
-        chosen |= more
-    return [everybody[pid] for pid in chosen]
+        selected |= more
+    return [processes[pid] for pid in selected]
 
 
 def pids_in(directory: Path) -> list[int]:
-    """Return the ids that the *.pid files of a directory begin with."""
+    """Read the process ids from the *.pid files in a directory."""
     words = [path.read_text().split()[:1] for path in sorted(directory.glob("*.pid"))]
     return [int(first) for word in words for first in word if first.isdigit()]
 
 
 def busy_cores() -> tuple[float, float]:
-    """(CPU seconds all processes of the machine used since boot, the number of cores)."""
+    """Return the CPU seconds used on the whole machine since boot, and the number of cores."""
     numbers = [int(word) for word in Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:9]]
     return (sum(numbers) - numbers[3] - numbers[4]) / _TICKS, float(os.cpu_count() or 1)
 

@@ -1,7 +1,7 @@
 """Generates an Alembic migration from the difference between the table definitions and the existing revisions.
 
     python -m tools.migration api "servers have a colour"      the next revision of the API database
-    python -m tools.migration cell --initial                   regenerate the first revision (before the first release only)
+    python -m tools.migration cell --initial                   regenerate revision 1 (only before the first release)
 
 The result is a draft: review it, and test it with `make test ARGS=tests/unit/sql`.
 """

@@ -1,7 +1,7 @@
 """The software bill of materials of a release, in the format CycloneDX 1.6.
 
-It lists the Python packages of requirements/runtime.lock, and the browser libraries inside the wheel, whose versions and
-licences are in the table "Programs for browsers" of docs/decisions/dependencies.md.
+It lists the Python packages of requirements/runtime.lock, and the browser libraries inside the wheel, whose versions
+and licences are in the table "Programs for browsers" of docs/decisions/dependencies.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""A world into both databases, as rows: through the APIs it would take the peer minutes."""
+"""Loads a benchmark data set directly into Kilonova's and the peer's Placement database.
+
+Through the API this would take the peer minutes.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +16,13 @@ from kilonova.placement.store import schema
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 
-_TREES = 500  # whose rows are written at once
+_TREES = 500  # provider trees inserted per batch
 
 Rows = dict[str, list[dict[str, Any]]]
 
 
-def fill_ours(url: str, api: World) -> int:
-    """Make the tables, and the rows in them; how many providers."""
+def fill_ours(url: str, dataset: World) -> int:
+    """Create Kilonova's Placement tables and insert the data set. Return the number of providers."""
     database = Database(url)
     prepare(database)
     tables = {table.name: table for table in schema.metadata.sorted_tables}
@@ -30,7 +33,7 @@ def fill_ours(url: str, api: World) -> int:
         connection.execute(sa.insert(schema.traits), [{"name": name, **stamps} for name in (*CUSTOM_TRAITS, *NETS)])
         classes, traits = _ids(connection, schema.resource_classes), _ids(connection, schema.traits)
         count = 0
-        for trees in _batches(api):
+        for trees in _batches(dataset):
             rows: Rows = {
                 name: [] for name in ("resource_providers", "inventories", "provider_traits", "provider_aggregates")
             }
@@ -50,19 +53,19 @@ def _our_rows(
     traits: dict[str, int],
     stamps: dict[str, Any],
 ) -> int:
-    known: dict[str | None, int | None] = {None: None}
-    for one in tree:
+    row_ids: dict[str | None, int | None] = {None: None}
+    for provider in tree:
         count += 1
-        id_ = known[one.uuid] = count
-        root = known[tree[0].uuid]
+        id_ = row_ids[provider.uuid] = count
+        root = row_ids[tree[0].uuid]
         rows["resource_providers"].append(
             {
                 "id": id_,
-                "uuid": one.uuid,
-                "name": one.name,
+                "uuid": provider.uuid,
+                "name": provider.name,
                 "generation": 3,
                 "root_id": root,
-                "parent_id": known[one.parent],
+                "parent_id": row_ids[provider.parent],
                 **stamps,
             }
         )
@@ -80,29 +83,32 @@ def _our_rows(
                 "used": 0,
                 **stamps,
             }
-            for name, stock in one.stock.items()
+            for name, stock in provider.stock.items()
         ]
-        rows["provider_traits"] += [{"provider_id": id_, "trait_id": traits[name]} for name in one.traits]
-        rows["provider_aggregates"] += [{"provider_id": id_, "aggregate": name} for name in one.aggregates]
+        rows["provider_traits"] += [{"provider_id": id_, "trait_id": traits[name]} for name in provider.traits]
+        rows["provider_aggregates"] += [{"provider_id": id_, "aggregate": name} for name in provider.aggregates]
     return count
 
 
-def fill_peer(url: str, api: World) -> int:
-    """Rows in the tables that its own command made, with the names that it made itself (see `services.peer`)."""
+def fill_peer(url: str, dataset: World) -> int:
+    """Insert the data set into OpenStack Placement's database. Return the number of providers.
+
+    Its tables, resource classes and traits must exist already (see `services.run_peer`).
+    """
     engine = sa.create_engine(url)
     tables = sa.MetaData()
     tables.reflect(engine)
-    found = tables.tables
+    peer_tables = tables.tables
     stamps = {"created_at": clock.utcnow(), "updated_at": clock.utcnow()}
-    aggregates = {name: n for n, name in enumerate([*api.zones, *api.racks, *api.groups], 1)}
+    aggregates = {name: n for n, name in enumerate([*dataset.zones, *dataset.racks, *dataset.groups], 1)}
     with engine.begin() as connection:
         connection.execute(
-            sa.insert(found["placement_aggregates"]),
+            sa.insert(peer_tables["placement_aggregates"]),
             [{"id": n, "uuid": name, **stamps} for name, n in aggregates.items()],
         )
-        ids = _ids(connection, found["resource_classes"]), _ids(connection, found["traits"]), aggregates
+        ids = _ids(connection, peer_tables["resource_classes"]), _ids(connection, peer_tables["traits"]), aggregates
         count = 0
-        for trees in _batches(api):
+        for trees in _batches(dataset):
             rows: Rows = {
                 name: []
                 for name in (
@@ -114,8 +120,8 @@ def fill_peer(url: str, api: World) -> int:
             }
             for tree in trees:
                 count = _peer_rows(rows, tree, count, *ids, stamps)
-            _write(connection, found, rows)
-    _finish(engine.url, found, ("resource_providers", "placement_aggregates"))
+            _write(connection, peer_tables, rows)
+    _finish(engine.url, peer_tables, ("resource_providers", "placement_aggregates"))
     engine.dispose()
     return count
 
@@ -129,18 +135,18 @@ def _peer_rows(
     aggregates: dict[str, int],
     stamps: dict[str, Any],
 ) -> int:
-    known: dict[str | None, int | None] = {None: None}
-    for one in tree:
+    row_ids: dict[str | None, int | None] = {None: None}
+    for provider in tree:
         count += 1
-        id_ = known[one.uuid] = count
+        id_ = row_ids[provider.uuid] = count
         rows["resource_providers"].append(
             {
                 "id": id_,
-                "uuid": one.uuid,
-                "name": one.name,
+                "uuid": provider.uuid,
+                "name": provider.name,
                 "generation": 3,
-                "root_provider_id": known[tree[0].uuid],
-                "parent_provider_id": known[one.parent],
+                "root_provider_id": row_ids[tree[0].uuid],
+                "parent_provider_id": row_ids[provider.parent],
                 **stamps,
             }
         )
@@ -156,17 +162,19 @@ def _peer_rows(
                 "allocation_ratio": stock.ratio,
                 **stamps,
             }
-            for name, stock in one.stock.items()
+            for name, stock in provider.stock.items()
         ]
-        made = {"resource_provider_id": id_, **stamps}
-        rows["resource_provider_traits"] += [{"trait_id": traits[name], **made} for name in one.traits]
-        rows["resource_provider_aggregates"] += [{"aggregate_id": aggregates[name], **made} for name in one.aggregates]
+        common = {"resource_provider_id": id_, **stamps}
+        rows["resource_provider_traits"] += [{"trait_id": traits[name], **common} for name in provider.traits]
+        rows["resource_provider_aggregates"] += [
+            {"aggregate_id": aggregates[name], **common} for name in provider.aggregates
+        ]
     return count
 
 
-def _batches(api: World) -> Iterator[list[list[Provider]]]:
+def _batches(dataset: World) -> Iterator[list[list[Provider]]]:
     batch: list[list[Provider]] = []
-    for tree in api.trees():
+    for tree in dataset.trees():
         batch.append(tree)
         if len(batch) == _TREES:
             yield batch
@@ -180,13 +188,13 @@ def _ids(connection: Any, table: sa.Table) -> dict[str, int]:
 
 
 def _write(connection: Any, tables: Any, rows: Rows) -> None:
-    for name, some in rows.items():
-        if some:
-            connection.execute(sa.insert(tables[name]), some)
+    for name, table_rows in rows.items():
+        if table_rows:
+            connection.execute(sa.insert(tables[name]), table_rows)
 
 
 def _finish(url: sa.URL, tables: Iterable[str], numbered: tuple[str, ...]) -> None:
-    """What a database of this size would have anyway: statistics, and counters that go on behind the last id."""
+    """Update the database's statistics, and advance PostgreSQL's id sequences past the inserted ids."""
     engine = sa.create_engine(url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
         if engine.dialect.name == "postgresql":

@@ -1,6 +1,6 @@
-"""What the parts of our Placement cost by themselves, in this process: no HTTP, no tokens, one thread.
+"""Benchmarks the internals of Kilonova's Placement in this process, in one thread, without HTTP or tokens.
 
-Times are the least of several: what a part needs when nothing disturbs it. Peer figures do not exist for these.
+Times are the minimum of several runs, which excludes background load. The peer has no comparable figures.
 """
 
 from __future__ import annotations
@@ -31,23 +31,23 @@ from kilonova.placement.versions import VERSIONS
 from kilonova.sql.engine import Database
 
 
-def inside(url: str, api: World) -> dict[str, Figures]:
-    """Figures by name; all times in milliseconds."""
+def inside(url: str, dataset: World) -> dict[str, Figures]:
+    """Run the in-process benchmarks, and return their results by name. Times are in milliseconds."""
     database = Database(url, pool_size=2)
     try:
         figures = {"start": _start(database)}
         snapshots = SnapshotCache(Writer(database))
         view = snapshots.get_current()
-        if api.shape != "wide":
-            figures["refresh"] = _refresh(view.snapshot) | _refresh_with_store(database, api)
+        if dataset.shape != "wide":
+            figures["refresh"] = _refresh(view.snapshot) | _refresh_with_store(database, dataset)
         view = snapshots.get_current()
-        return figures | {f"query: {name}": _query(view, path) for name, path in queries.candidates(api).items()}
+        return figures | {f"query: {name}": _query(view, path) for name, path in queries.candidates(dataset).items()}
     finally:
         database.dispose()
 
 
 def _start(database: Database) -> Figures:
-    """Reading everything and arranging it; what it takes of memory."""
+    """Measure the time and memory needed to load all providers and build the snapshot."""
     before = _resident()
     with database.read() as connection:
         read, facts = _timed(lambda: snapshot_queries.read_all_providers(connection))
@@ -64,14 +64,14 @@ def _start(database: Database) -> Figures:
 
 
 def _refresh(snapshot: ProviderSnapshot) -> Figures:
-    """Return one provider's use changed, in memory."""
-    shown = next(shown for shown in snapshot.info if shown is not None and shown.classes)
-    usage = {shown.id: (7, dict.fromkeys(shown.classes, 3))}
+    """Measure updating one provider's usage in the in-memory snapshot."""
+    provider = next(provider for provider in snapshot.info if provider is not None and provider.classes)
+    usage = {provider.id: (7, dict.fromkeys(provider.classes, 3))}
     return {"with_usage": _least(lambda: snapshot_update.update_usage(snapshot, usage), 200)}
 
 
-def _refresh_with_store(database: Database, api: World) -> Figures:
-    """From a claim's commit to a view that has it: in the process that wrote, and in another one."""
+def _refresh_with_store(database: Database, dataset: World) -> Figures:
+    """Measure refreshing the snapshot after a claim, in the cache of the writer and in an independent cache."""
     writer, other = Writer(database), SnapshotCache(Writer(database))
     snapshots = SnapshotCache(writer)
     names = snapshots.get_current().names
@@ -79,8 +79,8 @@ def _refresh_with_store(database: Database, api: World) -> Figures:
     own: list[float] = []
     others: list[float] = []
     for n in range(50):
-        wanted = Claim(ids.new_uuid(), api.claim(n % api.hosts), "p", "u", "INSTANCE", True, None)
-        claims.write(writer, names, [wanted], known={}, incomplete=IncompleteConsumer())
+        claim = Claim(ids.new_uuid(), dataset.claim(n % dataset.hosts), "p", "u", "INSTANCE", True, None)
+        claims.write(writer, names, [claim], known={}, incomplete=IncompleteConsumer())
         own.append(_timed(snapshots.get_current)[0])
         others.append(_timed(other.get_current)[0])
     idle = _least(snapshots.get_current, 200)
@@ -92,22 +92,22 @@ def _refresh_with_store(database: Database, api: World) -> Figures:
 
 
 def _query(view: PlacementView, path: str) -> Figures:
-    """Search and encoding; encoding once as the first of its kind, then with the kept summaries."""
+    """Measure the search and the encoding of a candidates query; encoding with a cold and a warm summary cache."""
     query = _read(path, view)
     sharing = view.names.trait_ids.get(SHARING_TRAIT)
-    answers = search.find(view.snapshot, query, sharing=sharing)
-    first, body = _timed(lambda: candidate_view.encode(answers, view.snapshot, view.names))
+    candidates = search.find(view.snapshot, query, sharing=sharing)
+    first, body = _timed(lambda: candidate_view.encode(candidates, view.snapshot, view.names))
     return {
         "search": _least(lambda: search.find(view.snapshot, query, sharing=sharing), 10),
-        "encode": _least(lambda: candidate_view.encode(answers, view.snapshot, view.names), 10),
+        "encode": _least(lambda: candidate_view.encode(candidates, view.snapshot, view.names), 10),
         "encode_first": first,
-        "answers": len(answers.rows),
+        "answers": len(candidates.rows),
         "bytes": len(body),
     }
 
 
 def _read(path: str, view: PlacementView) -> Query:
-    """Return the query as the service reads it."""
+    """Parse the query string of an allocation candidates request, as the service does."""
     values: dict[str, list[str]] = {}
     for name, value in parse_qsl(path.partition("?")[2]):
         values.setdefault(name, []).append(value)
@@ -119,7 +119,7 @@ def _read(path: str, view: PlacementView) -> Query:
 
 
 class _NoApp:
-    """The part of an application that a request reads when it is made."""
+    """A stub application with only the attributes that the constructor of `Request` reads."""
 
     class service:
         api, relaxed = None, False

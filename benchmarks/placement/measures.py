@@ -1,7 +1,7 @@
-"""What is measured of a service over HTTP, from clients that are processes of their own where there are several.
+"""Measures reads and claims of a Placement service over HTTP. Concurrent clients are separate processes.
 
-Figures are milliseconds (`p50`, `p99`; for each request `cpu` of all processes of the service, and `database` of those
-among them that are the database's) and rates; `bad` counts answers by status that were not wanted.
+Results are rates and milliseconds: the latencies `p50` and `p99`, and per request the `cpu` of all the service's
+processes and the part of it used by the `database`. `bad` counts the responses with an unexpected status, by status.
 """
 
 from __future__ import annotations
@@ -21,36 +21,36 @@ from benchmarks.placement.services import Service
 from benchmarks.placement.worlds import PROJECTS, World
 from kilonova.core import ids
 
-_TRIES = 12  # of one claim that another one was in the way of
+_TRIES = 12  # attempts of a claim that conflicts with a concurrent update
 _LISTS = ("allocation_requests", "provider_summaries", "resource_providers")
 
 Sent = tuple[int, float, float]
-"""Status, when it began, and seconds that it took."""
+"""One request's status, start time and duration in seconds."""
 
 
 def get(service: Service, paths: Sequence[str], seconds: float, least: int) -> Figures:
-    """GET of the paths in turn, for so long and at least so often."""
+    """Measure GET requests for the paths in turn from one client, for `seconds` and at least `min_requests` times."""
     api = service.api()
-    spent: list[float] = []
+    durations: list[float] = []
     bad: Counter[str] = Counter()
     body = b""
     with _metered(service) as meter:
-        while sum(spent) < seconds or len(spent) < least:
+        while sum(durations) < seconds or len(durations) < least:
             started = time.perf_counter()
-            status, _, body = api.send("GET", paths[len(spent) % len(paths)])
-            spent.append(time.perf_counter() - started)
+            status, _, body = api.send("GET", paths[len(durations) % len(paths)])
+            durations.append(time.perf_counter() - started)
             if status != 200:
                 bad[str(status)] += 1
                 break
     if bad:
         return {"bad": dict(bad)}
-    found = json.loads(body)
-    sizes = [len(found[name]) for name in _LISTS if name in found]
-    return _figures(spent, meter) | {"answers": sizes[0] if sizes else 1, "bytes": len(body)}
+    document = json.loads(body)
+    sizes = [len(document[name]) for name in _LISTS if name in document]
+    return _figures(durations, meter) | {"answers": sizes[0] if sizes else 1, "bytes": len(body)}
 
 
 def rate(service: Service, paths: Sequence[str], clients: int, seconds: float) -> Figures:
-    """Return the same from several clients."""
+    """Measure the throughput and latency of GET requests for the paths from concurrent clients."""
 
     def work(number: int) -> list[Sent]:
         api = service.api()
@@ -67,18 +67,19 @@ def rate(service: Service, paths: Sequence[str], clients: int, seconds: float) -
 
 
 def claims(service: Service, world: World, clients: int, seconds: float, hot: int | None = None) -> Figures:
-    """PUT of allocations for new consumers on hosts by chance; `hot` says on how many only.
+    """Measure PUT requests that claim resources for new consumers on random hosts.
 
-    A race that the client is told of is tried again, and counted; so are answers of 500 and above, which are not.
+    hot: use only this many hosts, to cause contention. Claims that fail with a concurrent update conflict are retried;
+    responses of 500 and above are counted but not retried.
     """
     among = min(world.hosts, hot or world.hosts)
     service.api().call("GET", queries.candidates(world)["simple, limit 10"])  # as schedulers do before they claim
 
     def work(number: int) -> list[Sent]:
-        chance, api, sent = random.Random(number), service.api(), []
+        rng, api, sent = random.Random(number), service.api(), []
         end = time.perf_counter() + seconds
         while time.perf_counter() < end:
-            sent.append(_claim(api, world.claim(chance.randrange(among)), chance))
+            sent.append(_claim(api, world.claim(rng.randrange(among)), rng))
         return sent
 
     with _metered(service) as meter:
@@ -86,50 +87,55 @@ def claims(service: Service, world: World, clients: int, seconds: float, hot: in
     return _of_sent(sent, meter, 204)
 
 
-def _claim(api: Any, amounts: dict[str, dict[str, int]], chance: random.Random) -> Sent:
+def _claim(api: Any, amounts: dict[str, dict[str, int]], rng: random.Random) -> Sent:
     body = {
         "allocations": {uuid: {"resources": resources} for uuid, resources in amounts.items()},
         "consumer_generation": None,
         "consumer_type": "INSTANCE",
         "user_id": "bench-user",
-        "project_id": chance.choice(PROJECTS),
+        "project_id": rng.choice(PROJECTS),
     }
     path = f"/allocations/{ids.new_uuid()}"
     started = time.perf_counter()
     for _ in range(_TRIES):
-        status, _, answer = api.send("PUT", path, body)
-        if status != 409 or b"concurrent_update" not in answer:
+        status, _, response = api.send("PUT", path, body)
+        if status != 409 or b"concurrent_update" not in response:
             break
     return status, started, time.perf_counter() - started
 
 
 def fill_up(service: Service, world: World, clients: int) -> Figures:
-    """Claims of a large part of ten hosts until no more fit, from several clients: nothing may be sold twice."""
+    """Claim resources on ten hosts from concurrent clients until they are full, and count over-allocations."""
     hosts, size = range(min(10, world.hosts)), 16
     before = _used(service, world, hosts)
 
     def work(number: int) -> list[Sent]:
-        chance, api, sent = random.Random(number), service.api(), []
+        rng, api, sent = random.Random(number), service.api(), []
         for n in [*hosts, *hosts, *hosts]:
-            sent.append(_claim(api, world.claim(n, size), chance))
+            sent.append(_claim(api, world.claim(n, size), rng))
         return sent
 
     sent = together(clients, work)
     after = _used(service, world, hosts)
-    made = sum(1 for status, _, _ in sent if status == 204)
+    succeeded = sum(1 for status, _, _ in sent if status == 204)
     failed = sum(1 for status, _, _ in sent if status >= 500)
     over = sum(1 for used in after if used > world.processors.capacity)
-    return {"claims": made, "oversold": over, "lost": sum(after) - sum(before) - made * size, "errors": failed}
+    return {
+        "claims": succeeded,
+        "oversold": over,
+        "lost": sum(after) - sum(before) - succeeded * size,
+        "errors": failed,
+    }
 
 
-def _used(service: Service, world: World, hosts: Sequence[int]) -> list[int]:
+def _used(service: Service, dataset: World, hosts: Sequence[int]) -> list[int]:
     api = service.api()
-    paths = (f"/resource_providers/{world.processor(n)}/usages" for n in hosts)
+    paths = (f"/resource_providers/{dataset.processor(n)}/usages" for n in hosts)
     return [int(api.call("GET", path)["usages"]["VCPU"]) for path in paths]
 
 
 def reading_beside_writes(service: Service, world: World, path: str, seconds: float) -> Figures:
-    """Return one client asks for candidates while another changes one inventory after the other without a pause."""
+    """Measure an allocation candidates query while another client continuously changes inventories."""
     context = multiprocessing.get_context("fork")
     ended, queue = context.Event(), context.SimpleQueue()
 
@@ -154,14 +160,14 @@ def reading_beside_writes(service: Service, world: World, path: str, seconds: fl
     return figures | {"writes_per_s": round(per_s, 1)} | ({"bad_writes": wrong} if wrong else {})
 
 
-def _change_inventories(service: Service, world: World, ended: Any) -> tuple[dict[str, int], float]:
-    """PUT of one inventory of one host after the other; answers by status, and how many a second."""
+def _change_inventories(service: Service, dataset: World, ended: Any) -> tuple[dict[str, int], float]:
+    """Update host inventories in a loop until `ended` is set; return the counts by status, and the rate."""
     api, statuses = service.api(), Counter[str]()
-    stock = world.processors
+    stock = dataset.processors
     started = time.perf_counter()
     while not ended.is_set():
         count = sum(statuses.values())
-        provider = f"/resource_providers/{world.processor(count % min(50, world.hosts))}"
+        provider = f"/resource_providers/{dataset.processor(count % min(50, dataset.hosts))}"
         generation = api.call("GET", provider)["generation"]
         body = {
             "resource_provider_generation": generation,
@@ -176,16 +182,16 @@ def _change_inventories(service: Service, world: World, ended: Any) -> tuple[dic
 
 @contextmanager
 def _metered(service: Service) -> Iterator[Figures]:
-    """`metered`, and the database's part."""
+    """Measure the block like `measure_usage`, and add the database's CPU seconds as `database`."""
     before = service.database_cpu()
     with metered(service) as meter:
         yield meter
     meter["database"] = service.database_cpu() - before
 
 
-def _of_sent(sent: list[Sent], meter: Figures, wanted: int) -> Figures:
-    good = [seconds for status, _, seconds in sent if status == wanted]
-    bad = Counter(str(status) for status, _, _ in sent if status != wanted)
+def _of_sent(sent: list[Sent], meter: Figures, expected_status: int) -> Figures:
+    good = [seconds for status, _, seconds in sent if status == expected_status]
+    bad = Counter(str(status) for status, _, _ in sent if status != expected_status)
     if not good:
         return {"bad": dict(bad)}
     began = min(started for _, started, _ in sent)
@@ -194,14 +200,14 @@ def _of_sent(sent: list[Sent], meter: Figures, wanted: int) -> Figures:
     return figures | ({"bad": dict(bad)} if bad else {})
 
 
-def _figures(spent: list[float], meter: Figures) -> Figures:
+def _figures(durations: list[float], meter: Figures) -> Figures:
     def each(name: str) -> float:
-        return float(round(meter[name] / len(spent) * 1000, 2))
+        return float(round(meter[name] / len(durations) * 1000, 2))
 
     figures = {
-        "n": len(spent),
-        "p50": percentile(spent, 50, 2),
-        "p99": percentile(spent, 99, 2),
+        "n": len(durations),
+        "p50": percentile(durations, 50, 2),
+        "p99": percentile(durations, 99, 2),
         "cpu": each("cpu"),
         "foreign": meter["foreign"],
     }

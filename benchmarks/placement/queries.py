@@ -1,4 +1,4 @@
-"""What is asked of a world: names that reports use, and the paths behind them."""
+"""The requests of the Placement benchmark: the name of each in the report, and its path."""
 
 from __future__ import annotations
 
@@ -8,23 +8,25 @@ _SMALL = "resources=VCPU:2,MEMORY_MB:2048,DISK_GB:20"
 _PARTS = "resources=DISK_GB:20&resources_C=VCPU:2,MEMORY_MB:2048"
 
 
-def candidates(api: World) -> dict[str, str]:
-    """Queries of allocation candidates by name."""
-    queries = _wide() if api.shape == "wide" else _of_hosts(api) | (_flat() if api.shape == "flat" else _nested())
+def candidates(dataset: World) -> dict[str, str]:
+    """Return the paths of the allocation candidates queries for a data set, by name."""
+    queries = (
+        _wide() if dataset.shape == "wide" else _of_hosts(dataset) | (_flat() if dataset.shape == "flat" else _nested())
+    )
     return {name: f"/allocation_candidates?{query}" for name, query in queries.items()}
 
 
-def _of_hosts(api: World) -> dict[str, str]:
-    zones = api.zones
+def _of_hosts(dataset: World) -> dict[str, str]:
+    zones = dataset.zones
     mixed = "required=in:CUSTOM_BENCH_T03,CUSTOM_BENCH_T04&required=HW_CPU_X86_AVX2,!COMPUTE_STATUS_DISABLED"
-    members = f"member_of=in:{zones[0]},{zones[1]}&member_of=!{api.groups[3]}"
+    members = f"member_of=in:{zones[0]},{zones[1]}&member_of=!{dataset.groups[3]}"
     return {
         "simple, limit 10": f"{_SMALL}&limit=10",
         "simple, limit 1000": f"{_SMALL}&limit=1000",
         "simple, no limit": _SMALL,
         "2 traits, member_of": f"{_SMALL}&required=HW_CPU_X86_AVX2,CUSTOM_BENCH_T03&member_of={zones[1]}&limit=1000",
         "any-of, forbidden, 2 member_of": f"{_SMALL}&{mixed}&{members}&limit=1000",
-        "in_tree": f"{_SMALL}&in_tree={api.uuid('root', api.hosts // 2)}",
+        "in_tree": f"{_SMALL}&in_tree={dataset.uuid('root', dataset.hosts // 2)}",
     }
 
 
@@ -61,16 +63,16 @@ def _wide() -> dict[str, str]:
     }
 
 
-def reads(api: World, some: list[int]) -> dict[str, list[str]]:
-    """Paths to ask in turn, by name; `some` are numbers of hosts."""
-    roots = [api.uuid("root", n) for n in some]
-    resources = "VCPU:2,MEMORY_MB:2048,DISK_GB:20" if api.shape == "flat" else "DISK_GB:20"
-    filters = f"required=HW_CPU_X86_AVX2,CUSTOM_BENCH_T03&member_of={api.zones[1]}"
+def reads(dataset: World, sample: list[int]) -> dict[str, list[str]]:
+    """Return the paths of the read requests for a data set, by name. sample: the numbers of the hosts to read."""
+    roots = [dataset.uuid("root", n) for n in sample]
+    resources = "VCPU:2,MEMORY_MB:2048,DISK_GB:20" if dataset.shape == "flat" else "DISK_GB:20"
+    filters = f"required=HW_CPU_X86_AVX2,CUSTOM_BENCH_T03&member_of={dataset.zones[1]}"
     return {
         "provider": [f"/resource_providers/{root}" for root in roots],
-        "providers by name": [f"/resource_providers?name={api.shape}-{n:06}" for n in some],
+        "providers by name": [f"/resource_providers?name={dataset.shape}-{n:06}" for n in sample],
         "providers of a tree": [f"/resource_providers?in_tree={root}" for root in roots],
-        "providers of a rack": [f"/resource_providers?member_of={rack}" for rack in api.racks[:50]],
+        "providers of a rack": [f"/resource_providers?member_of={rack}" for rack in dataset.racks[:50]],
         "providers with resources and traits": [f"/resource_providers?resources={resources}&{filters}"],
         "providers, all": ["/resource_providers"],
         "inventories": [f"/resource_providers/{root}/inventories" for root in roots],

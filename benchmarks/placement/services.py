@@ -1,9 +1,9 @@
-"""The two services as processes: ours with tokens of the embedded identity service, and the peer without any.
+"""Starts the two Placement services of the benchmark: Kilonova's, and OpenStack's as the peer.
 
-Ours is `kilonova placement` (one process of eight threads), or so many gunicorn workers. The peer is OpenStack's
-Placement behind gunicorn with two synchronous workers and `noauth2`, which asks nobody about a token. Synchronous
-workers close every connection after its answer; ours keeps them. Ours writes its access log, the peer writes none.
-Ours keeps as many connections to its database as it has threads.
+Kilonova's is `kilonova placement` (one process with eight threads) or a number of gunicorn workers, and validates
+tokens with the embedded identity service. It keeps connections alive, writes an access log, and has one database
+connection per thread. The peer runs behind gunicorn with two synchronous workers and `noauth2`, so it validates no
+tokens. It closes each connection after the response, and writes no access log.
 """
 
 from __future__ import annotations
@@ -62,7 +62,10 @@ enforce_new_defaults = false
 
 @dataclass(frozen=True)
 class Service:
-    """A Placement that answers. Ids of processes: its own, of the database server, and of what else works for it."""
+    """A running Placement service under test.
+
+    own, database, beside: process ids of the service, its database server, and its identity service.
+    """
 
     name: str
     url: str
@@ -72,25 +75,28 @@ class Service:
     beside: tuple[int, ...] = ()
 
     def api(self) -> Api:
-        """Return a new connection."""
+        """Return a new HTTP connection to the service."""
         return Api(self.url, self.token, VERSION)
 
     def cpu(self) -> float:
-        """Seconds of CPU that it, its database and its identity service have used so far."""
+        """Return the CPU seconds used so far by the service, its database and its identity service."""
         return sum(process.cpu for process in family((*self.own, *self.database, *self.beside)))
 
     def database_cpu(self) -> float:
-        """That of the database's processes alone."""
+        """Return the CPU seconds used so far by the database server."""
         return sum(process.cpu for process in family(self.database))
 
     def rss(self) -> float:
-        """Resident memory in MB of its own processes."""
+        """Return the resident memory of the service's own processes, in MB."""
         return sum(process.rss for process in family(self.own))
 
 
 @contextmanager
 def ours(directory: Path, database: str, workers: int) -> Iterator[Service]:
-    """Placement on a filled database, and an identity service. workers: of gunicorn, 0 for `kilonova placement`."""
+    """Run Kilonova's Placement on a filled database, with an embedded identity service, during the block.
+
+    workers: number of gunicorn workers; 0 runs `kilonova placement`.
+    """
     directory.mkdir()
     first, second = _free_port(), _free_port()
     identity = f"http://127.0.0.1:{first}/identity"
@@ -139,11 +145,14 @@ def ours(directory: Path, database: str, workers: int) -> Iterator[Service]:
 
 @contextmanager
 def peer(environment: Path, directory: Path, database: str, fill: Callable[[], object]) -> Iterator[Service]:
-    """OpenStack's Placement on an empty database; `fill` is called when it has its tables and all names."""
+    """Run OpenStack's Placement on an empty database during the block.
+
+    fill: called to insert the data once the tables, resource classes and traits exist.
+    """
     directory.mkdir()
     port = _free_port()
     file = directory / "placement.conf"
-    # with psycopg 3 it answers every claim with 500
+    # with psycopg 3 the peer fails every claim with 500
     file.write_text(_PEER.format(directory=directory, database=database.replace("+psycopg:", "+psycopg2:")))
     programs = environment / "bin"
     command = [str(programs / "placement-manage"), "--config-file", str(file), "db", "sync"]
@@ -171,7 +180,7 @@ def peer(environment: Path, directory: Path, database: str, fill: Callable[[], o
         served.says("Booting worker")
         url = f"http://127.0.0.1:{port}"
         service = Service("peer", url, "admin", (served.pid,), database_processes(database))
-        api = service.api()  # the standard names it makes when it starts
+        api = service.api()  # the peer creates the standard names itself at start-up
         for path in (f"/resource_classes/{WIDE_CLASS}", *(f"/traits/{name}" for name in (*CUSTOM_TRAITS, *NETS))):
             api.call("PUT", path)
         fill()
@@ -181,21 +190,21 @@ def peer(environment: Path, directory: Path, database: str, fill: Callable[[], o
 
 
 def database_processes(url: str) -> tuple[int, ...]:
-    """Return the id of the database server's first process, when it is one of this machine."""
+    """Return the id of the database server's main process, which must be local; empty for SQLite."""
     engine = sa.create_engine(url)
     with engine.connect() as connection:
         if engine.dialect.name == "postgresql":
-            own = int(connection.execute(sa.text("SELECT pg_backend_pid()")).scalar_one())
-            found = Path(f"/proc/{own}/stat").read_text().rpartition(")")[2].split()[1]
+            backend_pid = int(connection.execute(sa.text("SELECT pg_backend_pid()")).scalar_one())
+            pid = Path(f"/proc/{backend_pid}/stat").read_text().rpartition(")")[2].split()[1]
         elif engine.dialect.name in ("mysql", "mariadb"):
-            found = Path(str(connection.execute(sa.text("SELECT @@pid_file")).scalar_one())).read_text()
+            pid = Path(str(connection.execute(sa.text("SELECT @@pid_file")).scalar_one())).read_text()
         else:
             return ()
     engine.dispose()
-    return (int(found),)
+    return (int(pid),)
 
 
 def _free_port() -> int:
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        return int(one.getsockname()[1])
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        return int(listener.getsockname()[1])

@@ -1,4 +1,4 @@
-"""A case's figures as a table: ours, the peer's, how many times better ours is, and what is wanted."""
+"""Formats the results of the Placement benchmark as a table: Kilonova, the peer, their ratio and the target."""
 
 from __future__ import annotations
 
@@ -17,13 +17,16 @@ TARGETS: tuple[tuple[str, str, str], ...] = (
     (r"", r"claims: until", "none oversold"),
     (r"flat 10000 ", r"inside: refresh", "with_usage ≤ 0.1 ms"),
 )
-"""Cases and figures, as regular expressions, to what is wanted of them."""
+"""Performance targets: a pattern for the case, a pattern for the measurement, and the target."""
 
 _HEAD = ("figure", "kilonova", "peer", "times, wall", "times, CPU", "wanted")
 
 
 def table(case: str, figures: dict[str, dict[str, Figures]]) -> str:
-    """Markdown. A cell: p50 / p99 ms, [CPU ms, the database's part of it], what comes a second, what went wrong."""
+    """Format the results of one case as a Markdown table.
+
+    Each cell has p50 / p99 in ms, [CPU ms, the database's part of it], the rate per second, and any errors.
+    """
     rows = [_HEAD, ("---",) * len(_HEAD)]
     peer = figures["peer"]
     for name, own in figures["kilonova"].items():
@@ -36,8 +39,15 @@ def table(case: str, figures: dict[str, dict[str, Figures]]) -> str:
 
 
 def target(case: str, name: str) -> str:
-    """What is wanted of a figure; nothing for most."""
-    return next((wanted for of, what, wanted in TARGETS if re.search(of, case) and re.match(what, name)), "")
+    """Return the performance target of a measurement; an empty string if it has none."""
+    return next(
+        (
+            goal
+            for case_pattern, name_pattern, goal in TARGETS
+            if re.search(case_pattern, case) and re.match(name_pattern, name)
+        ),
+        "",
+    )
 
 
 def _cell(figures: Figures) -> str:
@@ -54,7 +64,7 @@ _UNITS = {"per_s": "/s", "writes_per_s": "writes/s", "rss_mb": "MB", "kb_per_pro
 
 
 def _times(own: dict[str, Any], other: dict[str, Any]) -> tuple[str, str]:
-    """By rates where there are any, else by medians; and by CPU."""
+    """Return how many times better Kilonova is than the peer: by rate, median or memory, and by CPU."""
 
     def ratio(large: float | None, small: float | None) -> str:
         return f"{large / small:.3g}" if large and small else ""

@@ -1,4 +1,4 @@
-"""The data that is measured: hosts as one provider each, hosts as trees with NUMA and SR-IOV, and one wide tree."""
+"""The data sets of the Placement benchmark: flat hosts, nested hosts with NUMA and SR-IOV, and one wide tree."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _SPACE = uuid.UUID("0f4ad1f0-6b5c-5c52-9b55-5b8a3f0c1f6e")
 
 @dataclass(frozen=True, slots=True)
 class Stock:
-    """An inventory of which one request may take everything."""
+    """An inventory whose `max_unit` is all of its unreserved amount."""
 
     total: int
     reserved: int = 0
@@ -34,12 +34,12 @@ class Stock:
 
     @property
     def most(self) -> int:
-        """The largest allocation."""
+        """The largest allowed allocation (`max_unit`)."""
         return self.total - self.reserved
 
     @property
     def capacity(self) -> int:
-        """What all allocations together may have."""
+        """The maximum sum of all allocations, including over-commitment."""
         return int(self.most * self.ratio)
 
 
@@ -57,32 +57,32 @@ class Provider:
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """So many hosts of a shape. Every UUID follows from the shape and the number of the host."""
+    """A benchmark data set: `hosts` provider trees of one shape, with deterministic UUIDs."""
 
     shape: str
     hosts: int
 
     def uuid(self, kind: str, *numbers: int) -> str:
-        """Of a host (`root`), a part of it or an aggregate."""
+        """Return the deterministic UUID of a host (`root`), a child provider or an aggregate."""
         return str(uuid.uuid5(_SPACE, f"{self.shape} {kind} {numbers}"))
 
     @property
     def zones(self) -> list[str]:
-        """Aggregates of a third of the hosts each."""
+        """The UUIDs of three aggregates, each with a third of the hosts."""
         return [self.uuid("zone", n) for n in range(3)]
 
     @property
     def groups(self) -> list[str]:
-        """Aggregates of a tenth of the hosts each."""
+        """The UUIDs of ten aggregates, each with a tenth of the hosts."""
         return [self.uuid("group", n) for n in range(10)]
 
     @property
     def racks(self) -> list[str]:
-        """Aggregates of 20 hosts each."""
+        """The UUIDs of the aggregates with 20 hosts each."""
         return [self.uuid("rack", n) for n in range(max(1, self.hosts // 20))]
 
     def trees(self) -> Iterator[list[Provider]]:
-        """Every tree, parents before children."""
+        """Yield each provider tree as a list, parents before children."""
         if self.shape == "wide":
             yield self._wide()
             return
@@ -92,18 +92,18 @@ class World:
             yield [self._flat(n, aggregates)] if self.shape == "flat" else self._nested(n, aggregates)
 
     def claim(self, n: int, vcpus: int = 1) -> dict[str, dict[str, int]]:
-        """What a small server on host `n` takes, by provider and class."""
+        """Return the allocations of a small server on host `n`, by provider UUID and resource class."""
         if self.shape == "flat":
             return {self.uuid("root", n): {"VCPU": vcpus, "MEMORY_MB": 512, "DISK_GB": 5}}
         return {self.uuid("root", n): {"DISK_GB": 5}, self.processor(n): {"VCPU": vcpus, "MEMORY_MB": 512}}
 
     def processor(self, n: int) -> str:
-        """Return the provider of host `n` whose VCPU `claim` takes."""
+        """Return the UUID of the provider on host `n` from which `build_claim` allocates VCPU."""
         return self.uuid("root", n) if self.shape == "flat" else self.uuid("numa", n, n % 2)
 
     @property
     def processors(self) -> Stock:
-        """What there is of VCPU on `processor`."""
+        """The VCPU inventory of each provider that has VCPU."""
         return Stock(64, ratio=4.0) if self.shape == "flat" else Stock(32, ratio=4.0)
 
     def _flat(self, n: int, aggregates: tuple[str, ...]) -> Provider:
@@ -129,7 +129,7 @@ class World:
 
 
 def _traits(n: int) -> tuple[str, ...]:
-    """Ten, of which nearly every host has one in common."""
-    chance = random.Random(n)
-    standard = chance.sample(_TRAITS[1:], 4)
-    return (_COMMON if n % 10 else _TRAITS[0], *standard, *chance.sample(CUSTOM_TRAITS, 5))
+    """Return ten pseudo-random traits for host `n`. Nine in ten hosts have `_COMMON` among them."""
+    rng = random.Random(n)
+    standard = rng.sample(_TRAITS[1:], 4)
+    return (_COMMON if n % 10 else _TRAITS[0], *standard, *rng.sample(CUSTOM_TRAITS, 5))

@@ -1,8 +1,8 @@
-"""What a scheduling decision costs: decoded request spec to the claim's 204, with our Placement in the same process.
+"""Benchmarks a scheduling decision, from the decoded request spec to the claim, with an in-process Placement.
 
-`python -m benchmarks.scheduler --hosts 1000 10000` prints a table: per number of hosts and kind of request the median
-and 95th percentile of one decision in milliseconds, its CPU time, what the stages take, and decisions in a second where
-a hundred servers are asked for at once. `--json` prints all figures.
+`python -m benchmarks.scheduler --hosts 1000 10000` prints a table. For each number of hosts and kind of request it has
+the median and 95th percentile of a decision in milliseconds, its CPU time, the duration of each stage, and the
+decisions per second when a hundred servers are requested at once. `--json` prints all figures.
 """
 
 from __future__ import annotations
@@ -29,21 +29,24 @@ from kilonova.scheduler.trace import RecentTraces
 
 BATCH = 100
 DOWN_AFTER = 86400
-"""Seconds: the hosts never beat, and filling a region with a hundred thousand takes minutes."""
+"""`service_down_time` in seconds: the hosts send no heartbeats, and creating 100,000 of them takes minutes."""
 TARGETS = {1000: "≤ 10 ms", 10000: "≤ 25 ms"}
 COLUMNS = ("hosts", "kind", "p50 ms", "p95 ms", "CPU ms", "target", "batch /s", "batch CPU /s", "stages of one (ms)")
 
 
-def measure(made: Region, kind: Kind, decisions: int) -> dict[str, Any]:
-    """Return one kind of request, after a first that reads all hosts. Claims stay, as they do in a cloud."""
+def measure(env: Region, kind: Kind, decisions: int) -> dict[str, Any]:
+    """Measure scheduling decisions for one kind of request, after a first request that loads all hosts.
+
+    Claims are not released, as in a real cloud.
+    """
     traces, settings = RecentTraces(), SchedulerSettings(service_down_time=DOWN_AFTER, **kind.options)
-    scheduler = Scheduler(made.cloud, made.client, settings, traces=traces)
+    scheduler = Scheduler(env.cloud, env.client, settings, traces=traces)
 
     def decide(servers: int) -> tuple[float, float]:
-        asked = SelectDestinations(kind.spec(), tuple(ids.new_uuid() for _ in range(servers)))
+        request = SelectDestinations(kind.spec(), tuple(ids.new_uuid() for _ in range(servers)))
         gc.collect()
         wall, cpu = time.perf_counter(), time.process_time()
-        scheduler.select_destinations(Context(overwrite=False), asked)
+        scheduler.select_destinations(Context(overwrite=False), request)
         return (time.perf_counter() - wall) * 1000, (time.process_time() - cpu) * 1000
 
     first = decide(1)[0]
@@ -58,7 +61,7 @@ def measure(made: Region, kind: Kind, decisions: int) -> dict[str, Any]:
         "cpu_ms": round(median(cpu for _, cpu in single), 2),
         "stages": {name: round(spent * 1000, 2) for name, spent in seconds.items()},
     }
-    if not kind.spec().group:  # a group of a hundred kept apart is another question
+    if not kind.spec().group:  # an anti-affinity group of a hundred servers is a different workload
         rounds = [decide(BATCH) for _ in range(max(3, decisions // 10))]
         result["batch_per_s"] = round(BATCH * 1000 / median(wall for wall, _ in rounds))
         result["batch_cpu_per_s"] = round(BATCH * 1000 / median(cpu for _, cpu in rounds))
@@ -67,9 +70,9 @@ def measure(made: Region, kind: Kind, decisions: int) -> dict[str, Any]:
     return result
 
 
-def bytes_per_host(made: Region, hosts: int) -> int:
-    """Memory that the snapshot of all hosts takes, by host."""
-    store = HostCache(made.cloud)
+def bytes_per_host(env: Region, hosts: int) -> int:
+    """Return the memory per host, in bytes, of the scheduler's snapshot of all hosts."""
+    store = HostCache(env.cloud)
     gc.collect()
     tracemalloc.start()
     before = tracemalloc.get_traced_memory()[0]
@@ -82,25 +85,25 @@ def bytes_per_host(made: Region, hosts: int) -> int:
 
 
 def main() -> None:
-    """Measure and print."""
+    """Run the benchmark and print the results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=int, nargs="+", default=[1000, 10000])
     parser.add_argument("--kinds", choices=tuple(kinds()), nargs="+", default=tuple(kinds()))
     parser.add_argument("--decisions", type=int, default=50)
     parser.add_argument("--json", action="store_true")
-    chosen = parser.parse_args()
+    args = parser.parse_args()
     figures: dict[str, Any] = {}
-    for hosts in chosen.hosts:
+    for hosts in args.hosts:
         with tempfile.TemporaryDirectory() as directory:
-            made = region(Path(directory), hosts)
-            figures[str(hosts)] = {name: measure(made, kinds()[name], chosen.decisions) for name in chosen.kinds}
-            figures[str(hosts)]["bytes_per_host"] = bytes_per_host(made, hosts)
-            made.close()
-    sys.stdout.write((json.dumps(figures) if chosen.json else table(figures)) + "\n")
+            env = region(Path(directory), hosts)
+            figures[str(hosts)] = {name: measure(env, kinds()[name], args.decisions) for name in args.kinds}
+            figures[str(hosts)]["bytes_per_host"] = bytes_per_host(env, hosts)
+            env.close()
+    sys.stdout.write((json.dumps(figures) if args.json else table(figures)) + "\n")
 
 
 def table(figures: dict[str, Any]) -> str:
-    """Return a Markdown table."""
+    """Format the scheduler benchmark's results as a Markdown table."""
     rows: list[tuple[str, ...]] = [COLUMNS, ("---",) * len(COLUMNS)]
     for hosts, by_kind in figures.items():
         for kind, row in by_kind.items():

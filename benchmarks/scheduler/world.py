@@ -1,4 +1,4 @@
-"""A region to decide in: hosts in the cell's tables and as rows in Placement's, ten zones, traits and flavors."""
+"""The data of the scheduler benchmark: hosts in the cell and Placement databases, ten zones, traits and flavors."""
 
 from __future__ import annotations
 
@@ -49,14 +49,14 @@ CONFINED = FlavorSpec(
 
 @dataclass(frozen=True)
 class Kind:
-    """A kind of request. spec: makes the next one. options: of the scheduler."""
+    """A kind of scheduling request to benchmark. spec: returns the next request spec. options: scheduler settings."""
 
     spec: Callable[[], RequestSpec]
     options: Mapping[str, Any] = field(default_factory=dict)
 
 
 def kinds() -> dict[str, Kind]:
-    """By name: flavors mixed; a zone and filters that read aggregates; groups; a trait that half the hosts have."""
+    """Return the kinds of request by name: mixed flavors, zones with aggregate filters, server groups, and a trait."""
     flavors, zones = cycle(FLAVORS), cycle(range(ZONES))
     aggregates = (*DEFAULT_FILTERS, "AggregateInstanceExtraSpecsFilter", "NectarAggregateMultiTenancyIsolation")
     return {
@@ -71,20 +71,20 @@ def kinds() -> dict[str, Kind]:
 
 @dataclass
 class Region:
-    """What a scheduler needs."""
+    """The databases and the Placement client on which a benchmarked scheduler runs."""
 
     cloud: Cloud
     client: HttpPlacement
     database: Database
 
     def close(self) -> None:
-        """Let the databases go."""
+        """Close the databases."""
         self.cloud.close()
         self.database.dispose()
 
 
 def region(directory: Path, hosts: int) -> Region:
-    """So many hosts, each in one zone; every second has the trait."""
+    """Create a region with `hosts` hosts, each in one of ten zones. Every second host has `TRAIT`."""
     database = Database(f"sqlite:///{directory}/placement.db")
     prepare(database)
     cloud = Cloud(directory)
@@ -114,7 +114,7 @@ def _aggregate(cloud: Cloud, name: str, hosts: list[str], providers: list[Provid
 
 
 def _fill(database: Database, providers: list[Provider]) -> None:
-    """Providers as rows: through the API a hundred thousand take minutes."""
+    """Insert the providers directly into Placement's tables; through the API 100,000 would take minutes."""
     now = clock.utcnow()
     stamps = {"created_at": now, "updated_at": now}
     ratios = {"VCPU": 4}
@@ -122,20 +122,20 @@ def _fill(database: Database, providers: list[Provider]) -> None:
         classes = {row.name: row.id for row in connection.execute(sa.select(schema.resource_classes))}
         traits = {row.name: row.id for row in connection.execute(sa.select(schema.traits))}
         for start in range(0, len(providers), CHUNK):
-            some = list(enumerate(providers[start : start + CHUNK], start + 1))
+            batch = list(enumerate(providers[start : start + CHUNK], start + 1))
             connection.execute(
                 sa.insert(schema.resource_providers),
                 [
                     {
                         "id": n,
-                        "uuid": one.uuid,
-                        "name": one.uuid,
+                        "uuid": provider.uuid,
+                        "name": provider.uuid,
                         "generation": 1,
                         "root_id": n,
                         "parent_id": None,
                         **stamps,
                     }
-                    for n, one in some
+                    for n, provider in batch
                 ],
             )
             connection.execute(
@@ -154,17 +154,17 @@ def _fill(database: Database, providers: list[Provider]) -> None:
                         "used": 0,
                         **stamps,
                     }
-                    for n, one in some
-                    for name, total in one.capacity.items()
+                    for n, provider in batch
+                    for name, total in provider.capacity.items()
                 ],
             )
             connection.execute(
                 sa.insert(schema.provider_traits),
-                [{"provider_id": n, "trait_id": traits[name]} for n, one in some for name in one.traits],
+                [{"provider_id": n, "trait_id": traits[name]} for n, provider in batch for name in provider.traits],
             )
             connection.execute(
                 sa.insert(schema.provider_aggregates),
-                [{"provider_id": n, "aggregate": name} for n, one in some for name in one.aggregates],
+                [{"provider_id": n, "aggregate": name} for n, provider in batch for name in provider.aggregates],
             )
 
 

@@ -51,18 +51,18 @@ def _evenly(cpus: int, memory_mb: int, count: int) -> tuple[tuple[int, ...], tup
 
 
 def _check(vcpus: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
-    used = 0
+    assigned = 0
     for number, mask in enumerate(masks):
-        if used & mask:
-            raise CellsInvalid(why=f"CPUs {text(used & mask)} are in two NUMA cells.")
+        if assigned & mask:
+            raise CellsInvalid(why=f"CPUs {text(assigned & mask)} are in two NUMA cells.")
         if not mask:
             raise CellsInvalid(why=f"NUMA cell {number} has no CPU.")
-        used |= mask
-    if used & ~vcpus:
+        assigned |= mask
+    if assigned & ~vcpus:
         raise CellsInvalid(
-            why=f"CPUs {text(used & ~vcpus)} of the NUMA cells are not among the flavor's {vcpus.bit_count()}."
+            why=f"CPUs {text(assigned & ~vcpus)} of the NUMA cells are not among the flavor's {vcpus.bit_count()}."
         )
-    if used != vcpus:
-        raise CellsInvalid(why=f"CPUs {text(vcpus & ~used)} are in no NUMA cell.")
+    if assigned != vcpus:
+        raise CellsInvalid(why=f"CPUs {text(vcpus & ~assigned)} are in no NUMA cell.")
     if sum(sizes) != memory_mb:
         raise CellsInvalid(why=f"The NUMA cells have {sum(sizes)} MiB of memory, the flavor {memory_mb}.")
