@@ -23,7 +23,7 @@ def address(guest: Guest) -> str:
 def test_the_root_lists_the_versions_of_ec2_to_anybody(place: Place, guest: Guest) -> None:
     answer = guest.request("", X_Instance_ID="")
     assert answer.status == 200
-    assert answer.body.decode().split("\n") == [
+    assert answer.data.decode().split("\n") == [
         "1.0",
         "2007-01-19",
         "2007-03-01",
@@ -130,7 +130,7 @@ def test_files_of_users_have_a_character_set_in_which_neutrons_proxy_can_decode_
     guest = place.guest(user_data=encoded, personality=[{"path": "/a", "contents": encoded}])
     for path in ("/latest/user-data", "/openstack/latest/user_data", "/openstack/content/0000"):
         answer = guest.request(path)
-        assert (answer.body, answer.headers["content-type"]) == (content, f"text/plain; charset={charset}")
+        assert (answer.data, answer.headers["content-type"]) == (content, f"text/plain; charset={charset}")
 
 
 def test_all_other_answers_are_json_or_text_in_utf8(guest: Guest) -> None:

@@ -24,7 +24,7 @@ NOBODY = "11111111-2222-3333-4444-555555555555"
 def test_a_request_without_one_of_the_proxys_headers_is_bad(guest: Guest, name: str) -> None:
     answer = guest.request(PATH, "GET", None, **{name: ""})
     assert answer.status == 400
-    assert name.replace("_", "-") in answer.body.decode()
+    assert name.replace("_", "-") in answer.data.decode()
 
 
 @pytest.mark.parametrize("signature", [sign("another secret", "x"), "é", "0"])

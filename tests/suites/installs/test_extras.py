@@ -12,12 +12,12 @@ from tests.suites.programs import Shell, without
 pytestmark = pytest.mark.full
 
 _CONNECT = """
-from kilonova.sql.engine import Database, unreachable
+from kilonova.sql.engine import Database, is_unreachable
 try:
     with Database("{}://nobody@127.0.0.1:{{port}}/none").read():
         raise SystemExit("connected")
 except Exception as error:
-    assert unreachable(error), repr(error)
+    assert is_unreachable(error), repr(error)
 """
 USES = {
     "postgresql": _CONNECT.format("postgresql"),
@@ -30,8 +30,8 @@ assert messaging_options(load([], dict(transport_url="rabbit://127.0.0.1:{port}/
 """,
     "volumes": """
 import pathlib
-from kilonova.virt.libvirt import brick
-assert brick._load(pathlib.Path.cwd()).InitiatorConnector.factory("ISCSI", None).connect_volume
+from kilonova.virt.libvirt.storage import os_brick_volumes
+assert os_brick_volumes._load(pathlib.Path.cwd()).InitiatorConnector.factory("ISCSI", None).connect_volume
 """,
     "pytest": """
 import pathlib, pytest

@@ -131,11 +131,11 @@ def test_a_service_that_can_reads_again_each_time_it_is_asked_to(caplog: pytest.
 SERVICE = """
 import argparse, signal, sys
 signal.signal(signal.SIGHUP, signal.SIG_DFL)  # it is ignored where the tests run under nohup
-from kilonova.cmd import process
+from kilonova.cmd.support import service_process
 from kilonova.wiring import parts
 reload = (lambda: print("again", flush=True)) if sys.argv[1] == "reloads" else None
 made = lambda _conf: parts.process([], [], reload)
-sys.exit(process.run("scheduler", argparse.Namespace(config_file=[]), made, reloads=reload is not None))
+sys.exit(service_process.run("scheduler", argparse.Namespace(config_file=[]), made, reloads=reload is not None))
 """
 
 

@@ -11,16 +11,16 @@ import pytest
 UP_WITH_A_FAILING_THREAD = """
 from kilonova.agent import periodic
 from kilonova.cmd.main import script
-from kilonova.wiring import one_process
-one_process._READY_TIMEOUT = 3600
-periodic.Timetable._loop = lambda self: 1 / 0
+from kilonova.wiring.standalone import all_in_one
+all_in_one._READY_TIMEOUT = 3600
+periodic.PeriodicTasks._loop = lambda self: 1 / 0
 script()
 """
 
 SERVICE = """
 import sys, threading
 from kilonova.cmd.main import script
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.wiring import parts, scheduler
 
 def wait_for_ever():

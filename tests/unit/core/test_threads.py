@@ -34,7 +34,7 @@ def test_a_thread_that_ends_by_an_exception_runs_again_and_is_counted(error: typ
 
 PROGRAM = """
 import signal, threading
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 stopped = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stopped.set())
 def run():

@@ -19,8 +19,8 @@ from kilonova.http.op import AnyOp, AnyRequest, Op
 from kilonova.http.transport import WsgiTransport
 from tests.unit.core.log_capture import (
     _root_logger,  # noqa: F401
-    text_of,  # noqa: F401
-    written,  # noqa: F401
+    text_of,
+    written,
 )
 from tests.unit.core.metric_values import look
 

@@ -34,7 +34,7 @@ def upgrade():
         batch.add_column(sa.Column("colour", sa.String(9)))
 """
 FAILING = SECOND.replace('"0002", "0001"', '"0003", "0002"') + "    raise ValueError('half way')\n"
-ENV = "from kilonova.sql import revisions\nimport sqlalchemy as sa\nrevisions.run(sa.MetaData())\n"
+ENV = "from kilonova.sql import alembic_env\nimport sqlalchemy as sa\nalembic_env.run(sa.MetaData())\n"
 
 
 def tables(*, colour: bool) -> sa.MetaData:

@@ -48,7 +48,7 @@ def upgrade():
     op.create_table("others", sa.Column("id", sa.Integer, primary_key=True))
     op.execute("UPDATE things SET name = 'new'")
 """
-ENV = "from kilonova.sql import revisions\nimport sqlalchemy as sa\nrevisions.run(sa.MetaData())\n"
+ENV = "from kilonova.sql import alembic_env\nimport sqlalchemy as sa\nalembic_env.run(sa.MetaData())\n"
 
 
 @pytest.fixture(params=KINDS)

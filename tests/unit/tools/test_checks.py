@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[3]
 SAMPLES = """
 import logging, threading, time, warnings
 import pytest
-from kilonova.core import threads
+from kilonova.core.concurrency import threads
 from kilonova.core.concurrency.pool import Pool
 
 def in_pool(function):
