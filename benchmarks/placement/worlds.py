@@ -111,7 +111,7 @@ class World:
         return Provider(self.uuid("root", n), f"flat-{n:06}", None, stock, _traits(n), aggregates)
 
     def _nested(self, n: int, aggregates: tuple[str, ...]) -> list[Provider]:
-        """A host with the disk, two NUMA nodes with processors and memory, and below each a function of a network."""
+        """Build a host's tree: a root with the disk, two NUMA nodes, and an SR-IOV PF under each node."""
         root = self.uuid("root", n)
         tree = [Provider(root, f"nested-{n:06}", None, {"DISK_GB": Stock(4000, 100)}, _traits(n), aggregates)]
         for side, net in enumerate(NETS):

@@ -35,7 +35,7 @@ MODULES: Final = (
 
 
 def file(packages: Packages) -> Path:
-    """Return the path of the newest kernel image (vmlinuz) in the unpacked packages."""
+    """Return the path of the kernel image (vmlinuz) in the unpacked packages."""
     return max(packages.files.glob("boot/vmlinuz-*"))
 
 
