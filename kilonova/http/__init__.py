@@ -1,1 +1,1 @@
-"""The kit that every web application of ours is built from: operation rows, ranged fields, views, faults, paging."""
+"""The web framework of Kilonova's APIs: operations, versioned schemas, views, faults and pagination."""

@@ -1,4 +1,4 @@
-"""A service's WSGI application: it finds a request's operation, runs the checks (`http.checks`) and the handler."""
+"""A service's WSGI application: routes each request, then runs the checks (`http.checks`) and the handler."""
 
 from __future__ import annotations
 
@@ -31,15 +31,16 @@ from kilonova.sql import deadlocks
 
 StartResponse = Callable[..., Any]
 Response = tuple[int, Sequence[tuple[str, str]], bytes | Iterable[bytes]]
-"""Status, headers, body."""
+"""An HTTP response as a tuple: status, headers, body."""
 
 
 @dataclass(frozen=True)
 class HttpService(Generic[Api]):
-    """A service: its operations, the context that their handlers get as `req.api`, and its habits.
+    """The definition of an HTTP service: its operations, error format, microversions and policy.
 
-    project_in_path: `/{project_id}/…` may stand before every path. relaxed: the legacy API `/v2`, which knows no
-    microversions and drops unknown keys. auth_uri: where clients get tokens, for the 401. checks: their order.
+    api: the context that handlers get as `req.api`. project_in_path: every path may have the prefix `/{project_id}`.
+    relaxed: behave as the legacy API `/v2`, which has no microversions and drops unknown keys. auth_uri: the identity
+    service URL to name in 401 responses. checks: the request checks, in order.
     """
 
     name: str
@@ -58,15 +59,18 @@ class HttpService(Generic[Api]):
 def _derived(
     ops: tuple[AnyOp, ...], relaxed: bool
 ) -> tuple[Router, dict[tuple[int, Version | None], CompiledOp | None]]:
-    """Return the router of some rows, and the table for their compiled forms.
+    """Return the router for the operations, and an initially empty cache for their compiled forms.
 
-    All applications with these rows share them.
+    Both are shared by all applications that have the same operations.
     """
     return Router(ops), {}
 
 
 class App:
-    """The WSGI callable. It is mounted at SCRIPT_NAME; the caller's Context is `environ["kilonova.context"]`."""
+    """The WSGI application of an `HttpService`.
+
+    It is mounted at SCRIPT_NAME, and reads the caller's Context from `environ["kilonova.context"]`.
+    """
 
     def __init__(self, service: HttpService[Api]) -> None:
         self.service: HttpService[Any] = service
@@ -84,7 +88,7 @@ class App:
         return body
 
     def compiled(self, op: AnyOp, version: Version | None) -> CompiledOp | None:
-        """Return the operation at a version; None when that version does not have it."""
+        """Return the operation compiled for a microversion, or None if it does not exist in that version."""
         key = (id(op), version)
         if key not in self._compiled:
             exists = version is None or version in op.range
@@ -113,22 +117,22 @@ class App:
             return faults.defect(request, error)
 
     def _route(self, request: AnyRequest) -> Route | None:
-        """Find the path's route, and put the rows of its method into the request."""
+        """Find the route of the request's path, and store the operations for its method in the request."""
         environ = request.environ
         path = _decoded(environ.get("PATH_INFO", ""))
         segments = path.split("/")[1:]
-        found = self.router.find(segments)
-        if found is None and self.service.project_in_path and len(segments) > 1 and _is_project(segments[0]):
-            found = self.router.find(segments[1:])
-            request.project_in_url = segments[0] if found else ""
-        if found is None:
+        match = self.router.find(segments)
+        if match is None and self.service.project_in_path and len(segments) > 1 and _is_project(segments[0]):
+            match = self.router.find(segments[1:])
+            request.project_in_url = segments[0] if match else ""
+        if match is None:
             return None
-        route, values = found
-        rows = route.methods.get(environ["REQUEST_METHOD"])
-        if rows:
-            request.rows, request.op = rows, rows[0]
-            request.path = dict(zip(route.names[id(rows[0])], values, strict=True))
-            environ[OPERATION] = f"{rows[0].method} {rows[0].path or '/'}"
+        route, values = match
+        ops = route.methods.get(environ["REQUEST_METHOD"])
+        if ops:
+            request.rows, request.op = ops, ops[0]
+            request.path = dict(zip(route.names[id(ops[0])], values, strict=True))
+            environ[OPERATION] = f"{ops[0].method} {ops[0].path or '/'}"
         return route
 
 
@@ -138,7 +142,7 @@ def _decoded(path: str) -> str:
 
 
 def _is_project(segment: str) -> bool:
-    """Return whether a segment of a path can be a project's id."""
+    """Return whether a path segment looks like a project id."""
     return bool(segment) and all(char in "0123456789abcdef-" for char in segment)
 
 
@@ -146,16 +150,16 @@ _JSON = (("Content-Type", "application/json"),)
 
 
 def _response(result: Any, ok: int) -> Response:
-    """Return the response to a handler's result. ok: the row's status."""
+    """Convert a handler's result to an HTTP response. ok: the operation's default success status."""
     if isinstance(result, dict | list):
         return ok, _JSON, json.dumps(result)
-    answer = result if isinstance(result, Answer) else Answer(result)
-    status, body = answer.status or ok, answer.body
+    response = result if isinstance(result, Answer) else Answer(result)
+    status, body = response.status or ok, response.body
     if body is None:
-        typed = answer.content_type is None and status not in (204, 304)
-        media_type = "application/json" if typed else answer.content_type
-        return status, (*answer.headers, ("Content-Type", media_type)) if media_type else answer.headers, b""
-    headers = (*answer.headers, ("Content-Type", answer.content_type or "application/json"))
+        typed = response.content_type is None and status not in (204, 304)
+        media_type = "application/json" if typed else response.content_type
+        return status, (*response.headers, ("Content-Type", media_type)) if media_type else response.headers, b""
+    headers = (*response.headers, ("Content-Type", response.content_type or "application/json"))
     return status, headers, json.dumps(body) if isinstance(body, dict | list) else body
 
 

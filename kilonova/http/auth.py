@@ -1,8 +1,9 @@
-"""Token authentication: keystonemiddleware checks a token, and its result is cached for at most a minute.
+"""Token authentication: keystonemiddleware validates a token, and the result is cached for up to a minute.
 
-The cache holds the identity headers that keystonemiddleware set, by token and service token. Only headers of a fixed
-list are kept, so nothing else of one request reaches another. Code that revokes a token in this process calls
-`forget`; a counter covers revocations during a check. This module must not know routes or policies.
+The cache stores the identity headers that keystonemiddleware set, by token and service token. Only a fixed list of
+headers is stored, so nothing else leaks from one request to another. Code that revokes a token in this process calls
+`Auth.invalidate`; a counter covers revocations that happen during a validation. This module must not depend on routes
+or policies.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ class TokenCache:
             return row[1]
 
     def set(self, key: Any, value: Any, time: float = MEMO_SECONDS) -> None:
-        """Keep a value for `time` seconds."""
+        """Store a value for `time` seconds."""
         with self._lock:
             self._rows[key] = (clock.monotonic() + time, value)
             self._rows.move_to_end(key)
@@ -72,13 +73,13 @@ class TokenCache:
                 self._rows.popitem(last=False)
 
     def delete(self, matching: Callable[[Any], bool]) -> None:
-        """Drop the entries whose key matches."""
+        """Remove the entries whose key satisfies the predicate."""
         with self._lock:
             for key in [key for key in self._rows if matching(key)]:
                 del self._rows[key]
 
     def clear(self) -> None:
-        """Drop everything."""
+        """Remove all entries."""
         with self._lock:
             self._rows.clear()
 
@@ -87,7 +88,7 @@ class TokenCache:
 
 
 def anonymous(environ: Mapping[str, Any]) -> None:
-    """Set a context without a user, so that log lines have the ids of the request."""
+    """Make a context without a user the current one, so that log lines carry the request's ids."""
     Context(
         request_id=environ.get("openstack.request_id"), global_request_id=environ.get("openstack.global_request_id")
     )
@@ -95,7 +96,7 @@ def anonymous(environ: Mapping[str, Any]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The response to a request whose token could not be checked."""
+    """The HTTP error response to a request whose token could not be validated."""
 
     status: str
     headers: list[tuple[str, str]]
@@ -103,19 +104,21 @@ class Refusal:
 
 
 class Authenticates(Protocol):
-    """The authentication that the middleware calls."""
+    """The interface through which the middleware authenticates requests."""
 
     def authenticate(self, environ: dict[str, Any]) -> Refusal | None:
-        """Fill the identity headers of a request; `HTTP_X_IDENTITY_STATUS` is `Confirmed` when they are true."""
+        """Set the identity headers of a request. `HTTP_X_IDENTITY_STATUS` is `Confirmed` if the token is valid."""
         ...
 
 
 class Auth:
-    """Authenticates requests against the identity service that `[keystone_authtoken]` names.
+    """An authenticator that validates tokens with the identity service configured in `[keystone_authtoken]`.
 
-    `transport` carries the calls to it (None: keystonemiddleware's own sockets). `overrides` are keystonemiddleware
-    options by name, stronger than the configuration. One object may serve several services. Nothing is imported or
-    connected before the first token is seen; `warm` does it earlier.
+    transport: carries the calls to the identity service; None uses keystonemiddleware's own sockets. overrides:
+    keystonemiddleware options by name, which take precedence over the configuration.
+
+    Several services may share one instance. Nothing is imported or connected until the first token arrives or `warm_up`
+    is called.
     """
 
     def __init__(
@@ -128,16 +131,16 @@ class Auth:
         self._protocol: Any = None
         self._memo = TokenCache()
         self._tokens = TokenCache()
-        self._epoch = 0  # rises with every revocation; results from before it are not cached
+        self._epoch = 0  # incremented by each revocation; older validations are not cached
         self._epoch_lock = threading.Lock()
         self._asking = threading.local()
 
     def warm(self) -> None:
-        """Import and set up keystonemiddleware now, not at the first request."""
+        """Import and set up keystonemiddleware now instead of at the first request."""
         self._ready()
 
     def forget(self, token: str) -> None:
-        """Drop a revoked token. No later request is accepted with it."""
+        """Remove a revoked token from the caches, so that no later request is accepted with it."""
         hashed = "tokens/" + hashlib.sha256(token.encode()).hexdigest()
         with self._epoch_lock:
             self._epoch += 1
@@ -145,27 +148,27 @@ class Auth:
             self._tokens.delete(lambda key: key == hashed)
 
     def forget_all(self) -> None:
-        """Drop all tokens, after a change of users, projects or role assignments."""
+        """Clear the token caches. Call this after users, projects or role assignments change."""
         with self._epoch_lock:
             self._epoch += 1
             self._memo.clear()
             self._tokens.clear()
 
     def get(self, key: str) -> Any:
-        """Called by keystonemiddleware: read its cached result for a token."""
+        """Return keystonemiddleware's cached result for a token. Part of the cache interface that it calls."""
         return self._tokens.get(key)
 
     def set(self, key: str, value: Any, time: float = MEMO_SECONDS) -> None:
-        """Called by keystonemiddleware: cache a result, unless a token was revoked while it checked."""
+        """Cache keystonemiddleware's result for a token, unless a token was revoked during the validation."""
         with self._epoch_lock:
             if self._asking.epoch == self._epoch:
                 self._tokens.set(key, value, min(time, MEMO_SECONDS))
 
     def authenticate(self, environ: dict[str, Any]) -> Refusal | None:
-        """Replace the identity headers of a request by those of its token. Without a valid token none are left.
+        """Replace a request's identity headers with those of its token, or remove them if it has no valid token.
 
-        `HTTP_X_IDENTITY_STATUS` is `Confirmed` if and only if the token is valid. Returns a Refusal if the identity
-        service does not answer.
+        `HTTP_X_IDENTITY_STATUS` is `Confirmed` if and only if the token is valid. Returns an error response if the
+        identity service is unreachable.
         """
         for name in IDENTITY_HEADERS:
             environ.pop(name, None)
@@ -173,16 +176,16 @@ class Auth:
         if not token:
             return None
         key = (token, environ.get("HTTP_X_SERVICE_TOKEN"))
-        known = self._memo.get(key)
-        if known is not None:
-            environ.update(known)
+        cached = self._memo.get(key)
+        if cached is not None:
+            environ.update(cached)
             return None
         outer = getattr(self._asking, "epoch", None)  # an embedded identity service may call this on the same thread
         epoch = self._asking.epoch = self._epoch
         try:
             with preserved():
                 anonymous(environ)  # log lines of the check have this request's ids
-                refusal, confirmed = self._ask(environ)
+                error_response, confirmed = self._ask(environ)
         finally:
             self._asking.epoch = outer
         info = environ.pop("keystone.token_info", None)
@@ -191,7 +194,7 @@ class Auth:
             return None
         for name in IDENTITY_HEADERS:
             environ.pop(name, None)
-        return refusal
+        return error_response
 
     def _ask(self, environ: dict[str, Any]) -> tuple[Refusal | None, bool]:
         environ[CACHE_KEY] = self
@@ -211,16 +214,16 @@ class Auth:
             return None, True
         if started[0].startswith("401"):
             return None, False
-        again = RETRY_AFTER if started[0].startswith("503") else ()
-        return Refusal(started[0], [*started[1], *again], body), False
+        retry_headers = RETRY_AFTER if started[0].startswith("503") else ()
+        return Refusal(started[0], [*started[1], *retry_headers], body), False
 
     def _remember(self, key: Any, environ: dict[str, Any], epoch: int, seconds: float) -> None:
         if seconds <= 0:
             return
-        known = {name: environ[name] for name in IDENTITY_HEADERS if name in environ}
+        headers = {name: environ[name] for name in IDENTITY_HEADERS if name in environ}
         with self._epoch_lock:
             if epoch == self._epoch:
-                self._memo.set(key, known, min(MEMO_SECONDS, seconds))
+                self._memo.set(key, headers, min(MEMO_SECONDS, seconds))
 
     def _ready(self) -> Any:
         if self._protocol is None:
@@ -231,7 +234,7 @@ class Auth:
 
 
 def _cannot_ask(error: Exception) -> Refusal:
-    """Return the response to errors that keystonemiddleware raises: wrong credentials, no endpoint in the catalogue."""
+    """Convert a keystoneauth error (wrong credentials, missing endpoint) to a 503 response; re-raise others."""
     from keystoneauth1.exceptions import ClientException
 
     if not isinstance(error, ClientException):
@@ -243,7 +246,7 @@ def _cannot_ask(error: Exception) -> Refusal:
 
 
 def _seconds_left(info: Any) -> float:
-    """Seconds for which a result can be cached; 0 for tokens whose check depends on the request itself."""
+    """Return for how many seconds a validation result may be cached; 0 if it depends on the request."""
     token = info.get("token") if isinstance(info, dict) else None
     if not isinstance(token, dict) or token.get("bind"):
         return 0.0
@@ -271,10 +274,10 @@ def _protocol(conf: Any, transport: Transport | None, overrides: dict[str, Any])
         def _create_session(self, **options: Any) -> Any:
             from kilonova.clients.requests_adapter import create_session, disable_rate_limit
 
-            made = super()._create_session(**options)
+            session = super()._create_session(**options)
             if transport is not None:
-                made.session = create_session(transport)
-            return disable_rate_limit(made)
+                session.session = create_session(transport)
+            return disable_rate_limit(session)
 
     options = {
         "cache": CACHE_KEY,
@@ -287,7 +290,7 @@ def _protocol(conf: Any, transport: Transport | None, overrides: dict[str, Any])
 
 
 def _without_credentials(conf: Any, overrides: dict[str, Any]) -> dict[str, Any]:
-    """Move the auth plugin's options to `[keystone_authtoken]`, where the plugin reads them, and return the others."""
+    """Move the auth plugin's overrides to `[keystone_authtoken]`, where it reads them; return the remaining ones."""
     from keystoneauth1 import loading
 
     if "auth_type" not in overrides:

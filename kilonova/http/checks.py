@@ -1,7 +1,7 @@
-"""The checks that a request passes before its handler runs, in the order in which each kind of service makes them.
+"""The checks that a request must pass before its handler runs, and their order for each kind of service.
 
-Of two mistakes in a request, the earlier check decides which error the client gets. Two things are decided before: a
-request without a token, and a path or method that no row has.
+If a request has two mistakes, the earlier check determines the error. A missing token and an unknown path or method are
+rejected before any check runs.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from kilonova.http.task_waits import wait_for_task
 from kilonova.http.versions import show
 
 Check = Callable[[AnyRequest], None]
-"""Reads a part of the request, or raises the error that the client gets."""
+"""A function that parses or validates a part of the request, and raises the error for the client."""
 
 
 class MalformedJson(Invalid):
@@ -27,7 +27,7 @@ class MalformedJson(Invalid):
 
 
 class NestedTooDeeply(Invalid):
-    """The body has more levels than any operation needs."""
+    """The JSON body is nested more deeply than any operation needs."""
 
     code, message = "nested_too_deeply", "The request body is nested more than {most} levels deep."
 
@@ -51,19 +51,19 @@ class MalformedAction(Invalid):
 
 
 class NoSuchAction(Invalid):
-    """No version has the action."""
+    """The action named in the body does not exist in any microversion."""
 
     code, message = "no_such_action", "There is no such action: {action}"
 
 
 class WrongProject(Invalid):
-    """The project in the URL is not the token's."""
+    """The project id in the URL differs from the token's project."""
 
     code, message = "wrong_project", "Malformed request URL: URL's project_id {url!r} doesn't match the token's."
 
 
 class WrongMediaType(KilonovaError):
-    """The service does not read bodies of this media type."""
+    """The service does not accept request bodies of this media type."""
 
     status, code, message = 415, "wrong_media_type", "The content type {given!r} is not supported."
 
@@ -75,7 +75,7 @@ class NoContentType(Invalid):
 
 
 class NotAtThisVersion(NotFound):
-    """The operation exists at other versions only."""
+    """The operation exists, but not in the requested microversion."""
 
     code = "not_at_this_version"
     message = "{operation} does not exist at microversion {version}. It exists {range}."
@@ -85,16 +85,16 @@ class NotAtThisVersion(NotFound):
 
 
 def negotiate_version(request: AnyRequest) -> None:
-    """Choose the microversion that the headers ask for."""
-    found = request.app.negotiate(request.environ)
-    request.version_headers = found.headers
-    if found.error is not None:
-        raise found.error.with_traceback(None)  # the error is kept for the next request that asks the same
-    request.version = found.version
+    """Set the request's microversion from its headers. Raises an error if it is malformed or unsupported."""
+    result = request.app.negotiate(request.environ)
+    request.version_headers = result.headers
+    if result.error is not None:
+        raise result.error.with_traceback(None)  # the error is cached for later requests with this version
+    request.version = result.version
 
 
 def choose_action(request: AnyRequest) -> None:
-    """Among the actions of a path, choose the one that the body names; the body is then that action's value."""
+    """Select the action that the body's single key names, and replace the body with that key's value."""
     rows, document = request.rows, request.document
     if rows[0].action is None:
         return
@@ -109,15 +109,15 @@ def choose_action(request: AnyRequest) -> None:
 
 
 def check_project(request: AnyRequest) -> None:
-    """Refuse a project in the URL that is not the token's."""
-    given = request.project_in_url
+    """Raise ProjectMismatch if the project id in the URL differs from the token's project."""
+    project_id = request.project_in_url
     has_token = request.environ.get("kilonova.context") is not None
-    if given and has_token and given != request.ctx.project_id:
-        raise WrongProject(url=given)
+    if project_id and has_token and project_id != request.ctx.project_id:
+        raise WrongProject(url=project_id)
 
 
 def choose_operation(request: AnyRequest) -> None:
-    """Choose the row that holds at the request's version."""
+    """Select the operation that exists in the request's microversion. Raises OperationNotInVersion if none does."""
     for op in request.rows:
         compiled = request.app.compiled(op, request.version)
         if compiled is not None:
@@ -132,7 +132,7 @@ def choose_operation(request: AnyRequest) -> None:
 
 
 def read_query(request: AnyRequest) -> None:
-    """Check and convert the query parameters."""
+    """Validate and convert the query parameters."""
     text, reader = request.environ.get("QUERY_STRING", ""), request.compiled.query
     if "%00" in text or "\0" in text:
         raise NullInQuery(name=_parameter_with("\0", text))
@@ -149,14 +149,14 @@ def read_query(request: AnyRequest) -> None:
 
 
 def check_media_type(request: AnyRequest) -> None:
-    """Refuse a body that says to be of a media type which the service does not read."""
+    """Raise MediaTypeUnsupported if the body has a Content-Type that the service does not accept."""
     environ = request.environ
     if environ.get("CONTENT_TYPE") and _has_body(environ) and not request.op.stream:
         _check_media_type(request)
 
 
 def parse_json(request: AnyRequest) -> None:
-    """Parse the body, if there is one. Actions need one, and operations that stream read it themselves."""
+    """Parse the JSON body, if any. Actions require a body; streaming operations read theirs themselves."""
     environ, op = request.environ, request.op
     length = environ.get("CONTENT_LENGTH")
     if op.stream or not (length or op.action):
@@ -168,7 +168,7 @@ def parse_json(request: AnyRequest) -> None:
 
 
 def read_body(request: AnyRequest) -> None:
-    """Check the parsed body against the row's fields, and convert it."""
+    """Validate the parsed body against the operation's schema, and convert its values."""
     body, document = request.compiled.body, request.document
     if body is not None:
         request.body = body.read(None if document is NO_DOCUMENT else document)
@@ -177,19 +177,19 @@ def read_body(request: AnyRequest) -> None:
 
 
 def require_content_type(request: AnyRequest) -> None:
-    """Refuse a body without a Content-Type."""
+    """Raise ContentTypeMissing if the request has a body but no Content-Type."""
     if _has_body(request.environ) and not request.environ.get("CONTENT_TYPE"):
         raise NoContentType
 
 
 def require_media_type(request: AnyRequest) -> None:
-    """For an operation that takes a body: refuse a media type which the service does not read, or none."""
+    """Raise MediaTypeUnsupported if the operation takes a body and the Content-Type is missing or unsupported."""
     if request.compiled.body is not None:
         _check_media_type(request)
 
 
 def parse_expected_json(request: AnyRequest) -> None:
-    """Parse the body of an operation that takes one. Others ignore it."""
+    """Parse the JSON body if the operation takes one; otherwise ignore the body."""
     if request.compiled.body is not None:
         parse_json(request)
 
@@ -198,14 +198,14 @@ def parse_expected_json(request: AnyRequest) -> None:
 
 
 def authorize(request: AnyRequest) -> None:
-    """Check the row's policy, unless the rule looks at the target."""
+    """Check the operation's policy rule, unless it must be checked against the target (see `find_target`)."""
     op = request.op
     if op.policy and (op.policy_first or op.target is None):
         request.authorize(op.policy)
 
 
 def find_target(request: AnyRequest) -> None:
-    """Find the object that the operation acts on, and check the policy if that looks at it."""
+    """Look up the object that the operation acts on, then check the policy rule if it depends on that object."""
     op = request.op
     if op.target is not None:
         request.target = op.target(request)
@@ -226,7 +226,7 @@ BODY_FIRST: Final[tuple[Check, ...]] = (
     find_target,
     wait_for_task,
 )
-"""The order of Compute, and of every service that does not say otherwise."""
+"""The order of checks for Compute, and the default for other services."""
 
 BODY_LAST: Final[tuple[Check, ...]] = (
     negotiate_version,
@@ -240,7 +240,7 @@ BODY_LAST: Final[tuple[Check, ...]] = (
     parse_expected_json,
     read_body,
 )
-"""The order of Placement, which has no actions."""
+"""The order of checks for Placement, which has no actions."""
 
 
 # -- parts -----------------------------------------------------------------------------------------------------------
@@ -257,12 +257,12 @@ def _check_media_type(request: AnyRequest) -> None:
 
 
 def _parameter_with(char: str, query: str) -> str:
-    """Return the name of the parameter that holds a character."""
+    """Return the name of the first query parameter that contains the character."""
     return next((name for name, value in parse_qsl(query, keep_blank_values=True) if char in name + value), "")
 
 
 _DEEPEST: Final = 50
-"""Levels of a body. No operation needs ten, and walking very deep ones would exhaust the stack."""
+"""Maximum nesting depth of a body. No operation needs ten levels, and very deep bodies would exhaust the stack."""
 
 
 def _parse(data: bytes) -> Any:

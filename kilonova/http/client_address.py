@@ -1,7 +1,7 @@
-"""The client address of a request, for limits by client.
+"""The client address of a request, for per-client limits.
 
-Behind a proxy that is trusted (`[oslo_middleware] enable_proxy_headers_parsing`) the middleware has put the address
-that the proxy names into REMOTE_ADDR.
+Behind a trusted proxy (`[oslo_middleware] enable_proxy_headers_parsing`), the middleware has already put the forwarded
+address into REMOTE_ADDR.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 IN_PROCESS: Final = "kilonova.in_process"
-"""Marks, in the environment, a request that this process sends to itself. No HTTP header can set this key."""
+"""WSGI environ key that marks a request of this process to itself. No HTTP header can set this key."""
 
-_NETWORK: Final = 64  # bits of an IPv6 address that a provider gives to one customer; the others are theirs to choose
-_LONGEST: Final = 64  # characters kept of a text that is not an address
+_NETWORK: Final = 64  # the prefix of one IPv6 customer, who can choose the remaining bits
+_LONGEST: Final = 64  # a value that is not an IP address is truncated to this length
 
 
 def client_address(environ: Mapping[str, Any]) -> str | None:
-    """Return the IPv4 address or the IPv6 network of the client; None for a request of this process to itself.
+    """Return the client's IPv4 address or IPv6 /64 network, or None for an in-process request.
 
-    Of a list, as chains of proxies make it, the last address counts: the nearest proxy added it, and a client can
-    invent those before it.
+    If a chain of proxies produced a list of addresses, the last one is used: the nearest proxy added it, whereas a
+    client can forge the earlier ones.
     """
     if environ.get(IN_PROCESS):
         return None
@@ -36,7 +36,7 @@ def client_address(environ: Mapping[str, Any]) -> str | None:
 
 
 def _without_port(text: str) -> str:
-    """`192.0.2.1` of `192.0.2.1:80`, `2001:db8::1` of `[2001:db8::1]:80` or of itself."""
+    """Return an address without its port and brackets: `[2001:db8::1]:80` becomes `2001:db8::1`."""
     if text.startswith("["):
         return text[1:].partition("]")[0]
     return text.partition(":")[0] if text.count(":") == 1 else text

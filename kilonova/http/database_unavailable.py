@@ -1,4 +1,4 @@
-"""Responses while the database is unavailable or the machine lacks a resource: 503 with Retry-After."""
+"""Handling of transient errors (unavailable database, exhausted system resource): 503 with Retry-After."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from kilonova.sql.transient_errors import TransientFailure, to_try_again
 LOG = logging.getLogger(__name__)
 
 AGAIN_AFTER: Final = "3"
-"""Seconds after which a client shall repeat its request."""
+"""Seconds after which a client should retry its request."""
 RETRY_AFTER: Final = (("Retry-After", AGAIN_AFTER),)
 
 
-def come_again(error: Exception, what: str) -> TryAgain | None:
-    """Log an error that will pass, and return the error to answer with RETRY_AFTER instead; None for other errors."""
-    found = (
+def come_again(error: Exception, operation: str) -> TryAgain | None:
+    """Log a transient error and return the TryAgain to send with RETRY_AFTER; return None for other errors."""
+    retry_error = (
         TransientFailure(what="Other requests were changing the same data")
         if is_deadlock(error)
         else to_try_again(error)
     )
-    if found is not None:
-        LOG.error("%s failed for now: %s", what, format_error(error))
-    return found
+    if retry_error is not None:
+        LOG.error("%s failed for now: %s", operation, format_error(error))
+    return retry_error

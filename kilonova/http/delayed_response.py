@@ -1,4 +1,4 @@
-"""Responses that an application wants to be sent late. They wait in the event loop, and so hold no thread."""
+"""Responses that an application asks to delay. They wait in the event loop, so they occupy no thread."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import Final
 from kilonova.core import clock
 
 LATE: Final = "kilonova.late"
-"""Key in the environment under which the application leaves a `Late`."""
+"""WSGI environ key under which the application stores a `ResponseDelay`."""
 _CHECK_EACH: Final = 0.1  # seconds
 
 
 @dataclass(frozen=True, slots=True)
 class Late:
-    """The delay of a response. cancelled: whether the application no longer wants it."""
+    """A delay before a response is sent. cancelled: returns True once the application withdraws the delay."""
 
     seconds: float
     cancelled: Callable[[], bool]
@@ -24,5 +24,5 @@ class Late:
     async def wait(self, interrupted: Callable[[], bool]) -> None:
         """Wait until the delay has passed, or is cancelled or interrupted."""
         end = clock.monotonic() + self.seconds
-        while (left := end - clock.monotonic()) > 0 and not (self.cancelled() or interrupted()):
-            await asyncio.sleep(min(left, _CHECK_EACH))
+        while (remaining := end - clock.monotonic()) > 0 and not (self.cancelled() or interrupted()):
+            await asyncio.sleep(min(remaining, _CHECK_EACH))

@@ -1,4 +1,4 @@
-"""The error formats of services: bodies of errors, and responses to unknown paths and wrong methods."""
+"""Per-service error formats: error bodies, and responses to unknown paths and unsupported methods."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kilonova.core import json
 from kilonova.core.errors import KilonovaError
 
 ErrorResponse = tuple[int, tuple[tuple[str, str], ...], bytes]
-"""Status, headers (with the content type), body."""
+"""An error response as a tuple: status, headers (including Content-Type), body."""
 
 REASONS = {
     200: "OK", 201: "Created", 202: "Accepted", 204: "No Content", 206: "Partial Content", 207: "Multi-Status",
@@ -23,44 +23,44 @@ REASONS = {
 
 
 class ErrorFormat(Protocol):
-    """The way in which a service writes error responses. `environ` is the request's; `error` may be None."""
+    """A service's format for error responses. In its methods, `environ` is the request's WSGI environ."""
 
     @property
     def wrong_method_is_404(self) -> bool:
-        """Whether a method that the path does not have is answered as an unknown path."""
+        """Whether an unsupported method on a known path gets 404 instead of 405."""
         ...
 
     @property
     def media_types(self) -> tuple[str, ...]:
-        """The media types of request bodies that the service reads."""
+        """The media types that the service accepts for request bodies."""
         ...
 
     def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
-        """Return the response to an error of an operation or of the checks before it."""
+        """Return the error response for a failed handler or request check. `error` may be None."""
         ...
 
     def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
-        """Return the response to an unknown path, or to a method that a path does not have.
+        """Return the response to an unknown path or an unsupported method.
 
-        allow: those that it has.
+        allow: the methods that the path supports; empty for an unknown path.
         """
         ...
 
 
 def unauthorized(environ: dict[str, Any], uri: str) -> ErrorResponse:
-    """The 401 for a request without a valid token, the same for every service, as keystonemiddleware answers it."""
+    """Return keystonemiddleware's 401 response to a request without a valid token; all services use it."""
     text = "The request you have made requires authentication."
     body = json.dumps({"error": {"code": 401, "title": "Unauthorized", "message": text}})
     return 401, (("Content-Type", "application/json"), tokens_from(uri)), body
 
 
 def tokens_from(uri: str) -> tuple[str, str]:
-    """Return the header of a 401 that names the identity service."""
+    """Return the WWW-Authenticate header of a 401 response, which names the identity service."""
     return "WWW-Authenticate", f'Keystone uri="{uri}"'
 
 
 def plain(status: int, text: str, environ: dict[str, Any]) -> ErrorResponse:
-    """Return an error outside any operation: text, HTML or JSON, as the Accept header asks."""
+    """Return an error response that belongs to no operation, as text, HTML or JSON according to Accept."""
     title = REASONS[status]
     accept = str(environ.get("HTTP_ACCEPT", ""))
     if "application/json" in accept:
@@ -90,18 +90,18 @@ COMPUTE_FAULT: dict[str, Any] = {
         "properties": {"code": {"type": "integer"}, "message": {"type": "string"}},
     },
 }
-"""The JSON schema of the bodies that `ComputeErrorFormat.fault` makes."""
+"""The JSON schema of the bodies of Compute API error responses."""
 
 
 @dataclass(frozen=True, slots=True)
 class ComputeErrorFormat:
-    """The Compute API's format. It has no 405: a wrong method is answered as an unknown path."""
+    """The Compute API's error format. It has no 405: an unsupported method gets 404, like an unknown path."""
 
     wrong_method_is_404: bool = True
     media_types: tuple[str, ...] = ("application/json", "application/vnd.openstack.compute+json", "text/plain")
 
     def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
-        """`{"<fault name>": {"code", "message"}}`."""
+        """Return an error response with the body `{"<fault name>": {"code", "message"}}`."""
         body = {COMPUTE_FAULTS.get(status, "computeFault"): {"code": status, "message": text}}
         return status, (("Content-Type", "application/json; charset=UTF-8"),), json.dumps(body)
 

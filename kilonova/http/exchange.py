@@ -1,4 +1,4 @@
-"""A client's API call with its response, as the request log and the laboratory's recording see it."""
+"""Capture of completed API calls (request and response) for the request log and the lab's recording."""
 
 from __future__ import annotations
 
@@ -32,9 +32,10 @@ _LOGINS_AND_DRY_RUNS: Final = {
 
 @dataclass(slots=True)
 class Exchange:
-    """A finished call. path: below the cloud's address, with the query and without tokens.
+    """A completed API call: the request and its response.
 
-    response: the body as the application returned it; only a list or tuple may be read.
+    path: relative to the cloud's base URL, with the query, and with tokens masked. response: the body as the
+    application returned it; observers may read it only if it is a list or tuple.
     """
 
     environ: dict[str, Any]
@@ -46,25 +47,25 @@ class Exchange:
 
     @property
     def caller(self) -> Context | None:
-        """The caller; None without a valid token."""
+        """The caller's request context, or None if the request had no valid token."""
         return self.environ.get("kilonova.context")
 
     @property
     def headers(self) -> dict[str, str]:
-        """The request's headers that choose formats and versions."""
+        """The request headers that select media types and microversions."""
         return {name: value[:_LONGEST_HEADER] for key, name in _HEADERS.items() if (value := self.environ.get(key))}
 
     @property
     def body(self) -> bytes:
-        """The request's body with its secrets; empty if it was streamed."""
+        """The request body, with secrets not masked; empty if it was streamed."""
         stream = self.environ.get("wsgi.input")
         return stream.getvalue() if isinstance(stream, io.BytesIO) else bytes(self.environ.get(BODY, b""))
 
 
 def only_watches(environ: Mapping[str, Any]) -> bool:
-    """Return whether Kilonova's own page or commands sent the request to log in or to look at the cloud.
+    """Return whether the request is a read, login or dry run sent by Kilonova's own web UI or commands.
 
-    Any client can send their header, so it must not hide a change.
+    Any client can send the header that marks such requests, so it must never hide a request that changes state.
     """
     if "HTTP_X_KILONOVA_PAGE" not in environ:
         return False
@@ -73,22 +74,22 @@ def only_watches(environ: Mapping[str, Any]) -> bool:
 
 
 def observed(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
-    """Wrap the application of a process, so that the observers get each call of a client to one of its services."""
+    """Wrap a process's WSGI application so that each client API call is passed to the observers."""
 
     def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         if IN_PROCESS in environ:
             return app(environ, start_response)
-        path, status, began = _path(environ), 500, clock.monotonic()
+        path, status, started_at = _path(environ), 500, clock.monotonic()
 
-        def start(line: str, *more: Any) -> Any:
+        def start(line: str, *args: Any) -> Any:
             nonlocal status
             status = int(line[:3])
-            return start_response(line, *more)
+            return start_response(line, *args)
 
         with StatementTrace() as statements:
             response = app(environ, start)
         if SERVICE in environ and not only_watches(environ):
-            exchange = Exchange(environ, path, status, response, clock.monotonic() - began, statements)
+            exchange = Exchange(environ, path, status, response, clock.monotonic() - started_at, statements)
             for observer in observers:
                 observer(exchange)
         return response

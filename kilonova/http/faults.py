@@ -1,4 +1,4 @@
-"""Responses to exceptions: errors with the status that their row declares, and a 500 without details for defects."""
+"""Conversion of exceptions to responses: the declared status for domain errors, and a generic 500 for bugs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LOG = logging.getLogger(__name__)
 
 
 class ServerFault(KilonovaError):
-    """A defect of the service. Clients see the exception's class and no more."""
+    """An unexpected exception in the service. Clients see only the name of its class."""
 
     status, code = 500, "internal"
     message = (
@@ -24,18 +24,18 @@ class ServerFault(KilonovaError):
 
 
 def refusal(request: AnyRequest, error: KilonovaError) -> ErrorResponse:
-    """Return the response to an error of the domain. A status that the row does not declare is a defect."""
+    """Return the response to a domain error. A status that the operation does not declare becomes a 500."""
     operation = _operation(request)
-    if isinstance(error, TryAgain) and (passing := database_unavailable.come_again(error, operation)):
-        return _try_again(request, passing)
+    if isinstance(error, TryAgain) and (retry_error := database_unavailable.come_again(error, operation)):
+        return _try_again(request, retry_error)
     status = next((code for kind, code in request.op.faults.items() if isinstance(error, kind)), error.status)
     if status not in request.compiled.statuses and not isinstance(error, VersionUnsupported):
         if not isinstance(error, Unavailable):
-            text = "%s answered %s, which its row does not declare: %s"
+            text = "%s returned status %s, which its Op does not declare: %s"
             LOG.error(text, operation, status, error.text, exc_info=error)
             return _server_fault(request, error)
         status = 500  # most operations of Compute declare no 503; the message still says which service is missing
-    if status >= 500 and status != 501:  # 501 is a proper answer: a driver or a release does not support this
+    if status >= 500 and status != 501:  # 501 is no failure: a driver or release lacks the feature
         LOG.error("%s failed: %s", operation, error.text)
     status, headers, body = _formatted(request, error, status)
     if status == 401:
@@ -46,10 +46,10 @@ def refusal(request: AnyRequest, error: KilonovaError) -> ErrorResponse:
 
 
 def defect(request: AnyRequest, error: Exception) -> ErrorResponse:
-    """Return the response to an exception that nobody expected, unless the database is only away for a moment."""
-    passing = database_unavailable.come_again(error, _operation(request))
-    if passing is not None:
-        return _try_again(request, passing)
+    """Return the response to an unexpected exception: 503 if it is transient (database outage), otherwise 500."""
+    retry_error = database_unavailable.come_again(error, _operation(request))
+    if retry_error is not None:
+        return _try_again(request, retry_error)
     LOG.exception("Unexpected exception in %s", _operation(request))
     return _server_fault(request, error)
 

@@ -1,7 +1,8 @@
-"""Request bodies, declared as trees of fields, each with the range of versions that has it.
+"""Schema types for request bodies and queries: trees of fields, each with its range of microversions.
 
-For each version a tree is compiled once into a JSON schema (draft 4), and into a converter where clients may send a
-value in several forms, such as numbers as text. Unknown members are refused, and so are members of other versions.
+For each microversion, a tree is compiled once into a JSON schema (draft 4). If clients may send a value in several
+forms, such as numbers as strings, a converter is compiled too. Unknown members are rejected, including members that
+belong to other microversions.
 """
 
 from __future__ import annotations
@@ -18,14 +19,14 @@ Converter = Callable[[Any], Any]
 
 
 class Type(Protocol):
-    """The type of a value in a body."""
+    """The interface of schema types, which describe a JSON value in a request or response body."""
 
     def schema(self, version: Version | None) -> Schema:
         """Return the JSON schema of the value at a version."""
         ...
 
     def converter(self, version: Version | None) -> Converter | None:
-        """Return a function from the form that clients send to the plain value; None when both are the same."""
+        """Return a function that normalizes a value as sent by a client, or None if no conversion is needed."""
         ...
 
 
@@ -38,7 +39,7 @@ class _Plain:
 
 @dataclass(frozen=True, slots=True)
 class Str(_Plain):
-    """A string of `min` to `max` characters, of a format (see `formats`) or pattern."""
+    """A string, optionally restricted by length (`min`, `max`), named format (see `formats`) or pattern."""
 
     min: int | None = None
     max: int | None = None
@@ -48,13 +49,13 @@ class Str(_Plain):
 
     def schema(self, version: Version | None) -> Schema:
         schema: Schema = {"type": ["string", "null"] if self.null else "string"}
-        rows = {"minLength": self.min, "maxLength": self.max, "format": self.format, "pattern": self.pattern}
-        return schema | {key: value for key, value in rows.items() if value is not None}
+        constraints = {"minLength": self.min, "maxLength": self.max, "format": self.format, "pattern": self.pattern}
+        return schema | {key: value for key, value in constraints.items() if value is not None}
 
 
 @dataclass(frozen=True, slots=True)
 class Int:
-    """An integer, as a JSON number or as text; `min` and `max` hold for both."""
+    """An integer, sent as a JSON number or as a string. `min` and `max` apply to both forms."""
 
     min: int | None = None
     max: int | None = None
@@ -83,7 +84,7 @@ FALSE_WORDS = ("False", "FALSE", "false", "0", "OFF", "Off", "off", "NO", "No", 
 
 @dataclass(frozen=True, slots=True)
 class Bool:
-    """A boolean, as JSON or as one of the words above; `strict` accepts JSON only."""
+    """A boolean, sent as a JSON boolean or as a string such as "yes" or "0". `strict` rejects the strings."""
 
     strict: bool = False
     null: bool = False
@@ -99,7 +100,7 @@ class Bool:
 
 
 class Enum(_Plain):
-    """One of several values; `("word", "2.15")` is a value that exists from 2.15 on."""
+    """One of a fixed set of values. A pair such as `("word", "2.15")` is valid from that microversion on."""
 
     __slots__ = ("values",)
 
@@ -131,7 +132,7 @@ Any_ = _Anything()
 
 @dataclass(frozen=True, slots=True)
 class Raw(_Plain):
-    """A value with a JSON schema written by hand, where no other type fits."""
+    """A value with an explicit JSON schema, for cases that no other type covers."""
 
     document: Mapping[str, Any]
 
@@ -154,8 +155,8 @@ class Arr:
             "type": ["array", "null"] if self.null else "array",
             "items": at(self.item, version).schema(version),
         }
-        rows = {"minItems": self.min, "maxItems": self.max, "uniqueItems": self.unique or None}
-        return schema | {key: value for key, value in rows.items() if value is not None}
+        constraints = {"minItems": self.min, "maxItems": self.max, "uniqueItems": self.unique or None}
+        return schema | {key: value for key, value in constraints.items() if value is not None}
 
     def converter(self, version: Version | None) -> Converter | None:
         convert = at(self.item, version).converter(version)
@@ -166,7 +167,7 @@ class Arr:
 
 @dataclass(frozen=True, slots=True)
 class Map:
-    """An object with free keys of one pattern and values of one type."""
+    """A JSON object with arbitrary keys that match a pattern, and values of one type."""
 
     key: str
     value: Type
@@ -180,8 +181,8 @@ class Map:
             "patternProperties": {self.key: self.value.schema(version)},
             "additionalProperties": False,
         }
-        rows = {"minProperties": self.min, "maxProperties": self.max}
-        return schema | {key: value for key, value in rows.items() if value is not None}
+        constraints = {"minProperties": self.min, "maxProperties": self.max}
+        return schema | {key: value for key, value in constraints.items() if value is not None}
 
     def converter(self, version: Version | None) -> Converter | None:
         convert = self.value.converter(version)
@@ -216,7 +217,7 @@ class AnyOf:
 
 @dataclass(frozen=True, slots=True)
 class Converted:
-    """A type whose values are stored in another form than they are sent. none: the value that stands for null."""
+    """A type whose values are converted by `read` after validation. none: the value that replaces null."""
 
     type: Type
     read: Callable[[Any], Any]
@@ -231,7 +232,7 @@ class Converted:
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """A member of an object. `since`/`until` or `when` (see `versions.span`) say where it exists."""
+    """A member of a JSON object. `since`/`until` or `when` (see `versions.span`) give its microversions."""
 
     name: str
     type: Type | Since[Type]
@@ -242,12 +243,12 @@ class Field:
 
     @property
     def range(self) -> Span:
-        """The versions that know the field."""
+        """The microversions in which the field exists."""
         return span(self.when) if self.when else between(self.since, self.until)
 
 
 class Obj:
-    """An object with named members. open: unknown members are accepted. min: the smallest number of members."""
+    """A JSON object with named members. open: accept unknown members. min: the minimum number of members."""
 
     __slots__ = ("fields", "min", "null", "open")
 
@@ -259,7 +260,7 @@ class Obj:
         return [row for row in self.fields if version is None or row.range is ALWAYS or version in row.range]
 
     def plus(self, *fields: Field) -> Obj:
-        """Return the same object with more members."""
+        """Return a copy of the object type with additional members."""
         return Obj(*self.fields, *fields, open=self.open, min=self.min, null=self.null)
 
     def schema(self, version: Version | None) -> Schema:
@@ -296,9 +297,10 @@ class Obj:
 
 @dataclass(frozen=True, slots=True)
 class Param:
-    """A query parameter. When it is repeated, the last value counts; `many` keeps all values, `once` refuses that.
+    """A query parameter.
 
-    words: its description in the OpenAPI document.
+    If it is repeated, the last value is used; `many` keeps all values, and `once` rejects repetition. words: its
+    description in the OpenAPI document.
     """
 
     name: str
@@ -311,17 +313,17 @@ class Param:
 
     @property
     def range(self) -> Span:
-        """The versions that know the parameter."""
+        """The microversions in which the parameter exists."""
         return between(self.since, self.until)
 
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """The query parameters of an operation. Unknown ones are dropped, and from version `strict` on refused.
+    """The query parameters of an operation. Unknown ones are ignored, or rejected from microversion `strict` on.
 
-    strict: True refuses them at every version. open: unknown parameters reach the handler, as lists. passed: tells for
-    a name whether the handler decides about it, because its meaning depends on the caller. words: a description for the
-    OpenAPI document, beyond those of the parameters.
+    strict: True rejects them in every version. open: unknown parameters are passed to the handler, as lists. passed:
+    returns True for the names that the handler validates itself, because their meaning depends on the caller. words: a
+    description of the whole query for the OpenAPI document.
     """
 
     params: tuple[Param, ...] = ()
@@ -331,23 +333,23 @@ class Query:
     words: str | Since[str] = ""
 
     def strict_at(self, version: Version | None) -> bool:
-        """Return whether unknown parameters are refused at a version."""
+        """Return whether unknown parameters are rejected in the given microversion."""
         if isinstance(self.strict, bool):
             return self.strict
         return version is None or version in span(self.strict)
 
     def known(self, version: Version | None) -> dict[str, Param]:
-        """Return the parameters of a version by name."""
+        """Return the parameters that exist in the given microversion, by name."""
         return {row.name: row for row in self.params if version is None or version in row.range}
 
 
 def wrap(name: str, body: Type | Since[Type]) -> Obj:
-    """`{name: body}`, the form of most requests."""
+    """Return the object type `{name: body}`, the envelope of most request and response bodies."""
     return Obj(Field(name, body, required=True))
 
 
 def nullable(kind: Str) -> Str:
-    """Return the same string or null."""
+    """Return a copy of a string type that also accepts null."""
     return replace(kind, null=True)
 
 
@@ -357,7 +359,7 @@ def shortest_address(text: str) -> str:
 
 
 def keys(fields: Sequence[Field]) -> list[str]:
-    """Return the names of some members."""
+    """Return the names of the given fields."""
     return [row.name for row in fields]
 
 

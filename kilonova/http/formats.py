@@ -1,4 +1,7 @@
-"""Named formats of strings. They are functions, because the two JSON schema validators read patterns differently."""
+"""Named string formats for JSON schemas, such as `name`, `uuid` and `ipv4`.
+
+They are functions rather than patterns, because the two JSON schema validators interpret patterns differently.
+"""
 
 from __future__ import annotations
 
@@ -24,27 +27,27 @@ def _printable_char(char: str) -> bool:
 
 
 def printable(text: str) -> bool:
-    """Only printable characters and spaces."""
+    """Return whether the text contains only printable characters and spaces."""
     return text.isprintable() or all(_printable_char(char) for char in text)
 
 
 def name(text: str) -> bool:
-    """Printable, not blank, no white space at either end."""
+    """Return whether the text is printable, not empty, and has no leading or trailing whitespace."""
     return bool(text) and text == text.strip() and printable(text)
 
 
 def az_name(text: str) -> bool:
-    """Return a name without a colon."""
+    """Return whether the text is a valid availability zone name: a valid name without a colon."""
     return name(text) and ":" not in text
 
 
 def tag(text: str) -> bool:
-    """No comma and no slash."""
+    """Return whether the text is a valid tag: it contains no comma and no slash."""
     return "," not in text and "/" not in text
 
 
 def ip_of(version: int | None) -> Callable[[str], bool]:
-    """Return a literal address of IP version 4 or 6, or of either, without the name of an interface (`%eth0`)."""
+    """Return a validator for IP addresses of version 4, 6 or either (None). It rejects zone ids like `%eth0`."""
 
     def check(text: str) -> bool:
         if "%" in text:
@@ -68,7 +71,7 @@ def is_base64(text: str) -> bool:
 
 
 def date_time(text: str) -> bool:
-    """ISO 8601."""
+    """Return whether the text is an ISO 8601 timestamp."""
     try:
         clock.from_iso(text)
     except ValueError:
@@ -77,7 +80,7 @@ def date_time(text: str) -> bool:
 
 
 def integer(low: int | None, high: int | None) -> Callable[[str], bool]:
-    """Decimal digits of a number within the bounds."""
+    """Return a validator for strings that hold a decimal integer within the given bounds."""
 
     def check(text: str) -> bool:
         if not _INTEGER.match(text) or len(text) > 40:
@@ -124,23 +127,26 @@ _WORDS = {
 }
 
 
-def words(word: str) -> str:
-    """Return the explanation for users whose string does not have this format."""
-    if word.startswith("integer:"):
-        low, _, high = word[8:].partition("|")
+def words(format_name: str) -> str:
+    """Return the error text for a string that does not match the named format."""
+    if format_name.startswith("integer:"):
+        low, _, high = format_name[8:].partition("|")
         bounds = " and ".join([f"at least {low}"] * bool(low) + [f"at most {high}"] * bool(high))
         return "It is not an integer" + (f" of {bounds}." if bounds else ".")
-    return _WORDS[word]
+    return _WORDS[format_name]
 
 
-def register(word: str, check: Callable[[str], bool], said: str) -> None:
-    """Add a format of a resource's own, before its rows are compiled. said: what a person is told (see `words`)."""
-    FORMATS[word], _WORDS[word] = check, said
+def register(format_name: str, check: Callable[[str], bool], error_text: str) -> None:
+    """Register a resource-specific string format. Call this before its operations are compiled.
+
+    error_text: the explanation for users whose value does not match.
+    """
+    FORMATS[format_name], _WORDS[format_name] = check, error_text
 
 
-def checker(word: str) -> Callable[[str], bool]:
-    """Return the check behind a format's name; `integer:low|high` is made on the spot."""
-    if word.startswith("integer:"):
-        low, _, high = word[8:].partition("|")
+def checker(format_name: str) -> Callable[[str], bool]:
+    """Return the validator of a named format. Validators for `integer:low|high` are built on demand."""
+    if format_name.startswith("integer:"):
+        low, _, high = format_name[8:].partition("|")
         return integer(int(low) if low else None, int(high) if high else None)
-    return FORMATS[word]
+    return FORMATS[format_name]

@@ -1,4 +1,4 @@
-"""A gate in front of an application: while it is closed, requests wait, so that the application can be replaced."""
+"""A gate that holds back new requests while it is closed, so that the application behind it can be replaced."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from kilonova.core.concurrency import run_token
 
 
 class Gate:
-    """Knows the threads that work on requests. Thread-safe; one thread at a time may close it."""
+    """A barrier that tracks the threads serving requests and can hold back new ones.
+
+    Thread-safe, but only one thread at a time may close it.
+    """
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
@@ -18,7 +21,7 @@ class Gate:
         self._closed = False
 
     def enter(self) -> None:
-        """Wait until the gate is open, and count this thread as inside."""
+        """Wait until the gate is open, then register the current thread as serving a request."""
         while True:
             with self._changed:
                 if not self._closed:
@@ -28,18 +31,21 @@ class Gate:
                 self._changed.wait_for(lambda: not self._closed)
 
     def leave(self) -> None:
-        """Count this thread as outside. A request does so early if it is going to close the gate itself."""
+        """Unregister the current thread. A request that will close the gate itself must call this first."""
         with self._changed:
             self._inside.discard(threading.get_ident())
             if self._closed:
                 self._changed.notify_all()
 
     @contextmanager
-    def closed(self, patience: float) -> Iterator[None]:
-        """Keep new requests out during the block. It begins when the others have left, or after `patience` seconds."""
+    def closed(self, timeout: float) -> Iterator[None]:
+        """Hold back new requests during the `with` block.
+
+        The block starts when the running requests have finished, or after `timeout` seconds.
+        """
         with self._changed:
             self._closed = True
-            self._changed.wait_for(lambda: not self._inside, patience)
+            self._changed.wait_for(lambda: not self._inside, timeout)
         try:
             yield
         finally:

@@ -1,7 +1,7 @@
-"""The beginning of links in responses: the configured address, or else the one in the request's Host header.
+"""The base URL of links in responses: the configured prefix, or else the request's Host header.
 
-Clients choose the Host header, and caches can pass a response on to other users. So the header counts only where no
-address is configured, and only if it has the form of a host.
+Clients control the Host header, and caches can serve a response to other users. The header is therefore used only if no
+prefix is configured, and only if it is a well-formed host.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _PORTS: Final = {"http": "80", "https": "443"}
 
 
 def link_base(environ: Mapping[str, Any]) -> str:
-    """The part of a link before SCRIPT_NAME: `scheme://host[:port]`, with a path if the configured address has one."""
+    """Return the part of a link before SCRIPT_NAME: `scheme://host[:port]`, or the configured link prefix."""
     configured = environ.get(_PREFIX)
     if configured:
         return str(configured)
@@ -28,7 +28,7 @@ def link_base(environ: Mapping[str, Any]) -> str:
 
 
 def with_link_prefix(app: WsgiApp, prefix: str | None) -> WsgiApp:
-    """Wrap an application so that its links begin with the configured address. No prefix: no wrapper."""
+    """Wrap an application so that its links start with `prefix`. Without a prefix, return it unchanged."""
     if not prefix:
         return app
     configured = prefix.rstrip("/")
@@ -41,15 +41,15 @@ def with_link_prefix(app: WsgiApp, prefix: str | None) -> WsgiApp:
 
 
 def replaced_prefix(address: str, prefix: str | None) -> str:
-    """Another service's address, with a configured address instead of its scheme and host."""
+    """Return another service's URL with its scheme and host replaced by `prefix`, if one is configured."""
     return f"{prefix.rstrip('/')}{urlsplit(address).path}" if prefix else address
 
 
 def _host(environ: Mapping[str, Any]) -> str:
     """Return the Host header, or the address that the server listens on."""
-    asked = environ.get("HTTP_HOST", "")
-    if _HOST.fullmatch(asked):
-        return str(asked)
+    header = environ.get("HTTP_HOST", "")
+    if _HOST.fullmatch(header):
+        return str(header)
     name, port = environ.get("SERVER_NAME", "localhost"), environ.get("SERVER_PORT", "")
     host = f"[{name}]" if ":" in name else name
     return host if port in ("", _PORTS.get(environ["wsgi.url_scheme"])) else f"{host}:{port}"

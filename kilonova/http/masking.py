@@ -1,4 +1,4 @@
-"""Removes secrets from the paths and JSON documents of API calls, before they are kept or shown."""
+"""Masking of secrets in the URLs and JSON bodies of API calls, before they are stored or displayed."""
 
 from __future__ import annotations
 
@@ -9,28 +9,25 @@ from kilonova.core import json
 
 MASK: Final = "***"
 BASE64_KEYS: Final = ("user_data", "contents")
-"""Keys of files for guests, which often contain secrets."""
+"""Keys whose values are files for guests, which often contain secrets."""
 
 _SECRET_KEYS: Final = (
     "pass", "passwd", "password", "passphrase", "passcode", "secret", "token",
     "private_key", "access_key", "secret_key", "api_key", *BASE64_KEYS,
 )  # fmt: skip
-"""Endings of the keys whose values are secret."""
+"""Suffixes of the keys whose values are secret."""
 _IN_URL: Final = re.compile(r"((?:token|password|secret)(?:=|%3D)|/os-console-auth-tokens/)[^&?\s]+", re.IGNORECASE)
 _AFTER_USER: Final = re.compile(r"(://[^/:@\s]*:)[^/\s]+(?=@)")
-_DEEPEST: Final = 16  # levels of a document; the time to compare two can double with each
+_DEEPEST: Final = 16  # nesting levels; the time to compare two documents can double with each level
 
 
 def masked_url(url: str) -> str:
-    """Return a URL or path without the tokens and passwords in it."""
+    """Return a URL or path with its tokens and passwords masked."""
     return _IN_URL.sub(rf"\1{MASK}", _AFTER_USER.sub(rf"\1{MASK}", url))
 
 
 def masked_json(data: bytes) -> bytes | None:
-    """Return a JSON text without its secrets.
-
-    None if it cannot be searched: it is not JSON, or is nested too deeply.
-    """
+    """Return a JSON text with its secrets masked, or None if it is not JSON or is nested too deeply."""
     try:
         return json.dumps(_masked(json.loads(data), "", 0))
     except ValueError:

@@ -1,4 +1,4 @@
-"""The metric that every HTTP service records."""
+"""The request duration histogram that every HTTP service records."""
 
 from __future__ import annotations
 

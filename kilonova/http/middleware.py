@@ -1,8 +1,8 @@
-"""The middleware around every web application, outermost first: CORS, proxy headers, request id, access log, size
-limit, authentication, request context.
+"""The WSGI middleware around every web application.
 
-A request passes the first two only if it has their headers. Errors of this module are written without the application's
-error format, because they come before it. This module must not know routes or resources.
+The layers, outermost first: CORS, proxy headers, request id, access log, size limit, authentication, request context.
+The first two run only for requests that have their headers. Errors raised here do not use the application's error
+format, because the request has not reached the application. This module must not depend on routes or resources.
 """
 
 from __future__ import annotations
@@ -39,15 +39,18 @@ _FORWARDED = (
 
 
 class AdminRule(Protocol):
-    """The part of the policy engine that tells administrators from other users."""
+    """The part of the policy engine that decides whether a caller is an administrator."""
 
     def is_admin(self, ctx: Context) -> bool: ...
 
 
 @dataclass(frozen=True, slots=True)
 class MiddlewareSettings:
-    """max_body: largest body in bytes. streamed: the operations whose body may be larger, by their whole path.
-    conf: for the oslo.middleware layers. meters: where requests are counted."""
+    """Settings of the WSGI middleware.
+
+    max_body: the maximum body size in bytes. streamed: the operations whose body may be larger, by full path. conf: the
+    configuration for the oslo.middleware layers. meters: records the request metrics.
+    """
 
     max_body: int = option("oslo_middleware.max_request_body_size")
     streamed: Router = field(default_factory=lambda: Router(()))
@@ -58,7 +61,7 @@ class MiddlewareSettings:
 
 
 def settings(conf: Any, *, streamed: Router | None = None, meters: Meters = OFF) -> MiddlewareSettings:
-    """Return the settings in `[oslo_middleware]` and `[cors]`."""
+    """Read the middleware settings from `[oslo_middleware]` and `[cors]`."""
     return read_settings(
         MiddlewareSettings,
         conf,
@@ -79,8 +82,9 @@ def pipeline(
 ) -> WsgiApp:
     """Wrap an application in the middleware.
 
-    The application finds the caller in `environ["kilonova.context"]`. It is None for a request without a valid token;
-    the application answers 401 if the operation needs one. policy: decides the context's is_admin.
+    The application finds the caller's context in `environ["kilonova.context"]`. It is None for a request without a
+    valid token; the application then returns 401 if the operation needs a token. policy: determines the context's
+    `is_admin`.
     """
     core = _Core(app, service, settings, auth, policy)
     chain: WsgiApp = core
@@ -99,39 +103,39 @@ def _has_origin(environ: dict[str, Any]) -> bool:
     return "HTTP_ORIGIN" in environ
 
 
-def _when(test: Callable[[dict[str, Any]], bool], plain_way: WsgiApp, layered: WsgiApp) -> WsgiApp:
+def _when(test: Callable[[dict[str, Any]], bool], bypass: WsgiApp, layered: WsgiApp) -> WsgiApp:
     def choose(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
-        return (layered if test(environ) else plain_way)(environ, start_response)
+        return (layered if test(environ) else bypass)(environ, start_response)
 
     return choose
 
 
 def _lazy(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
     """Return a layer of oslo.middleware, imported when the first request needs it."""
-    made: list[WsgiApp] = []
+    cache: list[WsgiApp] = []
 
     def call(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
-        if not made:
-            made.append(_layer(module, name, app, conf))
-        return made[0](environ, start_response)
+        if not cache:
+            cache.append(_layer(module, name, app, conf))
+        return cache[0](environ, start_response)
 
     return call
 
 
 def _layer(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
-    """Make a layer of oslo.middleware. It registers its own options, so it gets a copy of the configuration."""
+    """Create an oslo.middleware layer. It registers its own options, so it gets a copy of the configuration."""
     from importlib import import_module
 
     from oslo_config import cfg
 
-    found = import_module(f"oslo_middleware.{module}")
+    layer_module = import_module(f"oslo_middleware.{module}")
     group = "cors" if module == "cors" else "oslo_middleware"
     private = cfg.ConfigOpts()
     private([], project="kilonova", default_config_files=[], default_config_dirs=[])
-    private.register_opts(found.OPTS, group)
-    for declared in found.OPTS:
+    private.register_opts(layer_module.OPTS, group)
+    for declared in layer_module.OPTS:
         private.set_override(declared.dest, conf[group][declared.dest], group)
-    layer: WsgiApp = getattr(found, name)(app, private)
+    layer: WsgiApp = getattr(layer_module, name)(app, private)
     return layer
 
 
@@ -139,7 +143,7 @@ _OWN_ID_HEADERS = {"compute": ("x-compute-request-id",)}
 
 
 class _Core:
-    """Request id, access log, metrics, size limit, authentication and context, in one layer."""
+    """One middleware layer for request id, access log, metrics, size limit, authentication and context."""
 
     def __init__(
         self,
@@ -165,10 +169,10 @@ class _Core:
         if inbound and ids.is_request_id(inbound):
             environ["openstack.global_request_id"] = inbound
         extra = tuple((name, request_id) for name in self._id_headers)
-        said: list[Any] = ["500", ()]
+        response_head: list[Any] = ["500", ()]
 
         def start(status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Any:
-            said[:] = (status, headers)
+            response_head[:] = (status, headers)
             complete = [*headers, *extra]
             return start_response(status, complete, exc_info) if exc_info else start_response(status, complete)
 
@@ -178,10 +182,10 @@ class _Core:
             except Exception as error:
                 body = _busy(environ, start, error)
             seconds = clock.monotonic() - started
-            operation, kind = environ.get(OPERATION, NO_OPERATION), _CLASSES.get(said[0][0], "5xx")
+            operation, kind = environ.get(OPERATION, NO_OPERATION), _CLASSES.get(response_head[0][0], "5xx")
             self._meters.record(REQUESTS, seconds, self._service, operation, kind)
             if ACCESS.isEnabledFor(logging.INFO):
-                _access(environ, said, seconds)
+                _access(environ, response_head, seconds)
             return body
         finally:
             _restore(before)
@@ -194,11 +198,11 @@ class _Core:
             return _refuse(environ, start, *fault)
         ctx: Context | None = None
         if self._auth is not None:
-            refusal = self._auth.authenticate(environ)
-            if refusal is not None:
+            error_response = self._auth.authenticate(environ)
+            if error_response is not None:
                 anonymous(environ)
-                start(refusal.status, refusal.headers)
-                return refusal.body
+                start(error_response.status, error_response.headers)
+                return error_response.body
             if environ.get("HTTP_X_IDENTITY_STATUS") == "Confirmed":
                 if not environ.get("HTTP_X_USER_ID"):
                     return _refuse(environ, start, 401, "The token belongs to no user.")
@@ -239,20 +243,26 @@ def _too_large(limit: int) -> tuple[int, str]:
 
 
 def _busy(environ: dict[str, Any], start: Any, error: Exception) -> Iterable[bytes]:
-    """Return the response when the database or a resource of the machine is unavailable. Raises other errors again."""
-    found = database_unavailable.come_again(
+    """Send 503 for a transient error (unavailable database, exhausted system resource); re-raise other errors."""
+    retry_error = database_unavailable.come_again(
         error, log.shortened(f"{environ['REQUEST_METHOD']} {environ.get('PATH_INFO', '')!r}")
     )
-    if found is None:
+    if retry_error is None:
         raise error
     return _refuse(
-        environ, lambda *said: start(*said, sys.exc_info()), found.status, found.text, database_unavailable.RETRY_AFTER
+        environ,
+        lambda *args: start(*args, sys.exc_info()),
+        retry_error.status,
+        retry_error.text,
+        database_unavailable.RETRY_AFTER,
     )
 
 
-def _refuse(environ: dict[str, Any], start: Any, status: int, text: str, more: Headers = ()) -> Iterable[bytes]:
+def _refuse(
+    environ: dict[str, Any], start: Any, status: int, text: str, extra_headers: Headers = ()
+) -> Iterable[bytes]:
     number, headers, body = plain(status, text, environ)
-    start(f"{number} {REASONS[number]}", [*headers, *more, ("Content-Length", str(len(body)))])
+    start(f"{number} {REASONS[number]}", [*headers, *extra_headers, ("Content-Length", str(len(body)))])
     return () if environ["REQUEST_METHOD"] == "HEAD" else (body,)
 
 
@@ -267,9 +277,9 @@ def _restore(before: Any) -> None:
         del oslo._request_store.context
 
 
-def _access(environ: dict[str, Any], said: list[Any], seconds: float) -> None:
-    """Write the access line. With `use_json` the log has its parts as fields."""
-    status, headers = said
+def _access(environ: dict[str, Any], response_head: list[Any], seconds: float) -> None:
+    """Write the access log line. With `use_json`, its parts are logged as separate fields."""
+    status, headers = response_head
     length = version = "-"
     for name, value in headers:
         if name == "Content-Length":
@@ -278,7 +288,7 @@ def _access(environ: dict[str, Any], said: list[Any], seconds: float) -> None:
             version = value.rpartition(" ")[2]
     sent = (environ.get("REMOTE_ADDR", "-"), environ["REQUEST_METHOD"], _raw_uri(environ))
     address, method, uri = map(log.shortened, sent)
-    more = environ.get(SAID, {})
+    extra_fields = environ.get(SAID, {})
     fields = {
         "address": address,
         "method": method,
@@ -287,7 +297,7 @@ def _access(environ: dict[str, Any], said: list[Any], seconds: float) -> None:
         "len": length,
         "microversion": version,
         "time": seconds,
-        **more,
+        **extra_fields,
     }
     ACCESS.info(
         '%s "%s %s" status: %s len: %s microversion: %s time: %.6f%s',
@@ -298,7 +308,7 @@ def _access(environ: dict[str, Any], said: list[Any], seconds: float) -> None:
         length,
         version,
         seconds,
-        "".join(f" {name}: {value}" for name, value in more.items()),
+        "".join(f" {name}: {value}" for name, value in extra_fields.items()),
         extra={"extra": fields},
     )
 

@@ -1,7 +1,7 @@
-"""`[api] auth_strategy = noauth2`: no token is checked. For tests of clients and for benchmarks.
+"""The `noauth2` authentication strategy, which does not validate tokens. For client tests and benchmarks.
 
-The token is `user` or `user:project`. The user `admin` has the role admin; clients can set roles, project and scope in
-the identity headers. So every client can do anything, and requests from other machines are refused.
+The token is `user` or `user:project`. The user `admin` has the admin role, and clients can set roles, project and scope
+in the identity headers. Every client can thus do anything, so requests from other machines are rejected.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ _WHY: Final = "believes whatever a client says of itself, so it serves loopback 
 
 
 class NoAuthElsewhere(Invalid):
-    """The service would listen on an address that other machines reach."""
+    """The `noauth2` strategy is configured for a listen address that other machines can reach."""
 
     code, message = "noauth_elsewhere", f"[api] auth_strategy = {NOAUTH} {_WHY}, not {{address}}."
 
 
 class NoAuth:
-    """Authentication without tokens; it replaces `http.auth.Auth`."""
+    """An authenticator that trusts any token; it replaces `http.auth.Auth` under `auth_strategy = noauth2`."""
 
     def authenticate(self, environ: dict[str, Any]) -> Refusal | None:
-        """Fill the identity headers from the token. Returns a Refusal for a client on another machine."""
+        """Set the identity headers from the token's text. Returns a 403 response for a client on another machine."""
         if not _is_local(environ):
             return _refusal()
         token = environ.get("HTTP_X_AUTH_TOKEN", "")

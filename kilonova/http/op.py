@@ -1,7 +1,7 @@
-"""`Op`, the row that declares an operation, and the `Request` and `Answer` of its handler.
+"""`Op`, the declaration of an API operation, and the `Request` and `Response` types of its handler.
 
-Routing, validation, policy checks, microversions, OpenAPI and reference documents derive from the rows. A row holds
-literals, functions and `Since`; logic goes into a named function.
+Routing, validation, policy checks, microversions, the OpenAPI document and the API reference are all derived from these
+declarations. An `Op` holds only literals, functions and `Since` values; logic belongs in a named function.
 """
 
 from __future__ import annotations
@@ -27,25 +27,25 @@ Target_co = TypeVar("Target_co", covariant=True)
 Headers = tuple[tuple[str, str], ...]
 
 IMPLICIT = frozenset((400, 401, 403, 404, 406, 413, 415, 501))
-"""Statuses that every operation may answer without declaring them."""
+"""Statuses that every operation may return without declaring them."""
 
 NO_DOCUMENT: Final[Any] = object()
-"""The document of a request without a body; null is a document."""
+"""Sentinel for a request without a body; None cannot be used because JSON null is a valid body."""
 
 OPERATION, SAID = "kilonova.operation", "kilonova.said"
-"""Keys in the environment: the operation's method and path, and further fields for the access line."""
+"""WSGI environ keys: the operation's method and path, and extra fields for the access log line."""
 SERVICE, BODY = "kilonova.service", "kilonova.body"
-"""Keys in the environment: the name of the service, and the bytes of the JSON body once they are read."""
+"""WSGI environ keys: the name of the service, and the bytes of the JSON body once they are read."""
 INTERCEPT = "kilonova.intercept"
-"""Key in the environment: a function that gets the request once its operation is known, and may return the response."""
+"""WSGI environ key: a hook that gets the request once its operation is known, and may return the response."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A handler's result when it is more than a JSON document.
+    """A handler's result when it needs more than a JSON document, such as a status or headers.
 
-    body: a document, bytes, an iterator of bytes, or None. status: replaces the row's `ok`. content_type: an empty
-    string leaves the header out when there is no body.
+    body: a document, bytes, an iterator of bytes, or None. status: overrides the operation's `ok`. content_type: an
+    empty string omits the header when there is no body.
     """
 
     body: Any = None
@@ -56,20 +56,22 @@ class Answer:
 
 @dataclass(frozen=True, eq=False)  # without slots, so that `Op[X, Y](…)` can be called: typing sets an attribute then
 class Op(Generic[Api, Target]):
-    """One operation of a service whose context is an `Api`.
+    """The declaration of one API operation: its route, handler, policy, schemas and microversions.
 
-    target: finds the object that the operation acts on, or raises a domain error.
-    policy: the rule that is checked for the target's project; without a target, for the caller's own.
-    policy_first: check the policy before the target is found. also: further rules that the handler or view checks.
-    response: the type of a success's body, for the OpenAPI document; None where there is no body.
-    ok: the status of a success. or_ok: other successes, which the handler chooses.
-    errors: other statuses that the operation may answer, besides IMPLICIT.
-    faults: statuses for error classes, where they differ from the class's own.
-    since, until, when: the versions that have the operation (see `versions.span`).
-    action: its name in the body, for operations that share a path.
-    flags: named behaviours, each with its versions (see `Request.flag`).
-    auth: False for operations that need no token. stream: the handler reads the body itself, as it arrives.
-    task_on: the id of the object if a task on it is in progress, whose end a GET may wait for (`http.task_waits`).
+    target: looks up the object that the operation acts on, or raises a domain error. policy: the rule that is checked
+    against the target's project, or the caller's own if there is no target. policy_first: check the policy before
+    looking up the target. also: further rules that the handler or view checks.
+
+    response: the type of the success body, for the OpenAPI document; None if there is no body. ok: the success status.
+    or_ok: other success statuses that the handler may choose. errors: the error statuses that the operation may return,
+    besides IMPLICIT_STATUSES. faults: statuses for error classes, where they differ from the class's own.
+
+    since, until, when: the microversions that have the operation (see `versions.span`). flags: named behaviours, each
+    with its microversions (see `Request.flag`). action: the operation's name in the body, for operations that share a
+    path.
+
+    auth: False for operations that need no token. stream: the handler reads the body itself, as it arrives. task_on:
+    returns the target's id if it has a task in progress, for which a GET may wait (`http.task_waits`).
     """
 
     method: str
@@ -106,10 +108,10 @@ class Op(Generic[Api, Target]):
 
 @dataclass(frozen=True, slots=True)
 class CompiledOp:
-    """An operation at one version: its row resolved once, for all requests at that version.
+    """An operation resolved for one microversion, shared by all requests in that version.
 
-    ok: the status of a success. statuses: all statuses that it may answer. body, query: None where the row has none.
-    flags: whether each flag of the row holds.
+    ok: the success status. statuses: all statuses that it may return. body, query: the validators, or None if the
+    operation declares none. flags: whether each of the operation's flags is enabled.
     """
 
     ok: int = 200
@@ -120,7 +122,10 @@ class CompiledOp:
 
 
 def compile_op(op: AnyOp, version: Version | None, *, relaxed: bool = False) -> CompiledOp:
-    """Resolve a row at a version (None for a service without versions). relaxed: read bodies as the legacy API does."""
+    """Resolve an operation for a microversion (None for an unversioned service).
+
+    relaxed: validate bodies leniently, as the legacy API `/v2` does.
+    """
     ok, kind = at(op.ok, version), at(op.body, version)
     return CompiledOp(
         ok=ok,
@@ -180,11 +185,11 @@ class Application(Protocol):
 
 
 class Request(Generic[Api, Target_co]):
-    """A request on its way through the checks to its handler.
+    """An API request, filled in by the request checks and then passed to the handler.
 
-    api: the context that the application was built with. target: the object that the row's `target` found. path: the
-    variables of the path. query, body: as converted by the row's fields. Only the checks use rows (the operations that
-    are still possible), document (the parsed body) and compiled.
+    api: the context that the application was built with. target: the object that the operation's `target` function
+    found. path: the path variables. query, body: the validated and converted values. Only the checks use `rows` (the
+    operations that may still match), `document` (the parsed body) and `compiled`.
     """
 
     __slots__ = (
@@ -196,7 +201,7 @@ class Request(Generic[Api, Target_co]):
         self.app = app
         self.api: Api = app.service.api
         self.environ = environ
-        self.ctx: Context = ctx  # type: ignore[assignment]  # None only where the row has auth=False
+        self.ctx: Context = ctx  # type: ignore[assignment]  # None only where the Op has auth=False
         self.rows: Sequence[AnyOp] = ()
         self.op: AnyOp = None  # type: ignore[assignment]  # set before the first check
         self.compiled = _NOT_CHOSEN
@@ -206,29 +211,29 @@ class Request(Generic[Api, Target_co]):
         self.body: Any = None
         self.version: Version | None = None
         self.version_headers: Headers = ()
-        self.target: Target_co = None  # type: ignore[assignment]  # None is the type where a row finds no target
+        self.target: Target_co = None  # type: ignore[assignment]  # stays None if the Op has no target
         self.project_in_url = ""
         self.relaxed = app.service.relaxed
         self._base_url = ""
         self._answers: dict[tuple[str, Any, Any], bool] = {}
 
     def flag(self, name: str) -> bool:
-        """Return whether the row's flag holds at the request's version."""
+        """Return whether the operation's named flag is enabled in the request's microversion."""
         return self.compiled.flags[name]
 
     def header(self, name: str) -> str | None:
         """Return the value of a request header, or None."""
         key = name.upper().replace("-", "_")
-        found: str | None = self.environ.get(key if key in ("CONTENT_TYPE", "CONTENT_LENGTH") else "HTTP_" + key)
-        return found
+        value: str | None = self.environ.get(key if key in ("CONTENT_TYPE", "CONTENT_LENGTH") else "HTTP_" + key)
+        return value
 
     def say(self, **fields: object) -> None:
-        """Add fields to the request's access line."""
+        """Add fields to the request's access log line."""
         self.environ.setdefault(SAID, {}).update(fields)
 
     @property
     def stream(self) -> Any:
-        """The body as a file, for rows with stream=True."""
+        """The request body as a file object, for operations with `stream=True`."""
         return self.environ["wsgi.input"]
 
     def allowed(self, rule: str, target: Any = None) -> bool:
@@ -237,14 +242,14 @@ class Request(Generic[Api, Target_co]):
         if policy is None:
             return True
         fields = self.policy_target(target)
-        asked = (rule, fields["project_id"], fields["user_id"])
-        known = self._answers.get(asked)  # a list checks the same rule for each of its objects
-        if known is None:
-            known = self._answers[asked] = bool(policy.allowed(rule, self.ctx, fields))
-        return known
+        key = (rule, fields["project_id"], fields["user_id"])
+        result = self._answers.get(key)  # a list checks the same rule for each of its objects
+        if result is None:
+            result = self._answers[key] = bool(policy.allowed(rule, self.ctx, fields))
+        return result
 
     def authorize(self, rule: str, target: Any = None) -> None:
-        """Raise Forbidden, which names the rule, unless `allowed`."""
+        """Raise Forbidden, naming the rule, unless the policy allows the caller to act on the target."""
         policy = self.app.service.policy
         if policy is not None:
             policy.authorize(rule, self.ctx, self.policy_target(target))
@@ -261,7 +266,7 @@ class Request(Generic[Api, Target_co]):
 
     @property
     def base_url(self) -> str:
-        """`scheme://host/prefix` of the application for links, without a slash at the end."""
+        """The application's URL for links, `scheme://host/prefix`, without a trailing slash."""
         if not self._base_url:
             self._base_url = link_base(self.environ) + str(self.environ.get("SCRIPT_NAME", ""))
         return self._base_url
@@ -273,15 +278,15 @@ class Request(Generic[Api, Target_co]):
 
     @property
     def collection_url(self) -> str:
-        """`base_url`, followed by the project if the request's path had it."""
+        """The `base_url`, followed by the project id if the request's path included it."""
         return self.base_url + (f"/{self.project_in_url}" if self.project_in_url else "")
 
 
 AnyOp = Op[Any, Any]
 AnyRequest = Request[Any, Any]
-"""Operations and requests of any service, for code that serves all."""
+"""Operations and requests of any service, for service-independent code."""
 
 
 def all_rules(ops: Iterable[AnyOp]) -> set[str]:
-    """Every policy rule that the rows name."""
+    """Return the names of all policy rules that the operations use."""
     return {rule for op in ops for rule in (op.policy, *op.also) if rule}

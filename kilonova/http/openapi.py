@@ -31,18 +31,18 @@ def document(
     fault: Schema,
     in_path: Mapping[str, Schema] | None = None,
 ) -> Document:
-    """Return the document of a service.
+    """Build the OpenAPI document of a service for one microversion.
 
-    server: the service's address, absolute or relative to the document's. fault: the schema of error bodies. in_path:
-    schemas of variables in paths; others are strings.
+    server: the service's URL, absolute or relative to the document. fault: the schema of error bodies. in_path: the
+    schemas of path variables; unlisted variables are strings.
     """
     grouped: dict[tuple[str, str], list[AnyOp]] = {}
     for op in ops:
         if version in op.range:
             grouped.setdefault((op.path, op.method), []).append(op)
     paths: dict[str, Document] = {}
-    for (path, method), rows in sorted(grouped.items(), key=lambda entry: entry[0]):
-        paths.setdefault(path, {})[method.lower()] = _operation(rows, version, in_path or {})
+    for (path, method), variants in sorted(grouped.items(), key=lambda entry: entry[0]):
+        paths.setdefault(path, {})[method.lower()] = _operation(variants, version, in_path or {})
     return {
         "openapi": "3.1.0",
         "info": {"title": title, "version": show(version)},
@@ -68,32 +68,32 @@ def _version_header(versions: Versions, version: Version) -> Document:
     }
 
 
-def _operation(rows: list[AnyOp], version: Version, in_path: Mapping[str, Schema]) -> Document:
-    """Return the entry for one method of a path: one row, or all actions that share it."""
-    first = rows[0]
+def _operation(ops: list[AnyOp], version: Version, in_path: Mapping[str, Schema]) -> Document:
+    """Build the OpenAPI entry for one method of a path: a single operation, or all actions that share it."""
+    first = ops[0]
     parameters = [*_path_parameters(first, in_path), *_query_parameters(first, version)]
-    found: Document = {
+    entry: Document = {
         "operationId": _identifier(first),
         "parameters": [*parameters, {"$ref": "#/components/parameters/version"}],
-        "responses": _responses(rows, version),
+        "responses": _responses(ops, version),
     }
-    words = _words(first.handler.__doc__) if first.action is None else "One of: " + ", ".join(map(_action, rows)) + "."
-    if words:
-        found["summary"] = words
-    more = at(first.query.words, version) if first.query else ""
-    if more:
-        found["description"] = more
-    body = _body(rows, version)
+    summary = _words(first.handler.__doc__) if first.action is None else "One of: " + ", ".join(map(_action, ops)) + "."
+    if summary:
+        entry["summary"] = summary
+    description = at(first.query.words, version) if first.query else ""
+    if description:
+        entry["description"] = description
+    body = _body(ops, version)
     if body is not None:
-        found["requestBody"] = {"required": True, "content": {"application/json": {"schema": body}}}
+        entry["requestBody"] = {"required": True, "content": {"application/json": {"schema": body}}}
     if not first.auth:
-        found["security"] = []
-    rules = {_action(op) or "": op.policy for op in rows if op.policy}
+        entry["security"] = []
+    rules = {_action(op) or "": op.policy for op in ops if op.policy}
     if rules:
-        found["x-policy"] = rules.get("") or rules
+        entry["x-policy"] = rules.get("") or rules
     if first.action is None and first.range is not ALWAYS:
-        found["x-versions"] = str(first.range)
-    return found
+        entry["x-versions"] = str(first.range)
+    return entry
 
 
 def _identifier(op: AnyOp) -> str:
@@ -121,19 +121,19 @@ def _query_parameters(op: AnyOp, version: Version) -> list[Document]:
     return [_query_parameter(name, row, version) for name, row in op.query.known(version).items()]
 
 
-def _query_parameter(name: str, row: Param, version: Version) -> Document:
-    told = {"name": name, "in": "query"} | ({"description": row.words} if row.words else {})
-    schema = plain(row.type.schema(version))
-    if row.many:
-        return {**told, "explode": True, "schema": {"type": "array", "items": schema}}
-    return {**told, "schema": schema}
+def _query_parameter(name: str, param: Param, version: Version) -> Document:
+    base = {"name": name, "in": "query"} | ({"description": param.words} if param.words else {})
+    schema = plain(param.type.schema(version))
+    if param.many:
+        return {**base, "explode": True, "schema": {"type": "array", "items": schema}}
+    return {**base, "schema": schema}
 
 
-def _body(rows: list[AnyOp], version: Version) -> Schema | None:
-    if rows[0].action is None:
-        kind = at(rows[0].body, version)
+def _body(ops: list[AnyOp], version: Version) -> Schema | None:
+    if ops[0].action is None:
+        kind = at(ops[0].body, version)
         return None if kind is None else plain(kind.schema(version))
-    return {"oneOf": [_action_body(op, version) for op in rows]}
+    return {"oneOf": [_action_body(op, version) for op in ops]}
 
 
 def _action_body(op: AnyOp, version: Version) -> Schema:
@@ -148,32 +148,32 @@ def _action_body(op: AnyOp, version: Version) -> Schema:
     }
 
 
-def _responses(rows: list[AnyOp], version: Version) -> Document:
-    """Responses by status, successes first. A status of some actions only names them in its description."""
-    good: dict[int, list[str]] = {}
-    bad: dict[int, list[str]] = {}
-    for op in rows:
+def _responses(ops: list[AnyOp], version: Version) -> Document:
+    """Build the responses by status, successes first. A status that only some actions return names them."""
+    successes: dict[int, list[str]] = {}
+    failures: dict[int, list[str]] = {}
+    for op in ops:
         for status in (at(op.ok, version), *op.or_ok):
-            good.setdefault(status, []).append(_action(op))
+            successes.setdefault(status, []).append(_action(op))
         errors = {*at(op.errors, version), *op.faults.values(), *(IMPLICIT if op.auth else ())}
         for status in sorted(errors - {at(op.ok, version)}):
-            bad.setdefault(status, []).append(_action(op))
-    found: Document = {
-        str(status): {"description": _told(status, who, rows)} | _content(status, rows, version)
-        for status, who in sorted(good.items())
+            failures.setdefault(status, []).append(_action(op))
+    responses: Document = {
+        str(status): {"description": _told(status, actions, ops)} | _content(status, ops, version)
+        for status, actions in sorted(successes.items())
     }
-    for status, who in sorted(bad.items()):
+    for status, actions in sorted(failures.items()):
         if status < 400:
-            found.setdefault(str(status), {"description": _told(status, who, rows)})
+            responses.setdefault(str(status), {"description": _told(status, actions, ops)})
             continue
         content = {"application/json": {"schema": {"$ref": "#/components/schemas/fault"}}}
-        found.setdefault(str(status), {"description": _told(status, who, rows), "content": content})
-    return found
+        responses.setdefault(str(status), {"description": _told(status, actions, ops), "content": content})
+    return responses
 
 
-def _content(status: int, rows: list[AnyOp], version: Version) -> Document:
-    """Return the bodies of successes with this status. Actions that share it may have different ones, or none."""
-    types = [(op.action, at(op.response, version)) for op in rows if status in (at(op.ok, version), *op.or_ok)]
+def _content(status: int, ops: list[AnyOp], version: Version) -> Document:
+    """Build the `content` of a success status. Actions that share the status may have different bodies or none."""
+    types = [(op.action, at(op.response, version)) for op in ops if status in (at(op.ok, version), *op.or_ok)]
     schemas = [
         plain(kind.schema(version)) | ({"title": action} if action else {})
         for action, kind in types
@@ -184,18 +184,18 @@ def _content(status: int, rows: list[AnyOp], version: Version) -> Document:
     return {"content": {"application/json": {"schema": schemas[0] if len(schemas) == 1 else {"anyOf": schemas}}}}
 
 
-def _told(status: int, who: list[str], rows: list[AnyOp]) -> str:
+def _told(status: int, actions: list[str], ops: list[AnyOp]) -> str:
     reason = REASONS.get(status, "Error")
-    return reason if len(who) == len(rows) else f"{reason}: {', '.join(who)}"
+    return reason if len(actions) == len(ops) else f"{reason}: {', '.join(actions)}"
 
 
 def plain(schema: Any) -> Any:
-    """Convert a schema from draft 4 to 2020-12, which OpenAPI 3.1 uses. Formats that it lacks become descriptions."""
+    """Convert a JSON schema from draft 4 to 2020-12 (OpenAPI 3.1). Custom formats become descriptions."""
     if isinstance(schema, list):
         return [plain(entry) for entry in schema]
     if not isinstance(schema, dict):
         return schema
-    found = {
+    converted = {
         key: {name: plain(inner) for name, inner in value.items()}
         if key in ("properties", "patternProperties")
         else value
@@ -203,10 +203,10 @@ def plain(schema: Any) -> Any:
         else plain(value)
         for key, value in schema.items()
     }
-    word = schema.get("format")
-    if isinstance(word, str) and word not in _KNOWN_FORMATS:
-        del found["format"]
-        found["description"] = formats.words(word)
-    if found.get("exclusiveMinimum") is True:
-        found["exclusiveMinimum"] = found.pop("minimum")
-    return found
+    format_name = schema.get("format")
+    if isinstance(format_name, str) and format_name not in _KNOWN_FORMATS:
+        del converted["format"]
+        converted["description"] = formats.words(format_name)
+    if converted.get("exclusiveMinimum") is True:
+        converted["exclusiveMinimum"] = converted.pop("minimum")
+    return converted

@@ -1,4 +1,4 @@
-"""What Kilonova's own APIs, which OpenStack does not have, share: their error format and their open documents."""
+"""The error format and the discovery documents of Kilonova's own APIs, which OpenStack does not have."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from kilonova.http.versions import Versions, show
 
 @dataclass(frozen=True, slots=True)
 class OwnErrorFormat:
-    """All errors are `{"<fault name>": {"code", "message"}}`, as in Compute."""
+    """The error format of Kilonova's own APIs: `{"<fault name>": {"code", "message"}}`, as in Compute."""
 
     wrong_method_is_404: bool = False
     media_types: tuple[str, ...] = ("application/json",)
 
     def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
-        """Return the response to an error of an operation."""
+        """Return the error response for a failed operation."""
         body = {COMPUTE_FAULTS.get(status, "computeFault"): {"code": status, "message": text}}
         return status, (("Content-Type", "application/json"),), json.dumps(body)
 
     def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
-        """404 for an unknown path, 405 for a method that the path does not have."""
+        """Return 404 for an unknown path, or 405 for a method that the path does not support."""
         if not allow:
             return self.fault(404, f"{environ.get('PATH_INFO') or '/'} is not a path that is served.", environ, None)
         text = f"The method {environ['REQUEST_METHOD']} is not served on this path."
@@ -35,7 +35,7 @@ class OwnErrorFormat:
 
 
 def with_documents(app: WsgiApp, versions: Versions, openapi: Callable[[], bytes]) -> WsgiApp:
-    """Add the list of versions at `/` and the OpenAPI document at `/openapi.json`. Both need no token."""
+    """Wrap an application to serve the version list at `/` and `/openapi.json`, both without a token."""
 
     def dispatch(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path = environ.get("PATH_INFO", "")

@@ -1,4 +1,4 @@
-"""Pages of lists: their size, the marker they begin after, and the link to the next page."""
+"""Pagination of lists: the `limit` and `marker` parameters, and the link to the next page."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ MARKER = Param("marker", Str())
 
 
 def page_size(request: AnyRequest, max_limit: int) -> int:
-    """Return the size of the page: `limit`, but at most the configured maximum."""
+    """Return the page size: the request's `limit`, capped at `max_limit`."""
     limit = request.query.get("limit")
     return max_limit if limit is None else min(int(limit), max_limit)
 
 
 def next_link(request: AnyRequest, collection: str, count: int, size: int, marker: str) -> list[dict[str, str]] | None:
-    """Return the link to the next page, in a list; None if this page is not full.
+    """Return a list holding the link to the next page, or None if the current page is not full.
 
-    collection: a path as `servers/detail`.
+    collection: the list's path, such as `servers/detail`.
     """
     if size <= 0 or count != size:
         return None

@@ -37,7 +37,7 @@ class PolicyForbids(Forbidden):
 
 
 class RuleNotRegistered(LookupError):
-    """The program checks a rule that has no default."""
+    """The code checks a policy rule that has no registered default."""
 
     def __init__(self, rule: str) -> None:
         super().__init__(f"policy rule {rule} has no default (see kilonova/http/compute_policies.json)")
@@ -45,7 +45,7 @@ class RuleNotRegistered(LookupError):
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule with its default. deprecated: its earlier (name, default, release of the change)."""
+    """A policy rule with its default. deprecated: the previous name and default, and the release of the change."""
 
     name: str
     default: str
@@ -71,16 +71,16 @@ def read_rules(path: Path) -> tuple[Rule, ...]:
 
 
 def compute_rules() -> tuple[Rule, ...]:
-    """Return the rules of the Compute API, which are Nova's."""
+    """Load the default policy rules of the Compute API, which are the same as Nova's."""
     return read_rules(Path(__file__).with_name("compute_policies.json"))
 
 
 class Policy:
-    """The rules of one application. Threads may share it.
+    """The policy engine of one application. Thread-safe.
 
-    conf: has `[oslo_policy]`. policy_file: replaces the option of that name. administrators: the rule that defines
-    them. Raises ValueError if a policy file cannot be read at the start. If one breaks later, the old rules stay in
-    force.
+    conf: provides `[oslo_policy]`. policy_file: overrides the option of that name. administrators: the rule that
+    defines administrators. Raises ValueError if a policy file cannot be read at startup. If a file becomes invalid
+    later, the old rules stay in force.
     """
 
     def __init__(
@@ -104,7 +104,7 @@ class Policy:
         self._load()
 
     def allowed(self, rule: str, ctx: Context, target: Target | None = None) -> bool:
-        """Whether the rule allows the caller to act on the target; by default, on the caller's own project and user."""
+        """Return whether the rule allows the caller to act on the target (default: their own project and user)."""
         check = self._compiled.get(rule)
         if check is None:
             raise RuleNotRegistered(rule)
@@ -113,21 +113,21 @@ class Policy:
         return check(ctx, target)
 
     def authorize(self, rule: str, ctx: Context, target: Target | None = None) -> None:
-        """Raise PolicyForbids, which names the rule, unless the action is `allowed`."""
+        """Raise PolicyNotAuthorized, naming the rule, unless the rule allows the caller to act on the target."""
         if not self.allowed(rule, ctx, target):
             raise PolicyForbids(rule=rule)
 
     def is_admin(self, ctx: Context) -> bool:
         """Return whether the caller is an administrator.
 
-        Every request calls this once, so it also reads changed files.
+        Every request calls this once, so it also reloads changed policy files periodically.
         """
         if clock.monotonic() >= self._next_check:
             self.refresh()
         return self.allowed(self._administrators, ctx)
 
     def refresh(self) -> None:
-        """Read policy files that have changed."""
+        """Reload the policy files if they have changed."""
         if not self._lock.acquire(blocking=False):
             return
         try:
@@ -196,7 +196,7 @@ def credentials(ctx: Context) -> dict[str, Any]:
 
 
 class _Compiler:
-    """Turns the check trees of an enforcer into closures over (context, target)."""
+    """A compiler from an enforcer's check trees to closures that take (context, target)."""
 
     def __init__(self, enforcer: policy.Enforcer) -> None:
         self._enforcer = enforcer
@@ -205,7 +205,7 @@ class _Compiler:
         self._open: set[str] = set()
 
     def compile_all(self) -> dict[str, Compiled]:
-        """Every registered rule and every rule of the files, with its scope check."""
+        """Compile all registered rules and all rules from policy files, each with its scope check."""
         return {name: self._scoped(name, self._named(name)) for name in [*self._rules]}
 
     def _scoped(self, name: str, check: Compiled) -> Compiled:
@@ -264,11 +264,11 @@ class _Compiler:
     def _role(self, check: Any, name: str) -> Compiled:
         if "%" in check.match:
             return self._original(check, name)
-        wanted = check.match.lower()
+        required_role = check.match.lower()
 
         def has_role(ctx: Context, target: Target) -> bool:
             roles = ctx.roles
-            return wanted in roles or any(wanted == role.lower() for role in roles)
+            return required_role in roles or any(required_role == role.lower() for role in roles)
 
         return has_role
 

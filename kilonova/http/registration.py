@@ -1,4 +1,4 @@
-"""The operations of a service, collected from the modules of a package. Nobody lists the modules by hand."""
+"""Automatic discovery of a service's operations in the modules of a package."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from kilonova.http.op import AnyOp
 
 
 def operations_in(package: ModuleType, *, besides: tuple[str, ...] = ()) -> tuple[AnyOp, ...]:
-    """The rows in `OPS` of every module below a package. besides: modules to leave out, because they import the result.
+    """Collect the `OPS` of every module below a package.
 
-    Modules come in the order of their names. Which row answers a request does not depend on that.
+    besides: modules to skip because they import the result. Modules are visited in name order, which does not affect
+    routing.
     """
-    found: list[AnyOp] = []
+    ops: list[AnyOp] = []
     for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
         if module.name.removeprefix(f"{package.__name__}.") not in besides:
-            found.extend(getattr(import_module(module.name), "OPS", ()))
-    return tuple(found)
+            ops.extend(getattr(import_module(module.name), "OPS", ()))
+    return tuple(ops)

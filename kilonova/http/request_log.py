@@ -1,4 +1,4 @@
-"""The latest API calls of a process, in memory and without secrets. The page's view Requests shows them."""
+"""An in-memory log of a process's latest API calls, with secrets masked, for the web UI's Requests view."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from kilonova.http.op import OPERATION, SERVICE
 from kilonova.sql.trace import StatementTrace
 
 REQUEST_LOG: Final = "kilonova.request_log"
-"""Key in the environment: the `RequestLog` of the application that serves the request."""
+"""WSGI environ key: the `RequestLog` of the application that serves the request."""
 KEPT: Final = 500
 _LONGEST_PATH: Final = 2000
 _LONGEST_BODY: Final = 8000
@@ -34,7 +34,7 @@ _PERSONAL: Final = re.compile(r"^/+identity/|/os-keypairs")
 
 @dataclass(slots=True)
 class LoggedRequest:
-    """One call. The fields of its caller are None if it had no valid token."""
+    """One API call in the request log. The project and user fields are None if it had no valid token."""
 
     request_id: str
     at: datetime
@@ -66,7 +66,11 @@ class LoggedRequest:
         return " ".join(map(_quoted, words)) + (' -H "X-Auth-Token: $OS_TOKEN"' if self.has_token else "")
 
     def is_visible_to(self, ctx: Context) -> bool:
-        """Users see the calls in their project, but no personal ones of others, and none of administrators."""
+        """Return whether the caller may see this log entry.
+
+        Administrators see all entries. Users see the calls in their project, except calls by administrators and other
+        users' calls to personal resources such as key pairs.
+        """
         if ctx.is_admin:
             return True
         if self.by_admin or self.project_id is None or self.project_id != ctx.project_id:
@@ -75,14 +79,14 @@ class LoggedRequest:
 
 
 class RequestLog:
-    """The last KEPT calls, numbered from 1. Thread-safe."""
+    """A ring buffer of the last MAX_ENTRIES API calls, numbered from 1. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._requests: deque[LoggedRequest] = deque(maxlen=KEPT)
 
     def add(self, exchange: Exchange) -> None:
-        """Keep a call, unless it reads this log."""
+        """Store an API call, unless it is a request for this log itself."""
         request = _logged(exchange)
         if (request.service, request.operation) != ("scheduler", "GET /requests"):
             with self._lock:
@@ -97,7 +101,7 @@ class RequestLog:
 
 
 def with_request_log(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
-    """Wrap the application of a process with a new log. observers: get the same calls as the log."""
+    """Wrap a process's WSGI application with a new request log. observers: also receive each API call."""
     log = RequestLog()
     inner = observed(app, log.add, *observers)
 
@@ -137,7 +141,7 @@ def _logged(exchange: Exchange) -> LoggedRequest:
 
 
 def _error(exchange: Exchange) -> str | None:
-    """Return the message of a refusal, unless it could quote a secret from the request."""
+    """Return the message of an error response, or None if it could quote a secret from the request."""
     if exchange.status < 400 or not isinstance(exchange.response, list | tuple):
         return None
     if exchange.environ[SERVICE] == "identity" or MASK in exchange.path:

@@ -1,4 +1,4 @@
-"""Types of values in responses, which views and rows of operations name for the OpenAPI document."""
+"""Schema types of response values, used by views and operations to generate the OpenAPI document."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ NUMBER_OR_NONE: Final = Int(strict=True, null=True)
 DECIMAL: Final = Raw({"type": "number"})
 FLAG: Final = Bool(strict=True)
 LABELS: Final = Raw({"type": "object", "additionalProperties": {"type": "string"}})
-"""An object with free keys, whose values are text."""
+"""An object with arbitrary keys and string values."""
 OBJECT: Final = Raw({"type": "object"})
-"""An object whose keys depend on what it describes."""
+"""An object with arbitrary keys and values."""
 
 
 def whole(**members: Type) -> Obj:
-    """Return an object that always has these members."""
+    """Return an object type in which all the given members are required."""
     return Obj(*(Field(name, kind, required=True) for name, kind in members.items()))
 
 
 LINK: Final = whole(rel=TEXT, href=TEXT)
 LINKS: Final = Arr(LINK)
 LINKED: Final = whole(id=TEXT, links=LINKS)
-"""Another resource, by its id and its address."""
+"""A reference to another resource: its id and links."""
 
 
 def page(name: str, item: Type) -> Obj:
-    """Return a list under its name, with a link to the next page if there is one."""
+    """Return the type of a paginated response: the list under `name`, and optional `<name>_links`."""
     return Obj(Field(name, Arr(item), required=True), Field(f"{name}_links", LINKS))

@@ -1,7 +1,7 @@
-"""The router: a tree of path segments. A segment in braces is a variable, and matches any text but the empty one.
+"""The URL router: a tree of path segments, where `{name}` matches any non-empty segment.
 
-A literal segment wins over a variable. Rows of one path may name its variables differently. A path with a trailing
-slash is a different path.
+A literal segment takes precedence over a variable. Operations on the same path may name its variables differently. A
+path with a trailing slash is a different path.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from kilonova.http.op import AnyOp
 
 @dataclass(slots=True)
 class Route:
-    """A path that has operations: their rows by method."""
+    """The operations of one path, by HTTP method."""
 
     methods: dict[str, list[AnyOp]] = field(default_factory=dict)
-    names: dict[int, tuple[str, ...]] = field(default_factory=dict)  # id() of a row → names of its variables
+    names: dict[int, tuple[str, ...]] = field(default_factory=dict)  # id() of an Op → names of its path variables
 
 
 @dataclass(slots=True)
@@ -28,7 +28,7 @@ class _Node:
 
 
 class Router:
-    """Finds the route of a path."""
+    """A lookup tree from URL paths to their operations."""
 
     def __init__(self, ops: Iterable[AnyOp]) -> None:
         self._root = _Node()
@@ -53,11 +53,11 @@ class Router:
 
     def has(self, method: str, path: str) -> bool:
         """Return whether a path has an operation with this method."""
-        found = self.find(path.split("/")[1:])
-        return found is not None and method in found[0].methods
+        match = self.find(path.split("/")[1:])
+        return match is not None and method in match[0].methods
 
     def starts(self, segment: str) -> bool:
-        """Return whether a route begins with this literal segment."""
+        """Return whether any route starts with this literal segment."""
         return segment in self._root.literals
 
 
@@ -67,12 +67,12 @@ def _walk(node: _Node, segments: list[str], depth: int) -> tuple[Route, list[str
     segment = segments[depth]
     literal = node.literals.get(segment)
     if literal is not None:
-        found = _walk(literal, segments, depth + 1)
-        if found:
-            return found
+        match = _walk(literal, segments, depth + 1)
+        if match:
+            return match
     if node.variable is not None and segment:
-        found = _walk(node.variable, segments, depth + 1)
-        if found:
-            found[1].insert(0, segment)
-            return found
+        match = _walk(node.variable, segments, depth + 1)
+        if match:
+            match[1].insert(0, segment)
+            return match
     return None

@@ -1,9 +1,9 @@
-"""Requests that wait for the end of a task, so that clients learn of it at once and not at their next poll.
+"""Long polling: a GET waits for a task to finish, so that the client sees the result before its next poll.
 
-A client that has created a server asks for it a moment too early, and then sleeps for seconds. Where waiting is
-switched on, a GET of an object with a task in progress gets no response yet (`TaskPending`). It waits in the event
-loop, without a thread or a database connection. When the task has ended, or after a second, the whole request runs
-again. So its response is that of any other request at that time.
+A client that has created a server typically polls a moment too early, and then sleeps for seconds. If waiting is
+enabled, a GET of an object with a task in progress is suspended (`TaskPending`). It waits in the event loop, without a
+thread or a database connection. When the task finishes, or after a second, the whole request runs again, so its
+response is the same as for any other request at that time.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from kilonova.http.op import SAID, AnyRequest
 T = TypeVar("T")
 
 _WAITS: Final = "kilonova.task_waits"
-"""Key in the environment of a request that may wait: the server's `TaskWaits`."""
+"""WSGI environ key, set for requests that may wait: the server's `TaskWaits`."""
 _REMEMBERED: Final = 1000  # tasks
 
 
 class TaskPending(BaseException):
-    """The request has to run again when the task on an object has ended.
+    """A signal that the request must run again once the task on an object has finished.
 
-    Like `asyncio.CancelledError`, it is no `Exception`, because code that handles errors must let it pass.
+    Like `asyncio.CancelledError`, it does not derive from `Exception`, so that error handlers let it pass.
     """
 
     def __init__(self, uuid: str) -> None:
@@ -39,9 +39,10 @@ class TaskPending(BaseException):
 
 @dataclass(eq=False, slots=True)
 class _Running:
-    """A request that runs or waits. ended: objects whose tasks have ended since it began, perhaps after it read them.
+    """The state of a GET request that is running or waiting for a task.
 
-    awaited: the object whose task it waits for.
+    ended: the objects whose tasks finished since the request began, possibly after it read them. awaited: the object
+    whose task it waits for.
     """
 
     loop: asyncio.AbstractEventLoop
@@ -51,20 +52,24 @@ class _Running:
 
 
 class TaskWaits:
-    """The requests of an HTTP server that wait. Thread-safe.
+    """The registry of an HTTP server's GET requests that wait for a task to finish. Thread-safe.
 
-    most: how many may wait at the same time. The others get their responses at once. longest: seconds that each waits.
+    max_waiting: the maximum number of waiting requests; further ones get their response immediately. timeout: the
+    maximum wait in seconds.
     """
 
-    def __init__(self, most: int, longest: float = 1.0) -> None:
-        self._most, self._longest = most, longest
+    def __init__(self, max_waiting: int, longest: float = 1.0) -> None:
+        self._most, self._longest = max_waiting, longest
         self._lock = threading.Lock()
         self._running: set[_Running] = set()
         self._waiting = 0
         self._users: OrderedDict[str, set[str]] = OrderedDict()  # who has waited for an object's unfinished task
 
     async def run(self, call: Callable[[dict[str, Any]], Awaitable[T]]) -> T:
-        """Run a request, and once more if it has to wait. call: runs it with these additions to its environment."""
+        """Run a request; if it raises TaskPending, wait for the task and run it once more.
+
+        call: runs the request, with the given additions to its WSGI environ.
+        """
         with self._noted() as request:
             try:
                 return await call({_WAITS: self})
@@ -73,9 +78,9 @@ class TaskWaits:
         return await call({SAID: {"waited": round(seconds, 6)}})
 
     def admit(self, uuid: str, user: str) -> bool:
-        """Return whether a user's request may wait for the task on an object. If so, the caller must raise TaskPending.
+        """Return whether a user's request may wait for an object's task. If so, the caller must raise TaskPending.
 
-        A user waits for each task once.
+        Each user waits at most once per task.
         """
         with self._lock:
             if user in self._users.get(uuid, ()) or self._waiting >= self._most:
@@ -112,18 +117,18 @@ class TaskWaits:
 
     async def _until_ended(self, request: _Running, uuid: str) -> float:
         """Wait for the end of the task on an object. Returns the seconds that passed."""
-        began = clock.monotonic()
+        started_at = clock.monotonic()
         with self._lock:
             request.awaited = uuid
             has_ended = uuid in request.ended
         if not has_ended:
             with suppress(TimeoutError):
                 await asyncio.wait_for(request.wake.wait(), self._longest)
-        return clock.monotonic() - began
+        return clock.monotonic() - started_at
 
 
 def wait_for_task(request: AnyRequest) -> None:
-    """The last check: raise TaskPending if the request may wait and its object has a task in progress."""
+    """Raise TaskPending if the request may wait and its target has a task in progress. Runs as the last check."""
     waits: TaskWaits | None = request.environ.get(_WAITS)
     if waits is None or request.op.task_on is None or _wants_no_wait(request):
         return

@@ -1,4 +1,4 @@
-"""Transports carry requests to a service: by calling its WSGI application in this process, or through a socket.
+"""HTTP client transports: call a service's WSGI application in this process, or connect over a socket.
 
 Clients see only their protocol, `clients.rest.Transport`; `kilonova.wiring` chooses the transport.
 """
@@ -37,18 +37,18 @@ def _before_call(method: str) -> None:
 
 
 class WsgiTransport:
-    """Calls a WSGI application in this process, like a request from 127.0.0.1.
+    """A transport that calls a WSGI application in this process, like a request from 127.0.0.1.
 
-    The caller's request context is restored afterwards. An exception of the application becomes `NoAnswer`, like a
-    broken connection. The URL's host does not choose the application, but it reaches it in the Host header.
+    The caller's request context is restored afterwards. An exception in the application becomes a TransportError, like
+    a broken connection. The URL's host does not select the application, but is passed to it in the Host header.
     """
 
     def __init__(self, app: WsgiApp) -> None:
         self.app = app
 
     def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> Answer:
-        status, answered, pieces = self.open(method, url, headers, body)
-        return status, answered, b"".join(pieces)
+        status, response_headers, chunks = self.open(method, url, headers, body)
+        return status, response_headers, b"".join(chunks)
 
     def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedAnswer:
         _before_call(method)
@@ -63,18 +63,19 @@ class WsgiTransport:
         with preserved():
             try:
                 result = self.app(environ, start_response)
-                pieces = _pieces(result, written, started)
+                chunks = _pieces(result, written, started)
             except Exception as error:
                 LOG.exception("The application broke on %s %s", method, url)
                 raise TransportError(f"{type(error).__name__} in the application") from error
         status, fields = started
-        return int(status[:3]), _lowered(fields), pieces
+        return int(status[:3]), _lowered(fields), chunks
 
 
 def _pieces(result: Iterable[bytes], written: list[bytes], started: list[Any]) -> Iterator[bytes]:
-    """Return the pieces of the body.
+    """Return an iterator over the chunks of a WSGI response body.
 
-    Short bodies are read at once, so that the application's iterator is closed here.
+    A list or tuple is used as it is. Any other iterable is advanced once so that the response starts, and is closed
+    after it has been read.
     """
     if started and isinstance(result, (list, tuple)):
         return iter([*written, *result])
@@ -147,21 +148,21 @@ def _input(body: Body) -> tuple[int | None, Any]:
         return len(body), io.BytesIO(body)
     spool = tempfile.SpooledTemporaryFile(max_size=_SPOOL)  # noqa: SIM115  the application reads it after this frame
     length = 0
-    for piece in body:
-        length += len(piece)
-        spool.write(piece)
+    for chunk in body:
+        length += len(chunk)
+        spool.write(chunk)
     spool.seek(0)
     return length, spool
 
 
 class SocketTransport:
-    """HTTP over pooled connections (urllib3). Redirects are answers like others.
+    """A transport that sends HTTP over pooled urllib3 connections. It does not follow redirects.
 
-    Failed connects are repeated. A GET is repeated once if its connection breaks, which pooled connections do at any
-    time. Other methods are not, because they may have had their effect.
+    Failed connection attempts are retried. A GET is retried once if its connection breaks, which can happen to pooled
+    connections at any time. Other methods are not retried, because they may already have taken effect.
 
-    timeout: seconds for each read. connect_timeout: seconds for connecting; unless it is given, `timeout` or at most
-    10. cafile, certfile, keyfile, insecure: as in the options of the same name of every client group.
+    timeout: seconds for each read. connect_timeout: seconds for connecting; by default `timeout`, but at most 10.
+    cafile, certfile, keyfile, insecure: like the options of the same name in every client's configuration group.
     """
 
     def __init__(
@@ -229,7 +230,7 @@ class SocketTransport:
 
 
 def socket_transport(options: Any) -> SocketTransport:
-    """A socket transport with the timeout and TLS options of a client's configuration group, such as `conf.neutron`."""
+    """Create a socket transport from the timeout and TLS options of a client group, such as `conf.neutron`."""
     return SocketTransport(
         timeout=options.timeout or 60.0,
         cafile=options.cafile,
@@ -240,7 +241,7 @@ def socket_transport(options: Any) -> SocketTransport:
 
 
 class RoutedTransport:
-    """Chooses a transport by URL: those with a local prefix stay in this process, others go through a socket."""
+    """A transport that handles URLs with a local prefix in this process, and sends the others over a socket."""
 
     def __init__(self, local: Mapping[str, Transport], remote: Transport | None) -> None:
         self._local = tuple(sorted(((key.rstrip("/"), value) for key, value in local.items()), key=_longest))

@@ -1,7 +1,7 @@
-"""Validation of bodies and queries against JSON schemas, with two validators.
+"""Validation of request bodies and queries against JSON schemas, using two validators.
 
-The fast one, in Rust, accepts valid requests. If it refuses one, the Python validator decides and writes the message:
-Nova uses it too, and clients know its messages.
+A fast validator written in Rust accepts valid requests. If it rejects one, the Python `jsonschema` validator makes the
+final decision and writes the message: Nova uses it too, and clients know its messages.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ def _formats_in(schema: Any) -> Iterator[str]:
 
 
 _MOST_ERRORS = 100
-"""So many errors of a value are compared to find the most helpful one. A large body can have tens of thousands."""
+"""Maximum number of errors compared to find the most relevant one. A large body can have tens of thousands."""
 
 
 class Validator:
-    """The two validators of one schema, compiled at their first use."""
+    """The fast (Rust) and the Python validator for one JSON schema, each compiled on first use."""
 
     __slots__ = ("_gate", "_words", "schema")
 
@@ -61,12 +61,12 @@ class Validator:
         if self._gate is None:
             import jsonschema_rs
 
-            checks = {word: formats.checker(word) for word in set(_formats_in(self.schema))}
+            checks = {format_name: formats.checker(format_name) for format_name in set(_formats_in(self.schema))}
             self._gate = jsonschema_rs.Draft4Validator(self.schema, formats=checks, validate_formats=True).is_valid
         return self._gate(value) or not any(True for _ in self._python().iter_errors(value))
 
     def why_not(self, value: Any) -> tuple[list[Any], Any, str, Exception]:
-        """The most helpful error: the path to the value, the value, a message, and the error with the full message."""
+        """Return the most relevant error of an invalid value, as (path, value, short message, full error)."""
         from jsonschema.exceptions import best_match
 
         error = best_match(islice(self._python().iter_errors(value), _MOST_ERRORS))
@@ -78,14 +78,14 @@ class Validator:
             import jsonschema
 
             checker = jsonschema.FormatChecker(formats=())
-            for word in set(_formats_in(self.schema)):
-                checker.checkers[word] = (_strings_only(formats.checker(word)), ())
+            for format_name in set(_formats_in(self.schema)):
+                checker.checkers[format_name] = (_strings_only(formats.checker(format_name)), ())
             self._words = jsonschema.Draft4Validator(self.schema, format_checker=checker)
         return self._words
 
 
 def _words(error: jsonschema.ValidationError) -> str:
-    """Return the message of an error. If a value matches none of several schemas, it says what each one expects."""
+    """Return a validation error's message. If a value matches none of several schemas, list what each expects."""
     if error.validator == "format":
         return formats.words(str(error.validator_value))
     if error.context:
@@ -106,7 +106,7 @@ _MAY_BE_NULL = frozenset(("base64",))
 
 
 def tolerated(schema: Schema, value: Any) -> Any:
-    """Correct a body for the legacy API, which ignores unknown members and white space around names."""
+    """Clean up a body for the legacy API `/v2`, which ignores unknown members and whitespace around names."""
     for alternative in schema.get("anyOf", ()):  # at most one of them is an object with members
         value = tolerated(alternative, value)
     if isinstance(value, dict) and "properties" in schema:
@@ -125,10 +125,10 @@ def tolerated(schema: Schema, value: Any) -> Any:
 
 
 class Body:
-    """Validates and converts the bodies of an operation.
+    """The validator and converter for an operation's request body.
 
-    relaxed: accepts the mistakes that the legacy API accepts. action: for actions, the name that messages give to the
-    body as a whole.
+    relaxed: tolerate the mistakes that the legacy API `/v2` accepts. action: for actions, the name by which error
+    messages refer to the whole body.
     """
 
     __slots__ = ("action", "convert", "relaxed", "validator")
@@ -142,22 +142,22 @@ class Body:
         self.action = action
 
     def read(self, value: Any) -> Any:
-        """Return the plain value. Raises BodyInvalid, which names the field, its value and the reason."""
+        """Validate a body and return its converted value. Raises BodyInvalid, naming the field, value and reason."""
         if self.relaxed:
             value = tolerated(self.validator.schema, value)
         if not self.validator.fits(value):
-            path, offending, words, report = self.validator.why_not(value)
+            path, offending, message, report = self.validator.why_not(value)
             path = path if self.action is None else [self.action, *path]
             if not path:
-                raise BodyInvalid(words, report=report)
+                raise BodyInvalid(message, report=report)
             field = next((part for part in reversed(path) if isinstance(part, str)), path[-1])  # the list, not an index
-            text = f"Invalid input for field/attribute {field}. Value: {_short(offending)}. {words}"
+            text = f"Invalid input for field/attribute {field}. Value: {_short(offending)}. {message}"
             raise BodyInvalid(text, report=report)
         return self.convert(value) if self.convert else value
 
 
 class QueryReader:
-    """Validates and converts the query of an operation."""
+    """The validator and converter for an operation's query parameters."""
 
     __slots__ = ("_converters", "_known", "_open", "_passed", "_strict", "_validator")
 
@@ -178,7 +178,7 @@ class QueryReader:
         self._validator = Validator({"type": "object", "properties": items})
 
     def read(self, values: Mapping[str, list[str]]) -> dict[str, Any]:
-        """Plain values by name. Raises QueryInvalid, which names the parameter."""
+        """Validate a query and return its converted values by name. Raises QueryInvalid, naming the parameter."""
         if self._strict:
             unknown = [name for name in values if name not in self._known and not self._passed(name)]
             if unknown:
@@ -186,22 +186,22 @@ class QueryReader:
                 verb = "was" if len(unknown) == 1 else "were"
                 report = f"Additional properties are not allowed ({names} {verb} unexpected)"
                 raise QueryInvalid(f"Additional query parameters are not allowed ({names} unexpected).", report=report)
-        given = {name: list(found) for name, found in values.items() if name in self._known}
-        if given and not self._validator.fits(given):
-            path, offending, words, error = self._validator.why_not(given)
-            text = f"Invalid input for query parameters {path[0]}. Value: {_short(offending)}. {words}"
+        known_values = {name: list(raw_values) for name, raw_values in values.items() if name in self._known}
+        if known_values and not self._validator.fits(known_values):
+            path, offending, message, error = self._validator.why_not(known_values)
+            text = f"Invalid input for query parameters {path[0]}. Value: {_short(offending)}. {message}"
             raise QueryInvalid(text, report=error)
-        plain: dict[str, Any] = {}
-        for name, found in given.items():
+        result: dict[str, Any] = {}
+        for name, raw_values in known_values.items():
             convert = self._converters.get(name)
-            several = [convert(value) for value in found] if convert else found
-            plain[name] = several if self._known[name].many else several[-1]
+            converted = [convert(value) for value in raw_values] if convert else raw_values
+            result[name] = converted if self._known[name].many else converted[-1]
         if self._open:
-            plain |= {name: list(found) for name, found in values.items() if name not in self._known}
-        return plain
+            result |= {name: list(raw_values) for name, raw_values in values.items() if name not in self._known}
+        return result
 
 
 def _short(value: Any) -> str:
-    """Return the beginning and the end of a long text, so that an error does not repeat all that a client sent."""
+    """Truncate the middle of a long text, so that an error message does not echo everything a client sent."""
     text = str(value)
     return text if len(text) <= 300 else text[:150] + " … " + text[-150:]

@@ -1,6 +1,6 @@
-"""Microversions: numbers, ranges, values that change at a version, and the choice of a version for each request.
+"""Microversions: parsing, ranges, version-dependent values, and negotiation of each request's version.
 
-Use cases do not see versions: the rows of an API resolve to plain values before.
+Business logic never sees microversions: the API's operations resolve them to plain values first.
 """
 
 from __future__ import annotations
@@ -17,25 +17,25 @@ Version = tuple[int, int]
 T = TypeVar("T")
 
 _NUMBER = re.compile(r"^([1-9]\d*)\.([1-9]\d*|0)$", re.ASCII)
-_LONGEST = 100  # characters of a version; Python refuses to read numbers of thousands of digits
+_LONGEST = 100  # characters of a version; Python refuses to parse numbers of thousands of digits
 
 
 class VersionMalformed(KilonovaError):
-    """The header does not hold a version: 400."""
+    """The microversion header is not a valid version number (400)."""
 
     status, code = 400, "version_malformed"
     message = "The API version {text!r} is not of the form Major.Minor, two numbers joined by a dot, or 'latest'."
 
 
 class VersionUnsupported(KilonovaError):
-    """The service does not have the version in the header: 406."""
+    """The requested microversion is outside the service's supported range (406)."""
 
     status, code = 406, "version_unsupported"
     message = "Version {requested} is not supported by the API. The minimum is {minimum} and the maximum is {maximum}."
 
 
 def parse(text: str) -> Version:
-    """(2, 17) of `2.17`. Raises VersionMalformed, also for leading zeros and spaces."""
+    """Parse `2.17` into (2, 17). Raises VersionMalformed for invalid text, including leading zeros and spaces."""
     match = _NUMBER.match(text)
     if not match or text != match.group(0) or len(text) > _LONGEST:
         raise VersionMalformed(text=text[:_LONGEST])
@@ -48,13 +48,13 @@ def _parse_zero(text: str) -> Version:
 
 
 def show(version: Version) -> str:
-    """`2.17` of (2, 17)."""
+    """Format a microversion such as (2, 17) as `2.17`."""
     return f"{version[0]}.{version[1]}"
 
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A set of versions: intervals, both ends included, None for open."""
+    """A set of microversions, as inclusive intervals. A bound of None is open."""
 
     intervals: tuple[tuple[Version | None, Version | None], ...]
 
@@ -65,12 +65,12 @@ class Span:
 
     @property
     def first(self) -> Version | None:
-        """The lowest version; None when open below."""
+        """The lowest microversion, or None if there is no lower bound."""
         return self.intervals[0][0]
 
     @property
     def last(self) -> Version | None:
-        """The highest version; None when open above."""
+        """The highest microversion, or None if there is no upper bound."""
         return self.intervals[-1][1]
 
     def __str__(self) -> str:
@@ -81,7 +81,7 @@ class Span:
 
     @property
     def words(self) -> str:
-        """The span in a sentence: "up to 2.35", "at 2.32 and from 2.42 on"."""
+        """The range as a phrase for messages, such as "up to 2.35" or "at 2.32 and from 2.42 on"."""
         return " and ".join(_interval_words(low, high) for low, high in self.intervals)
 
 
@@ -98,7 +98,7 @@ ALWAYS = Span(((None, None),))
 
 @cache
 def span(text: str) -> Span:
-    """Return the range of a text: `"2.3"` is from 2.3 on, `"-2.35"` until 2.35, `"2.32-2.32, 2.42-"` two intervals."""
+    """Parse a microversion range: `"2.3"` is from 2.3 on, `"-2.35"` up to 2.35, `"2.32-2.32, 2.42-"` two intervals."""
     intervals: list[tuple[Version | None, Version | None]] = []
     for part in text.split(","):
         low, dash, high = part.strip().partition("-")
@@ -114,7 +114,7 @@ def between(since: str | None, until: str | None) -> Span:
 
 
 class Since(Generic[T]):
-    """A value that changes: `Since(200, ("2.2", 201))` is 200 before 2.2 and 201 from then on."""
+    """A value that depends on the microversion: `Since(200, ("2.2", 201))` is 200 before 2.2, then 201."""
 
     __slots__ = ("changes", "default")
 
@@ -124,11 +124,11 @@ class Since(Generic[T]):
 
     def at(self, version: Version | None) -> T:
         """Return the value at a version."""
-        found = self.default
+        current = self.default
         for start, value in self.changes:
             if version is not None and version >= start:
-                found = value
-        return found
+                current = value
+        return current
 
     def values(self) -> tuple[T, ...]:
         """Return all values, oldest first."""
@@ -136,7 +136,7 @@ class Since(Generic[T]):
 
 
 class NamesSince:
-    """A set of names that grows with the versions: `NamesSince({"ip": "2.1", "ip6": "2.5"})`."""
+    """A set of names, each valid from a given microversion on: `NamesSince({"ip": "2.1", "ip6": "2.5"})`."""
 
     __slots__ = ("_known", "since")
 
@@ -145,7 +145,7 @@ class NamesSince:
         self._known: dict[Version | None, KeysView[str]] = {}
 
     def at(self, version: Version | None) -> KeysView[str]:
-        """Return the names that exist at a version, in the order of the table."""
+        """Return the names that are valid in the given microversion, in declaration order."""
         known = self._known.get(version)
         if known is None:
             names = (name for name, first in self.since.items() if version is None or version >= parse(first))
@@ -154,16 +154,16 @@ class NamesSince:
 
 
 def at(value: T | Since[T], version: Version | None) -> T:
-    """Return the value at a version, of a `Since` or of a value that never changes."""
+    """Resolve a `Since` for the given microversion, or return any other value unchanged."""
     return value.at(version) if isinstance(value, Since) else value
 
 
 @dataclass(frozen=True, slots=True)
 class Versions:
-    """A service's list of microversions and the headers that choose among them.
+    """A service's microversions, and the headers that select one.
 
-    lines: a sentence for each version, oldest first. legacy_header: an older header, which counts if the standard one
-    does not name this service, and which responses have too.
+    lines: a description of each version, oldest first. legacy_header: an older header, which is used if the standard
+    one does not name this service, and which is also set on responses.
     """
 
     service: str
@@ -183,22 +183,22 @@ class Versions:
 
     def requested(self, environ: Mapping[str, Any]) -> str | None:
         """Return the version that the request's headers ask for, or None. The last entry for this service wins."""
-        found: str | None = None
+        version: str | None = None
         for part in str(environ.get("HTTP_OPENSTACK_API_VERSION", "")).split(","):
             words = part.split()
             if len(words) == 2 and words[0].lower() == self.service:
-                found = words[1]
+                version = words[1]
             elif len(words) > 2 and words[0].lower() == self.service:
-                found = part.strip()[len(words[0]) :].strip()
-        if found is None and self.legacy_header:
+                version = part.strip()[len(words[0]) :].strip()
+        if version is None and self.legacy_header:
             text = str(environ.get("HTTP_" + self.legacy_header.upper().replace("-", "_"), ""))
-            found = text.split(",")[-1].strip() or None
-        return found
+            version = text.split(",")[-1].strip() or None
+        return version
 
 
 @dataclass(frozen=True, slots=True)
 class Negotiated:
-    """The result of a negotiation: the version or an error, and the headers of the response."""
+    """The result of microversion negotiation: the version or an error, and the response headers."""
 
     version: Version | None
     headers: tuple[tuple[str, str], ...]
@@ -206,7 +206,7 @@ class Negotiated:
 
 
 class Negotiator:
-    """Chooses the version of requests. Results are cached by the text of the header."""
+    """The selector of each request's microversion. Results are cached by header value."""
 
     def __init__(self, versions: Versions) -> None:
         self.versions = versions
@@ -216,12 +216,12 @@ class Negotiator:
     def negotiate(self, environ: Mapping[str, Any]) -> Negotiated:
         """Choose the version of a request."""
         text = self.versions.requested(environ)
-        found = self._known.get(text)
-        if found is None:
-            found = self._decide(text)
+        result = self._known.get(text)
+        if result is None:
+            result = self._decide(text)
             if len(self._known) < 1000:
-                self._known[text] = found
-        return found
+                self._known[text] = result
+        return result
 
     def _decide(self, text: str | None) -> Negotiated:
         low, high = self._bounds
@@ -251,7 +251,7 @@ class Negotiator:
 
 
 def negotiation(versions: Versions | None, *, legacy: bool = False) -> Callable[[Mapping[str, Any]], Negotiated]:
-    """Return the function that chooses a request's version. legacy: always the lowest, and headers are ignored."""
+    """Return a function that selects a request's microversion. legacy: ignore the headers and use the lowest."""
     if versions is not None and not legacy:
         return Negotiator(versions).negotiate
     fixed = Negotiated(versions.minimum if versions is not None else None, ())

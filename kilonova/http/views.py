@@ -1,8 +1,9 @@
-"""Response bodies, declared as a row for each key, with the range of versions that has it.
+"""Views: response bodies declared as one `Out` entry per key, each with its range of microversions.
 
-A getter takes the object and the request and returns a plain value, or ABSENT to leave the key out. A gate is a policy
-rule that a caller needs to see the key; it is checked once for a list or an object, not for each key. For each version
-and shape a view is compiled once into a list of getters.
+A getter takes the object and the request, and returns a plain value, or ABSENT to omit the key. A gate is a policy rule
+that the caller must pass to see the key; it is checked once per list or object, not per key. A shape is a variant of
+the representation, such as show or detail. For each microversion and shape, a view is compiled once into a list of
+getters.
 """
 
 from __future__ import annotations
@@ -34,11 +35,11 @@ def item(name: str) -> Getter:
 
 @dataclass(frozen=True, slots=True)
 class Out:
-    """One key of a response.
+    """The declaration of one key in a response body.
 
-    since, until, when: the versions that have the key, in every shape. at: instead of these, the versions for each
-    shape (show, detail, update, …) that has the key. type: of the value, for generated documents only. optional: the
-    getter may leave the key out.
+    since, until, when: the microversions that have the key, in every shape. at: alternatively, the microversions for
+    each shape (show, detail, update, …) that has the key. gate: the policy rule needed to see the key. type: the
+    value's type, for generated documents only. optional: the getter may omit the key.
     """
 
     key: str
@@ -52,7 +53,7 @@ class Out:
     optional: bool = False
 
     def range(self, shape: str) -> Span | None:
-        """Return the versions in which a shape has the key; None if it never has."""
+        """Return the microversions in which the given shape has this key, or None if it never does."""
         if self.at is not None:
             return span(self.at[shape]) if shape in self.at else None
         return span(self.when) if self.when else between(self.since, self.until)
@@ -63,9 +64,9 @@ Plan = tuple[tuple[str, Getter, str | None], ...]
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """The type of the objects that a view makes, for the declaration of responses.
+    """The schema type of one variant of a view (such as show or detail), for declaring an operation's response.
 
-    more: members that the handler adds.
+    more: extra members that the handler adds.
     """
 
     view: View
@@ -79,18 +80,18 @@ class Shape:
         return Obj(*members, *self.more).schema(version)
 
     def converter(self, version: Version | None) -> None:
-        """Responses are not converted."""
+        """Return None: responses need no conversion."""
 
 
 class View:
-    """The representation of a resource."""
+    """The JSON representation of a resource, declared as a list of `Out` keys."""
 
     def __init__(self, name: str, *rows: Out) -> None:
         self.name, self.rows = name, rows
         self._plans: dict[tuple[Version | None, str], Plan] = {}
 
     def at(self, version: Version | None, shape: str) -> list[Out]:
-        """Return the rows that a shape has at a version."""
+        """Return the `Out` entries of the given shape in the given microversion."""
         return [
             row
             for row in self.rows
@@ -98,27 +99,27 @@ class View:
         ]
 
     def type(self, shape: str = "show", *more: Field) -> Shape:
-        """Return the type of this representation, with members that the handler adds."""
+        """Return the schema type of the given shape, plus any extra members that the handler adds."""
         return Shape(self, shape, more)
 
     def plan(self, version: Version | None, shape: str) -> Plan:
-        """Key, getter and gate of every row that a shape has at a version."""
-        found = self._plans.get((version, shape))
-        if found is None:
-            found = tuple((row.key, row.get, row.gate) for row in self.at(version, shape))
-            self._plans[version, shape] = found
-        return found
+        """Return (key, getter, policy rule) for each key of the given shape and microversion. The result is cached."""
+        entries = self._plans.get((version, shape))
+        if entries is None:
+            entries = tuple((row.key, row.get, row.gate) for row in self.at(version, shape))
+            self._plans[version, shape] = entries
+        return entries
 
     def keys(self, version: Version | None, shape: str) -> frozenset[str]:
-        """Return the keys that a shape has at a version, including those behind a gate."""
+        """Return the keys of the given shape and microversion, including those restricted by policy."""
         return frozenset(key for key, _, _ in self.plan(version, shape))
 
     def one(self, obj: Any, req: Any, shape: str = "show", target: Any = None) -> dict[str, Any]:
-        """Return the representation of one object. target: the object of the gates' policy checks."""
+        """Render one object. target: the policy target for the keys that a policy rule restricts."""
         return _render(self._open(req, shape, target), obj, req)
 
     def many(self, objects: Iterable[Any], req: Any, shape: str = "detail") -> list[dict[str, Any]]:
-        """Return the representations of a list of objects. Gates are checked once, for the caller's own project."""
+        """Render a list of objects. Policy rules on keys are checked once, against the caller's own project."""
         plan = self._open(req, shape, None)
         return [_render(plan, obj, req) for obj in objects]
 

@@ -1,7 +1,7 @@
-"""Client connections of the HTTP server, with limits on their number and on slow clients.
+"""Client connections of the HTTP server, with limits on their number and timeouts for slow clients.
 
-When the limit is reached, a new connection replaces one that waits for its client. So silent or slow clients cannot
-use up the connections. The protocol itself is uvicorn's.
+At the limit, a new connection evicts one that is waiting for its client, so idle or slow clients cannot exhaust the
+connections. The HTTP protocol implementation is uvicorn's.
 """
 
 from __future__ import annotations
@@ -20,30 +20,30 @@ from kilonova.core import clock
 from kilonova.http.server.settings import ServerSettings
 
 _MAX_HEAD = 64 * 1024
-"""Bytes of a request before its body, between two chunks of it, or after it."""
+"""Maximum bytes of a request outside its body: before it, between two chunks, or after it."""
 _MAX_DIGITS = 100
-"""Of a length. The parser allows any number of leading zeros, but `int` does not."""
+"""Maximum digits in Content-Length. The parser allows any number of leading zeros, but `int` does not."""
 _MAX_PIPELINED = 16
-"""Requests that a client may send before it has the answer to an earlier one."""
+"""Requests that a client may send before it has received the response to an earlier one."""
 _ENOUGH = 64 * 1024
-"""Bytes that an upload must bring within `transfer_seconds`."""
+"""Minimum bytes that an upload must deliver within `transfer_seconds`."""
 
 
 class Phase(IntEnum):
-    """The state of a connection. In the first two states it can be closed for a new one, in the first sooner."""
+    """The state of a connection. REQUEST and TRANSFER connections can be evicted for new ones, in that order."""
 
     REQUEST = 0
-    """The client has to send a request."""
+    """Waiting for the client to send a request."""
     TRANSFER = 1
-    """The client has to send, or to take, a long body."""
+    """Waiting for the client to send or read a large body."""
     ANSWER = 2
     """A thread works on the response."""
     EVENTS = 3
-    """An ASGI application answers, for as long as it likes."""
+    """An ASGI application is responding, without a time limit."""
 
 
 class ConnectionTable:
-    """The connections that are open. It belongs to one event loop."""
+    """The open connections of one event loop, with their total and per-address limits."""
 
     def __init__(self, limits: ServerSettings) -> None:
         self.limits = limits
@@ -54,19 +54,19 @@ class ConnectionTable:
         return sum(map(len, self._phases))
 
     def admit(self, connection: Connection) -> bool:
-        """Add a new connection. False if the limit is reached and no connection gives way."""
+        """Add a new connection. Returns False if the limit is reached and no connection can be evicted."""
         address = connection.address
         if self._by_address[address] >= self.limits.connections_per_address:
-            room = self._close_one(address)
+            admitted = self._close_one(address)
         else:
-            room = len(self) < self.limits.connections or self._close_one(None) or self._close_surplus(address)
-        if room:
+            admitted = len(self) < self.limits.connections or self._close_one(None) or self._close_surplus(address)
+        if admitted:
             self._by_address[address] += 1
             self._phases[connection.phase][connection] = None
-        return room
+        return admitted
 
     def remove(self, connection: Connection) -> None:
-        """Forget a connection that is closed, if it is there."""
+        """Remove a closed connection from the table. Idempotent."""
         if connection in self._phases[connection.phase]:
             del self._phases[connection.phase][connection]
             self._by_address[connection.address] -= 1
@@ -81,24 +81,24 @@ class ConnectionTable:
         connection.phase = phase
 
     async def close_slow(self) -> None:
-        """Close the connections whose clients have kept the server waiting for too long."""
+        """Close the connections whose clients have exceeded a timeout."""
         now = clock.monotonic()
         for connection in list(chain(*self._phases)):
             if connection.too_slow(now):
                 connection.abort()
 
     def _close_one(self, address: str | None) -> bool:
-        """Close the connection that has waited longest for its client: any, or one of an address."""
+        """Evict the connection that has waited longest for its client, optionally only among those of one address."""
         for connection in chain(*self._phases):
             if address in (None, connection.address) and connection.waits_for_client:
                 connection.abort()
                 return True
         return False
 
-    def _close_surplus(self, newcomer: str) -> bool:
-        """Close the latest request of the address with the most connections, if it has more than the newcomer's."""
+    def _close_surplus(self, new_address: str) -> bool:
+        """Evict the newest request of the address with the most connections, if it has more than the new client."""
         ((address, number),) = self._by_address.most_common(1)
-        if number > self._by_address[newcomer] + 1:
+        if number > self._by_address[new_address] + 1:
             for connection in reversed(self._phases[Phase.ANSWER]):
                 if connection.address == address:
                     connection.abort()
@@ -107,13 +107,16 @@ class ConnectionTable:
 
 
 class Connection(HttpToolsProtocol):
-    """One connection. Applications find it in `scope["state"]["connection"]`. on_lost: called at its end."""
+    """One client connection.
 
-    def __init__(self, *, table: ConnectionTable, app_state: dict[str, Any], **more: Any) -> None:
-        super().__init__(app_state={**app_state, "connection": self}, **more)
+    Applications find it in `scope["state"]["connection"]`. on_lost: called when the connection closes.
+    """
+
+    def __init__(self, *, table: ConnectionTable, app_state: dict[str, Any], **kwargs: Any) -> None:
+        super().__init__(app_state={**app_state, "connection": self}, **kwargs)
         self._table, self._tls = table, table.limits.tls
         self._socket: asyncio.Transport = None  # type: ignore[assignment]  # until there is a connection
-        self._ready = False  # until TLS is agreed on
+        self._ready = False  # until the TLS handshake is complete
         self._early = b""
         self._in_head, self._head = False, 0
         self._idle, self._since = False, clock.monotonic()
@@ -124,7 +127,7 @@ class Connection(HttpToolsProtocol):
     # -- called by asyncio ----------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn has it
-        """A client has connected."""
+        """Admit a new connection and start TLS if configured, or abort it if the limit is reached."""
         self._socket = transport
         peer = transport.get_extra_info("peername")
         self.address = str(peer[0]) if isinstance(peer, tuple) else ""
@@ -157,7 +160,7 @@ class Connection(HttpToolsProtocol):
             self.data_received(self._early)
 
     def data_received(self, data: bytes) -> None:
-        """Some bytes have come from the client."""
+        """Pass received bytes to the parser, and reject the request if its headers are too long."""
         if not self._ready:  # the first request may come together with the end of the TLS handshake
             self._early += data
             return
@@ -170,7 +173,7 @@ class Connection(HttpToolsProtocol):
             self.send_400_response("The headers of the request are too long.")
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The connection is closed."""
+        """Remove the closed connection from the table and call `on_lost`."""
         self._table.remove(self)
         self.on_lost()
         if self._ready:
@@ -179,24 +182,24 @@ class Connection(HttpToolsProtocol):
     # -- called by the parser and the server ------------------------------------------------------------------------
 
     def on_message_begin(self) -> None:
-        """A request begins."""
+        """Reset the header size counter at the start of a request."""
         self._in_head, self._head = True, 0
         super().on_message_begin()
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """A header is there. Trailers, which follow a body in chunks, are dropped: no proxy has checked them."""
+        """Accept a parsed header. Trailers of a chunked body are dropped, because no proxy has checked them."""
         if len(value) > _MAX_DIGITS and name.lower() == b"content-length":
             raise ValueError("The length of the body has too many digits.")
         if self._in_head:
             super().on_header(name, value)
 
     def on_body(self, body: bytes) -> None:
-        """A piece of the body is there."""
+        """Accept a chunk of the body, and reset the header size counter."""
         self._head = 0
         super().on_body(body)
 
     def on_headers_complete(self) -> None:
-        """All headers of a request are there. An exception becomes a response with status 400."""
+        """Validate the complete request headers. An exception raised here becomes a 400 response."""
         self._in_head, self._head = False, 0
         if self.parser.get_http_version() == "1.1" and [name for name, _ in self.headers].count(b"host") != 1:
             raise ValueError("The request has to name one host.")
@@ -207,7 +210,7 @@ class Connection(HttpToolsProtocol):
         super().on_headers_complete()
 
     def shutdown(self) -> None:
-        """The server stops: a running request is completed, an idle connection is closed."""
+        """Handle server shutdown: let a running request complete, or close an idle connection."""
         if not self._ready:
             self.abort()
         elif self.phase in (Phase.REQUEST, Phase.EVENTS):
@@ -231,7 +234,7 @@ class Connection(HttpToolsProtocol):
 
     @property
     def waits_for_client(self) -> bool:
-        """Whether the client has to send something, or to take a response, which may be that to an earlier request."""
+        """Whether the server is waiting for the client to send data or to read a (possibly earlier) response."""
         return self.phase <= Phase.TRANSFER or self._unsent() > 0
 
     def abort(self) -> None:
@@ -240,16 +243,16 @@ class Connection(HttpToolsProtocol):
         self._socket.abort()
 
     def _unsent(self) -> int:
-        """Bytes that the client has not taken yet, besides those that the system keeps for it."""
+        """Return the number of response bytes still buffered in this process, excluding the kernel's buffer."""
         encrypted = self._socket.get_write_buffer_size()
         return encrypted + (self.transport.get_write_buffer_size() if self._ready and self._tls else 0)
 
     def too_slow(self, now: float) -> bool:
-        """Return whether the client has kept the server waiting for too long. To be asked every second or so."""
+        """Return whether the client has exceeded the request or transfer timeout. Call about once a second."""
         limits = self._table.limits
         unsent = self._unsent()
         if self.closed and not unsent:
-            return True  # it became a websocket, whose protocol was told of the end
+            return True  # it became a websocket, whose protocol was notified of the close instead
         progress = unsent, self._received // _ENOUGH
         if progress != self._progress or (self.phase > Phase.TRANSFER and not unsent):
             self._progress, self._moved = progress, now

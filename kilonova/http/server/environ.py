@@ -13,7 +13,7 @@ LOG = logging.getLogger(__name__)
 
 
 class LogErrors:
-    """`wsgi.errors`: text that an application writes there becomes a log line."""
+    """The `wsgi.errors` stream, which turns text written by an application into log lines."""
 
     def write(self, text: str) -> int:
         if text.strip():
@@ -40,10 +40,10 @@ ALWAYS: dict[str, Any] = {
 
 
 def of_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
-    """Return the environment of an HTTP request as ASGI has it, with an empty body.
+    """Convert an ASGI HTTP scope to a WSGI environ with an empty body.
 
-    PATH_INFO is percent-decoded, REQUEST_URI is as the client sent it. Headers that come more than once are joined.
-    Headers with an underscore are left out: they could not be told from those with a hyphen.
+    PATH_INFO is percent-decoded; REQUEST_URI is as the client sent it. Repeated headers are joined. Headers with an
+    underscore are dropped, because they would be indistinguishable from those with a hyphen.
     """
     raw = scope["raw_path"].decode("latin-1")
     query = scope["query_string"].decode("latin-1")
@@ -71,7 +71,7 @@ def of_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
 
 @lru_cache(maxsize=256)
 def _variable(header: bytes) -> str:
-    """Return the variable for a header; an empty string for headers that are left out."""
+    """Return the WSGI environ key for a header name, or an empty string if the header is dropped."""
     name = header.decode("latin-1").upper()
     if "_" in name:
         return ""

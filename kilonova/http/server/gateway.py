@@ -1,8 +1,8 @@
-"""The gateway between the ASGI server and the services, which are WSGI applications, and a few ASGI applications.
+"""The gateway from the ASGI server to the services, which are WSGI applications, and to a few ASGI applications.
 
-The event loop waits for clients: it receives a request whole before a thread works on it, and sends the thread's
-response. Only operations declared with `stream=True` read their body themselves, as it arrives, on threads of another
-pool. A larger body than applications allow is not received whole; they see its size and refuse it.
+Only the event loop waits for clients: it receives the whole request before a thread handles it, and it sends the
+thread's response. Operations declared with `stream=True` instead read their body as it arrives, in a separate thread
+pool. A body above the size limit is not received in full; the application sees its size and rejects it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ AsgiApp = Callable[[Message, Receive, Send], Awaitable[None]]
 
 _CLOSE = (b"connection", b"close")
 _READ_AT_ONCE = 256 * 1024  # bytes of an upload
-_HEAVY = 0.01  # seconds of CPU time; requests that need more run apart from the others
+_HEAVY = 0.01  # seconds of CPU time; requests that need more run in a separate pool
 _REMEMBERED = 1000
 
 
@@ -39,8 +39,8 @@ _REMEMBERED = 1000
 class Answer:
     """The response of a WSGI application.
 
-    body: the first piece. rest: the other pieces, if the body is not complete. cpu: seconds of CPU time that it took.
-    late: the delay that the application wants before it is sent.
+    body: the first chunk. rest: the remaining chunks, if any. cpu: the CPU seconds that the request used. late: the
+    delay that the application requested before the response is sent.
     """
 
     status: int
@@ -52,12 +52,13 @@ class Answer:
 
 
 class Gateway:
-    """The ASGI application that the server calls.
+    """The ASGI application that dispatches requests to WSGI worker threads or to mounted ASGI applications.
 
     streamed: the operations that read their body themselves, by full path. mounted: ASGI applications by path prefix.
-    waits_for_others: whether a request for a path may wait for a service that nobody here controls. Such requests have
-    threads of their own, so that the others do not wait with them.
-    waits: the GET requests that wait for the end of a task; None if none may.
+    waits: the GET requests that wait for a task to finish; None disables waiting.
+
+    waits_for_others: returns whether requests for a path may block on an external service. Such requests run in their
+    own thread pool, so that they do not delay other requests.
     """
 
     def __init__(
@@ -80,7 +81,7 @@ class Gateway:
         self.is_stopping: Callable[[], bool] = lambda: False
 
     def close(self) -> None:
-        """End the threads."""
+        """Stop the threads of all worker pools."""
         for pool in (self._workers, self._heavy_workers, self._uploads, self._waiting):
             pool.close()
 
@@ -88,8 +89,8 @@ class Gateway:
         connection: Connection = scope["state"]["connection"]
         try:
             for prefix, app in self._mounted:
-                if found := prefix.match(scope["path"]):
-                    await self._call_asgi(app, connection, {**scope, "root_path": found[0]}, receive, send)
+                if match := prefix.match(scope["path"]):
+                    await self._call_asgi(app, connection, {**scope, "root_path": match[0]}, receive, send)
                     return
             if scope["type"] == "websocket":
                 await send({"type": "websocket.close"})
@@ -102,8 +103,8 @@ class Gateway:
 
     async def _call_wsgi(self, connection: Connection, scope: Message, receive: Receive, send: Send) -> None:
         environ = environs.of_scope(scope)
-        asked = hash((environ["REQUEST_METHOD"], environ["PATH_INFO"]))
-        workers = self._heavy_workers if asked in self._heavy else self._workers
+        request_key = hash((environ["REQUEST_METHOD"], environ["PATH_INFO"]))
+        workers = self._heavy_workers if request_key in self._heavy else self._workers
         if self._waits_for_others(environ["PATH_INFO"]):
             workers = self._waiting
         body = RequestBody(connection, receive, environ)
@@ -112,51 +113,54 @@ class Gateway:
         elif body.more:
             await body.take(environ, self._max_body)
         connection.now(Phase.ANSWER)
-        answer = await self._answered(workers, connection, environ)
-        self._note(asked, answer.cpu)
-        if answer.late is not None:
-            await answer.late.wait(lambda: connection.closed or self.is_stopping())
-        headers = [*answer.headers, _CLOSE] if body.more else answer.headers
-        await send({"type": "http.response.start", "status": answer.status, "headers": headers})
-        unfinished = body.more or answer.rest is not None
-        await send({"type": "http.response.body", "body": answer.body, "more_body": unfinished})
-        if answer.rest is not None:
-            await self._send_rest(connection, answer.rest, send)
+        response = await self._answered(workers, connection, environ)
+        self._note(request_key, response.cpu)
+        if response.late is not None:
+            await response.late.wait(lambda: connection.closed or self.is_stopping())
+        headers = [*response.headers, _CLOSE] if body.more else response.headers
+        await send({"type": "http.response.start", "status": response.status, "headers": headers})
+        unfinished = body.more or response.rest is not None
+        await send({"type": "http.response.body", "body": response.body, "more_body": unfinished})
+        if response.rest is not None:
+            await self._send_rest(connection, response.rest, send)
         if body.more:
             await body.discard()
         if unfinished:
             await send({"type": "http.response.body"})
 
     def _answered(self, workers: WorkerPool, connection: Connection, environ: dict[str, Any]) -> Awaitable[Answer]:
-        """Return the response of the WSGI application, which a thread makes. Raises ClientLeft."""
+        """Run the WSGI application on a worker thread. Raises ClientDisconnected if the client has gone."""
         if connection.closed:
             raise ClientLeft
         if self._waits is None or environ["REQUEST_METHOD"] != "GET":
             return workers.run(partial(_call, self._app, environ), connection)
-        return self._waits.run(lambda more: workers.run(partial(_call, self._app, environ | more), connection))
+        return self._waits.run(lambda extra: workers.run(partial(_call, self._app, environ | extra), connection))
 
-    def _note(self, asked: int, cpu: float) -> None:
-        """Record requests that need much CPU time, such as large lists. Next time they run apart from the others."""
+    def _note(self, request_key: int, cpu: float) -> None:
+        """Record whether a request was CPU-heavy, such as a large list, so that its repeats run in a separate pool."""
         if cpu > _HEAVY:
-            self._heavy[asked] = None
+            self._heavy[request_key] = None
             if len(self._heavy) > _REMEMBERED:
                 self._heavy.popitem(last=False)
         else:
-            self._heavy.pop(asked, None)
+            self._heavy.pop(request_key, None)
 
-    async def _send_rest(self, connection: Connection, pieces: Iterator[bytes], send: Send) -> None:
-        """Send the pieces of a body. A thread makes the next one when the client has received those before it."""
+    async def _send_rest(self, connection: Connection, chunks: Iterator[bytes], send: Send) -> None:
+        """Send the remaining chunks of a body.
+
+        A thread produces each chunk once the client has read the earlier ones.
+        """
         try:
-            while not connection.closed and (piece := await self._workers.run(partial(next, pieces, None))) is not None:
+            while not connection.closed and (chunk := await self._workers.run(partial(next, chunks, None))) is not None:
                 connection.now(Phase.TRANSFER)
-                await send({"type": "http.response.body", "body": piece, "more_body": True})
+                await send({"type": "http.response.body", "body": chunk, "more_body": True})
         finally:
-            await self._workers.run(pieces.close)  # type: ignore[attr-defined]  # it is a generator
+            await self._workers.run(chunks.close)  # type: ignore[attr-defined]  # it is a generator
 
     async def _call_asgi(
         self, app: AsgiApp, connection: Connection, scope: Message, receive: Receive, send: Send
     ) -> None:
-        """Call an ASGI application. It gets the body at once, and may respond for as long as the client stays."""
+        """Call an ASGI application with the complete request body. It may respond until the client disconnects."""
         if scope["type"] == "http":
             environ = environs.of_scope(scope)
             body = RequestBody(connection, receive, environ)
@@ -171,14 +175,14 @@ class Gateway:
 
 
 def _pattern(prefix: str) -> re.Pattern[str]:
-    """Matches the beginning of the paths below a prefix. A segment in braces stands for any segment."""
+    """Compile a regular expression for the paths below a prefix. A segment in braces matches any segment."""
     segments = ("[^/]+" if segment.startswith("{") else re.escape(segment) for segment in prefix.split("/"))
     return re.compile("/".join(segments) + r"(?=/|\Z)")
 
 
 def _call(app: WsgiApp, environ: dict[str, Any]) -> Answer:
-    """Call a WSGI application on a thread, until it has returned its status and the first piece of the body."""
-    began = time.thread_time()
+    """Call a WSGI application on the current thread, up to its status and the first chunk of its body."""
+    cpu_start = time.thread_time()
     started: list[Any] = []
     written: list[bytes] = []
 
@@ -194,7 +198,7 @@ def _call(app: WsgiApp, environ: dict[str, Any]) -> Answer:
         written.append(next(rest, b""))
     status, headers = started
     encoded = [(_header(name), value.encode("latin-1")) for name, value in headers]
-    return Answer(int(status[:3]), encoded, b"".join(written), rest, time.thread_time() - began, environ.get(LATE))
+    return Answer(int(status[:3]), encoded, b"".join(written), rest, time.thread_time() - cpu_start, environ.get(LATE))
 
 
 def _pieces(result: Iterable[bytes]) -> Iterator[bytes]:
@@ -207,7 +211,7 @@ def _pieces(result: Iterable[bytes]) -> Iterator[bytes]:
 
 
 class _Header(bytes):
-    """A header name that keeps its case. uvicorn lowers names, but scripts look for `X-Subject-Token`."""
+    """A header name that preserves its case. uvicorn lowercases names, but scripts look for `X-Subject-Token`."""
 
     def lower(self) -> bytes:
         return self
@@ -215,7 +219,7 @@ class _Header(bytes):
 
 @lru_cache(maxsize=256)
 def _header(name: str) -> bytes:
-    """Return the name as bytes. uvicorn itself needs the headers with the body's length, so these stay lower-case."""
+    """Encode a header name, preserving its case except for the framing headers that uvicorn itself reads."""
     lower = name.lower().encode("latin-1")
     return lower if lower in (b"content-length", b"transfer-encoding", b"connection") else _Header(name, "latin-1")
 
@@ -230,7 +234,7 @@ def _preceded(message: Message, receive: Receive) -> Receive:
 
 
 def _ending(send: Send, connection: Connection) -> Send:
-    """Wrap `send` so that it raises ClientLeft after the client has gone. That ends a stream of events."""
+    """Wrap `send` to raise ClientDisconnected once the client has gone, which ends an event stream."""
 
     async def send_next(message: Message) -> None:
         if connection.closed:

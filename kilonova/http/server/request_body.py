@@ -16,19 +16,19 @@ Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 
 _DISCARDED, _DISCARDED_WITHIN = 1024 * 1024, 2.0
-"""Bytes and seconds of a refused body that are still read, since some clients read no response before they sent it."""
+"""Limits (bytes, seconds) for draining a rejected body: some clients read the response only after sending it all."""
 
 
 class BodyCutOff(Invalid):
-    """The client closed the connection in the middle of a body, or was too slow."""
+    """The client disconnected or timed out before it had sent the whole request body."""
 
     code, message = "body_cut_off", "The request ended before its body was complete."
 
 
 class RequestBody(io.RawIOBase):
-    """A request's body: the event loop reads it whole (`take`), or a thread reads it as a file while it arrives.
+    """A request body, either read in full by the event loop (`read_all`) or streamed by a thread as a file.
 
-    more: whether a part has not been received yet. received: the number of bytes so far.
+    more: whether part of the body is still to be received. received: the number of bytes received so far.
     """
 
     def __init__(self, connection: Connection, receive: Receive, environ: dict[str, Any]) -> None:
@@ -39,37 +39,41 @@ class RequestBody(io.RawIOBase):
         self._announced = "HTTP_EXPECT" in environ  # the client waits for `100 Continue`
         self.more = environ.get("CONTENT_LENGTH", "0") != "0" or "HTTP_TRANSFER_ENCODING" in environ
 
-    async def take(self, environ: dict[str, Any], most: int) -> bool:
-        """Read the body into the environment, and return whether it has at most `most` bytes. Raises BodyCutOff.
+    async def take(self, environ: dict[str, Any], max_size: int) -> bool:
+        """Read the body into the WSGI environ, and return whether its size is at most `max_size` bytes.
 
-        A body whose Content-Length is larger is not read, and one without a length only up to the limit. Then the
-        environment tells the application enough to refuse it.
+        A body with a larger Content-Length is not read, and a body without a length is read only up to the limit. The
+        environ then has enough information for the application to reject it. Raises BodyIncomplete if the client
+        disconnects.
         """
-        if int(environ.get("CONTENT_LENGTH", 0)) > most:
+        if int(environ.get("CONTENT_LENGTH", 0)) > max_size:
             return False
-        taken = bytearray()
-        while self.more and len(taken) <= most:
-            taken += await self._next()
-        environ["wsgi.input"] = io.BytesIO(taken)
+        data = bytearray()
+        while self.more and len(data) <= max_size:
+            data += await self._next()
+        environ["wsgi.input"] = io.BytesIO(data)
         if not self.more:
-            environ["CONTENT_LENGTH"] = str(len(taken))
+            environ["CONTENT_LENGTH"] = str(len(data))
             environ.pop("HTTP_TRANSFER_ENCODING", None)
-        return len(taken) <= most
+        return len(data) <= max_size
 
     async def discard(self) -> None:
-        """Read and drop a part of a refused body."""
-        left = 0 if self._announced else _DISCARDED
+        """Read and drop a limited amount of a rejected body, so that the client gets to read the response."""
+        remaining = 0 if self._announced else _DISCARDED
         with suppress(TimeoutError, BodyCutOff):
             async with asyncio.timeout(_DISCARDED_WITHIN):
-                while self.more and left > 0:
-                    left -= len(await self._next())
+                while self.more and remaining > 0:
+                    remaining -= len(await self._next())
 
     def readable(self) -> bool:
-        """True: the body is a readable file."""
+        """Return True: the body is a readable file."""
         return True
 
     def readinto(self, buffer: Any) -> int:
-        """Called on a thread: wait for bytes of the body, and return their number; 0 at its end. Raises BodyCutOff."""
+        """Block the calling worker thread until body bytes arrive, and return their count; 0 at the end.
+
+        Raises BodyIncomplete if the client disconnects or the server stops.
+        """
         while self.more and not self._piece:
             try:
                 self._piece = memoryview(asyncio.run_coroutine_threadsafe(self._wait(), self._loop).result())
@@ -82,9 +86,9 @@ class RequestBody(io.RawIOBase):
 
     async def _wait(self) -> bytes:
         self._connection.now(Phase.TRANSFER)
-        piece = await self._next()
+        chunk = await self._next()
         self._connection.now(Phase.ANSWER)
-        return piece
+        return chunk
 
     async def _next(self) -> bytes:
         self._announced = False

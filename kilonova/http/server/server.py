@@ -1,4 +1,4 @@
-"""The HTTP server of a process: uvicorn, whose event loop has a thread of its own, and worker threads for applications.
+"""A process's HTTP server: uvicorn's event loop in its own thread, and worker threads for the applications.
 
 The services are WSGI applications and do not depend on uvicorn; gunicorn and uWSGI can serve them too.
 """
@@ -28,18 +28,19 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 AsgiApp = Callable[[Any, Any, Any], Awaitable[None]]
 
 _DEFAULTS = ServerSettings()
-_ENDS_WITHIN = 5  # seconds that running requests have to end when the server stops
+_ENDS_WITHIN = 5  # seconds for running requests to finish when the server stops
 _TURN = 0.0005
-"""Seconds after which a computing thread yields to another one, in the whole process. A response passes through three
+"""The interpreter's thread switch interval in seconds, for the whole process. A response passes through three
 threads; with Python's default of 5 ms they wait too long while another request builds a large list."""
 
 
 class HttpServer:
-    """Serves applications over HTTP. `start` binds the address, `stop` lets running requests end.
+    """An HTTP server for a WSGI application. `start` binds the address; `stop` shuts down gracefully.
 
-    sockets: listen already, in the place of host and port. streamed: operations that read their body themselves, by
-    their whole path. mounted: ASGI applications by the prefix of their paths. waits: the requests that wait for the end
-    of a task; None if none may. waits_for_others: see `Gateway`.
+    sockets: already listening sockets to use instead of host and port. streamed: the operations that read their body
+    themselves, by full path. mounted: ASGI applications by path prefix. waits: the requests that wait for a task to
+    finish; None disables waiting. waits_for_others: returns whether requests for a path may block on an external
+    service (see `Gateway`).
     """
 
     def __init__(
@@ -62,21 +63,21 @@ class HttpServer:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Bind the address and serve. Raises OSError if it is taken or not local."""
+        """Bind the address and start serving. Raises OSError if the address is in use or not local."""
         from kilonova.http.server.gateway import (
             Gateway,  # imported here, because processes without a port do not need it
         )
 
         sockets = self._sockets or handed_over() or listen(self._host, self._port)
-        for one in sockets:
-            if one.family != socket.AF_UNIX:  # connections inherit this; a response is sent in two parts
-                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for sock in sockets:
+            if sock.family != socket.AF_UNIX:  # connections inherit this; a response is sent in two parts
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         gateway = Gateway(self.app, self._settings, self._streamed, self.mounted, self._waits, self._waits_for_others)
         self._server = _uvicorn(gateway, self._settings, websockets=bool(self.mounted))
         self._thread = threads.start("http", partial(_run, self._server, sockets, gateway))
 
     def stop(self) -> None:
-        """Accept no more requests, let the running ones end, and close idle connections."""
+        """Stop accepting requests, let running requests finish, and close idle connections."""
         if self._server is not None and self._thread is not None:
             self._server.should_exit = True
             self._thread.join(_ENDS_WITHIN + 2)
@@ -94,11 +95,11 @@ def _run(server: Server, sockets: list[socket.socket], gateway: Gateway) -> None
         gateway.close()
 
 
-def _websocket(**more: Any) -> Any:
-    """Return the protocol of a websocket. Its module is imported when the first client asks for one."""
+def _websocket(**kwargs: Any) -> Any:
+    """Create the protocol object of a websocket connection, importing its module on first use."""
     from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
-    return WebSocketsSansIOProtocol(**more)
+    return WebSocketsSansIOProtocol(**kwargs)
 
 
 def _uvicorn(gateway: Gateway, settings: ServerSettings, *, websockets: bool) -> Server:

@@ -1,4 +1,4 @@
-"""Limits of the HTTP server for its clients, from `[http]` and `[oslo_middleware]`."""
+"""The HTTP server's limits and timeouts, from `[http]` and `[oslo_middleware]`."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ from kilonova.conf.settings import get_default, option, read_settings
 
 @dataclass(frozen=True, slots=True)
 class ServerSettings:
-    """Limits of a server, in bytes and seconds.
+    """The limits and timeouts of an HTTP server, in bytes and seconds.
 
-    max_body: of a request's body. connections: open at the same time, in all and of one address. request_seconds: for
-    a client to send a request. transfer_seconds: for some of an upload to come, or of an answer to be taken.
-    idle_seconds: between requests. workers: requests that are answered at once, besides long ones; most_workers: with
-    them. uploads: large bodies that are received at once. waiting: requests that wait for services of others at once.
-    tls: with the certificate; None for plain HTTP.
+    max_body: the maximum request body size. connections, connections_per_address: the maximum open connections, in
+    total and per client address. request_seconds: the timeout for sending a request. transfer_seconds: the timeout for
+    progress of an upload or download. idle_seconds: the keep-alive timeout between requests.
+
+    workers: concurrent requests, not counting long-running ones. most_workers: concurrent requests including those.
+    uploads: concurrent streamed uploads. waiting: concurrent requests that block on external services. tls: the TLS
+    context, or None for plain HTTP.
     """
 
     max_body: int = option("oslo_middleware.max_request_body_size")
@@ -36,7 +38,7 @@ class ServerSettings:
 
 
 def server_settings(conf: Any) -> ServerSettings:
-    """Read the settings from a configuration. Raises ConfigError for a certificate that cannot be used."""
+    """Read the HTTP server settings from the configuration. Raises ConfigError if the certificate is unusable."""
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return read_settings(
         ServerSettings,

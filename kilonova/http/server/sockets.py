@@ -17,8 +17,8 @@ def listen(host: str, port: int) -> list[socket.socket]:
         for family, _, _, _, address in socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM, 0, socket.AI_PASSIVE):
             opened.append(socket.create_server(address[:2], family=family, backlog=BACKLOG))
     except BaseException:
-        for one in opened:
-            one.close()
+        for sock in opened:
+            sock.close()
         raise
     return opened
 
@@ -28,14 +28,14 @@ def handed_over() -> list[socket.socket]:
     number = _number()
     for name in ("LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"):
         os.environ.pop(name, None)
-    given = [socket.socket(fileno=_FIRST + index) for index in range(number)]
-    for one in given:
-        one.set_inheritable(False)
-    return given
+    sockets = [socket.socket(fileno=_FIRST + index) for index in range(number)]
+    for sock in sockets:
+        sock.set_inheritable(False)
+    return sockets
 
 
 def handed_port() -> int | None:
-    """Return the port of the first socket that `handed_over` will return; None if none has a port."""
+    """Return the port of the first socket passed by systemd, or None if there is none or it is a Unix socket."""
     with suppress(OSError):
         if _number():
             with socket.socket(fileno=os.dup(_FIRST)) as first:

@@ -1,8 +1,8 @@
-"""The threads that run WSGI applications, few at a time.
+"""The thread pool that runs WSGI applications with low concurrency.
 
-Python threads that compute slow each other down: two serve more requests a second than eight. So only a few requests
-run at once, and client addresses take turns. A request that takes long (it waits for a lock, or builds a large list)
-no longer counts, and the next one gets an additional thread.
+CPU-bound Python threads slow each other down: two serve more requests per second than eight. So only a few requests run
+concurrently, and client addresses are served round-robin. A long-running request (waiting for a lock, or building a
+large list) stops counting toward the limit, and the next request gets an additional thread.
 """
 
 from __future__ import annotations
@@ -24,30 +24,35 @@ _Job = tuple[Callable[[], Any], "asyncio.Future[Any]"]
 
 
 class ClientLeft(OSError):
-    """The client has closed the connection, or the server stops."""
+    """The client has closed the connection, or the server is stopping."""
 
 
 class Client(Protocol):
-    """The connection for which a function runs. It calls `on_lost` when it is closed."""
+    """The client connection on whose behalf a job runs. It calls `on_lost` when it closes."""
 
     address: str
     on_lost: Callable[[], None]
 
 
 class WorkerPool:
-    """Runs functions on threads.
+    """A thread pool that runs a few jobs at a time, and adds threads while jobs are long-running.
 
-    at_once: functions that run at the same time, besides long ones. most: the largest number of threads. patience:
-    seconds after which a function counts as long. Threads start when they are needed. All methods belong to one event
-    loop.
+    concurrency: the number of concurrent jobs, not counting long-running ones. max_threads: the maximum number of
+    threads. long_after: seconds after which a job counts as long-running. Threads start on demand. All methods must be
+    called from one event loop.
     """
 
-    def __init__(self, name: str, at_once: int, most: int, patience: float) -> None:
-        self._name, self._at_once, self._most, self._patience = name, at_once, max(at_once, most), patience
+    def __init__(self, name: str, concurrency: int, max_threads: int, long_after: float) -> None:
+        self._name, self._at_once, self._most, self._patience = (
+            name,
+            concurrency,
+            max(concurrency, max_threads),
+            long_after,
+        )
         self._numbers = count()
-        self._jobs: dict[int, _Job] = {}  # by number, until a thread takes them or their client leaves
+        self._jobs: dict[int, _Job] = {}  # by number, until a thread takes them or their client disconnects
         self._order: FairQueue[int] = FairQueue()
-        self._calls: SimpleQueue[bool] = SimpleQueue()  # True for each number in the order; False ends a thread
+        self._calls: SimpleQueue[bool] = SimpleQueue()  # True for each queued job; False stops a thread
         self._unfinished = 0
         self._lock = threading.Lock()
         self._threads = 0
@@ -55,9 +60,9 @@ class WorkerPool:
         self._watching = False
 
     def run(self, work: Callable[[], T], client: Client | None = None) -> asyncio.Future[T]:
-        """Run a function on a thread. The future gets its result or exception.
+        """Run a function on a worker thread, and return a future for its result.
 
-        If the client leaves before the function has begun, it does not run, and the exception is ClientLeft.
+        If the client disconnects before the function starts, it is not run and the future raises ClientDisconnected.
         """
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
@@ -78,7 +83,7 @@ class WorkerPool:
         return future
 
     def close(self) -> None:
-        """End the threads when the queue is empty."""
+        """Stop the threads once the queue is empty."""
         for _ in range(self._threads):
             self._calls.put(False)
 
@@ -89,7 +94,7 @@ class WorkerPool:
             self._finish(job[1], None, ClientLeft())
 
     def _watch(self, loop: asyncio.AbstractEventLoop) -> None:
-        """While functions wait in the queue, add threads to replace those that long functions occupy."""
+        """Add threads to replace those occupied by long-running jobs, for as long as jobs are queued."""
         self._watching = bool(self._jobs)
         if self._watching:
             if self._not_long() < self._at_once and self._threads < self._most:
@@ -97,9 +102,9 @@ class WorkerPool:
             loop.call_later(self._patience, self._watch, loop)
 
     def _not_long(self) -> int:
-        """Return the number of threads that no long function occupies."""
-        long_ago = clock.monotonic() - self._patience
-        return self._threads - sum(since < long_ago for since in list(self._busy_since.values()))
+        """Return the number of threads that are not occupied by a long-running job."""
+        cutoff = clock.monotonic() - self._patience
+        return self._threads - sum(since < cutoff for since in list(self._busy_since.values()))
 
     def _add_thread(self) -> None:
         with self._lock:
@@ -107,26 +112,26 @@ class WorkerPool:
         threads.start(f"{self._name}-{self._threads}", self._work)
 
     def _work(self) -> None:
-        me = threading.get_ident()
+        thread_id = threading.get_ident()
         while self._calls.get():
             with self._lock:
                 job = self._jobs.pop(self._order.get(), None)
             if job is None:
                 continue
-            self._busy_since[me] = clock.monotonic()
+            self._busy_since[thread_id] = clock.monotonic()
             self._do(*job)
-            del job, self._busy_since[me]
+            del job, self._busy_since[thread_id]
             if self._threads > self._at_once and self._replaced():
                 return
         with self._lock:
             self._threads -= 1
 
     def _replaced(self) -> bool:
-        """Return whether this thread is superfluous. If so, it is no longer counted, and ends."""
+        """Return whether the current thread is surplus and should exit; if so, remove it from the thread count."""
         with self._lock:
-            enough = self._not_long() > self._at_once
-            self._threads -= enough
-            return enough
+            surplus = self._not_long() > self._at_once
+            self._threads -= surplus
+            return surplus
 
     def _do(self, work: Callable[[], T], future: asyncio.Future[T]) -> None:
         result: T | None = None
