@@ -1,4 +1,4 @@
-# A whole cloud in a container. docs/operate/container.md explains how to use it.
+# A whole cloud in a container. docs/getting-started/container.md explains how to use it.
 #
 #   docker build -f Containerfile -t localhost/kilonova .
 #   podman build --format docker -t localhost/kilonova .     (the format "oci" drops the health check)

@@ -220,7 +220,7 @@ def workflows() -> Iterator[str]:
     yield "# Workflows"
     yield ""
     yield "Steps run in this order. After a failure those that have an undo and were started are undone in the reverse"
-    yield "order. [How workflows work](../architecture.md#workflows)."
+    yield "order. [How workflows work](../contributing/architecture.md#workflows)."
     for declaration, workflow in sorted(zip(DECLARATIONS, WORKFLOWS, strict=True), key=lambda pair: pair[1].name):
         orders = [f"`{row.name}`" for row in ACTIONS if row.workflow == workflow.name]
         yield from ("", f"## {workflow.name}", "", " ".join((declaration.__doc__ or "").split()))
@@ -332,7 +332,7 @@ def numbers() -> Iterator[str]:
     """Yield the lines of metrics.md: all Prometheus metrics."""
     yield "# Metrics"
     yield ""
-    yield "What `/metrics` tells, in Prometheus' format. [What to watch](../operate/metrics.md)."
+    yield "What `/metrics` tells, in Prometheus' format. [What to watch](../admin/monitoring.md)."
     for title, rows in TABLES.items():
         yield from ("", f"## {title}", "")
         yield from table(("Metric", "Kind", "Labels", "Meaning"), map(_metric, rows))
@@ -347,7 +347,7 @@ def fault_kinds() -> Iterator[str]:
     yield "# Kinds of faults"
     yield ""
     yield "Each parameter is a member in `POST /lab/faults`, and an option of `kilonova fault add KIND`."
-    yield "[How to use faults](../laboratory-faults.md)."
+    yield "[How to use faults](../testing/fault-injection.md)."
     for kind in KINDS.values():
         yield from ("", f"## {kind.name}", "", kind.summary, "")
         yield from table(("Parameter", "Values", "Default", "Meaning"), map(_fault_parameter, kind.parameters))
@@ -364,9 +364,9 @@ def guest_hardware() -> Iterator[str]:
     yield "# Hardware of guests"
     yield ""
     yield "What extra specs (with a colon) and image properties become in a domain of"
-    yield "[the libvirt driver](../operate/libvirt.md)."
+    yield "[the libvirt driver](../deploy/libvirt-hosts.md)."
     yield "Of two names, the first that is set counts. A server with an invalid value goes to ERROR, and its fault"
-    yield "lists the valid ones. [NUMA, pinning, huge pages and PCI](../operate/numa-and-pci.md) have their own page."
+    yield "lists the valid ones. [NUMA, pinning, huge pages and PCI](../admin/numa-and-pci.md) have their own page."
     for title, rows, below in (
         ("Machine and devices", (*properties.COMBINED, *properties.DOMAIN_PROPERTIES), ""),
         ("Each local disk", properties.DISK_PROPERTIES, "devices/disk/"),

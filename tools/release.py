@@ -1,7 +1,7 @@
 """Creates a release: sets the version, dates the changelog, records test data, commits, tags and builds dist/.
 
 It publishes nothing. The work is done in a temporary clone, so the repository changes only after the build has
-succeeded. See docs/howto/release.md.
+succeeded. See docs/contributing/howto/release.md.
 """
 
 from __future__ import annotations

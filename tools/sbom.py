@@ -1,7 +1,7 @@
 """The software bill of materials of a release, in the format CycloneDX 1.6.
 
 It lists the Python packages of requirements/runtime.lock, and the browser libraries inside the wheel, whose versions
-and licences are in the table "Programs for browsers" of docs/decisions/dependencies.md.
+and licences are in the table "Programs for browsers" of docs/contributing/decisions/dependencies.md.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def _python_packages(root: Path) -> Iterator[Component]:
 
 
 def _browser_libraries(root: Path) -> Iterator[Component]:
-    page = (root / "docs/decisions/dependencies.md").read_text(encoding="utf-8")
+    page = (root / "docs/contributing/decisions/dependencies.md").read_text(encoding="utf-8")
     section = page.split("\n## Programs for browsers\n")[1].partition("\n## ")[0]
     for name, version, licence in _VENDORED.findall(section):
         yield _library("npm", name, version, [{"expression": licence}])

@@ -31,7 +31,7 @@ class Area(NamedTuple):
 AREAS: Final = (
     Area(
         "Scheduler plug-ins",
-        "extend/scheduler-plugins.md",
+        "contributing/scheduler-plugins.md",
         (FILTERS, WEIGHERS, REQUEST_FILTERS),
         {
             "kilonova.scheduler.plugins": ALL,
@@ -62,7 +62,7 @@ AREAS: Final = (
     ),
     Area(
         "Drivers",
-        "extend/drivers.md",
+        "contributing/drivers.md",
         (DRIVERS,),
         {
             "kilonova.virt.driver": ALL,
@@ -83,13 +83,13 @@ AREAS: Final = (
     ),
     Area(
         "pytest plugin",
-        "laboratory.md",
+        "testing/pytest-plugin.md",
         (),
         {"kilonova.testing.plugin": ALL, "kilonova.testing.lab": ALL, "kilonova.testing.process": ALL},
     ),
     Area(
         "WSGI applications",
-        "operate/wsgi.md",
+        "deploy/wsgi.md",
         (),
         {f"kilonova.wsgi.{service}": ("application",) for service in ("compute", "placement", "metadata")},
     ),

@@ -1,4 +1,4 @@
-"""These tests run on the controller of tests/openstack/cloud: see docs/testing-openstack.md."""
+"""These tests run on the controller of tests/openstack/cloud: see docs/contributing/testing-with-openstack.md."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""The commands of docs/operate/backup.md for PostgreSQL and MariaDB, followed to the letter, with a cloud at work."""
+"""The commands of docs/admin/backup.md for PostgreSQL and MariaDB, followed to the letter, with a cloud at work."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.scenario.busy_cloud import at_work
 from tests.scenario.stage import NETWORK, Stage, stage
 from tests.support.waiting import until
 
-PAGE = Path(__file__).parents[2] / "docs/operate/backup.md"
+PAGE = Path(__file__).parents[2] / "docs/admin/backup.md"
 BLOCK = re.compile(r"^```sh (\w+ \w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 PASSWORDS = {"postgresql": "PGPASSWORD", "mariadb": "MYSQL_PWD"}
 

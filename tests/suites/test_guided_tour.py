@@ -1,4 +1,4 @@
-"""The commands of docs/guided-tour.md, run in one shell, print what the document shows below them."""
+"""The commands of docs/getting-started/tutorial.md, run in one shell, print what the document shows below them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kilonova.cmd.main import main
 from tests.suites.environment import guarded
 from tests.suites.openstack_client import client
 
-TOUR = Path(__file__).parents[2] / "docs/guided-tour.md"
+TOUR = Path(__file__).parents[2] / "docs/getting-started/tutorial.md"
 STEP = re.compile(r"```sh\n(.*?)```\n(?:```text\n(.*?)```)?", re.DOTALL)
 END = "END-OF-STEP"
 

@@ -1,4 +1,4 @@
-"""Horizon with the settings of docs/operate/horizon.md: every panel opens, and its forms make and remove things."""
+"""Horizon with the settings of docs/deploy/horizon.md: every panel opens, and its forms make and remove things."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.scenario.stage import Stage, image, network, serving, stage
 from tests.suites.tempest.__main__ import PROGRAMS, ROOT
 from tests.support.waiting import until
 
-PAGE = ROOT / "docs/operate/horizon.md"
+PAGE = ROOT / "docs/deploy/horizon.md"
 DJANGO = PROGRAMS / "django-admin"
 ADDRESS = "http://127.0.0.1:8774"
 

@@ -198,7 +198,7 @@ def declared() -> dict[str, str]:
 
 
 def test_9_every_dependency_has_a_reason_in_the_documents() -> None:
-    page = (ROOT / "docs/decisions/dependencies.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/contributing/decisions/dependencies.md").read_text(encoding="utf-8")
     explained = {name.lower().replace(".", "-") for name in re.findall(r"^\| `([^`]+)` \|", page, re.MULTILINE)}
     assert declared().keys() - explained == set(), "dependencies without a line"
     assert explained - declared().keys() == set(), "lines without a dependency"
@@ -237,7 +237,7 @@ def test_16_only_the_kit_compares_versions() -> None:
         if isinstance(node, ast.Compare) and compares_versions(node)
     }
     assert sorted(found) == [], (
-        "write a flag of the row, or rows with since= and until= (docs/howto/add-a-microversion.md)"
+        "write a flag of the row, or rows with since= and until= (docs/contributing/howto/add-a-microversion.md)"
     )
 
 

@@ -31,7 +31,7 @@ def test_nothing_of_a_release_is_gone_or_has_changed_incompatibly(release, kind,
     released = record(release)[kind]
     assert len(released) >= 5
     current = describe_imported(released) if kind == "python" else others[kind]
-    assert find_breaks(released, current) == [], "see docs/howto/release.md#compatibility"
+    assert find_breaks(released, current) == [], "see docs/contributing/howto/release.md#compatibility"
 
 
 def test_the_declared_names_exist():

@@ -1,4 +1,4 @@
-"""The procedure of docs/operate/upgrade.md, with processes of a release and of this version running together."""
+"""The procedure of docs/deploy/upgrades.md, with processes of a release and of this version running together."""
 
 import json
 import os

@@ -1,7 +1,7 @@
 """The handler of GET /allocation_candidates, which searches the in-memory provider snapshot.
 
 Candidates reserve nothing, so a claim can still fail. Since microversion 1.34, a client that repeats a query can
-request only the differences, with the header `Kilonova-Changes-Since`; see `docs/internals/placement.md`.
+request only the differences, with the header `Kilonova-Changes-Since`; see `docs/contributing/internals/placement.md`.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
         rule.check(harness)
 
 A rule raises `Skipped` if the driver does not implement its protocol, or the harness lacks a fixture that it needs.
-See `docs/extend/drivers.md`.
+See `docs/contributing/drivers.md`.
 """
 
 from kilonova.core import aliases

@@ -1,1 +1,1 @@
-"""The libvirt driver for QEMU and KVM guests. The class is in `driver`; see `docs/extend/drivers.md`."""
+"""The libvirt driver for QEMU and KVM guests. The class is in `driver`; see `docs/contributing/drivers.md`."""

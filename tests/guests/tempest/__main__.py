@@ -1,4 +1,4 @@
-"""Runs tempest with logins against a new cloud with real guests, and compares with docs/tempest-guests.md.
+"""Runs tempest with logins against a new cloud with real guests, and compares with docs/compatibility/tempest-guests.md.
 
 It exits with 1 when a test does not pass that is not in the document, or passes although it is.
 """
@@ -43,7 +43,7 @@ def main() -> int:
         modules = [name for name in suite.modules() if re.search(arguments.modules, name)]
         passed = [name for name, result in _results().items() if result.status == "success"]
         list(pool.map(partial(_run, cloud, arguments.tests, passed), modules))
-    return report(_results(), ROOT / "docs/tempest-guests.md")
+    return report(_results(), ROOT / "docs/compatibility/tempest-guests.md")
 
 
 def _run(cloud: GuestCloud, regex: str, passed: Collection[str], module: str) -> None:

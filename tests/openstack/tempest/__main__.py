@@ -1,4 +1,4 @@
-"""Runs tempest with logins on the controller of tests/openstack/cloud, and compares with docs/tempest-openstack.md.
+"""Runs tempest with logins on the controller of tests/openstack/cloud, and compares with docs/compatibility/tempest-openstack.md.
 
 It exits with 1 when a test does not pass that is not in the document, or passes although it is.
 """
@@ -41,7 +41,7 @@ def main():
     chosen = [name for name in modules if re.search(arguments.modules, name)]
     with ThreadPoolExecutor(arguments.processes) as pool:
         list(pool.map(partial(_run, arguments.tests), chosen))
-    return report(_results(), ROOT / "docs/tempest-openstack.md")
+    return report(_results(), ROOT / "docs/compatibility/tempest-openstack.md")
 
 
 def _run(regex, module):

@@ -1,4 +1,4 @@
-"""Runs tempest's tests of the Compute API and its scenarios against a new cloud, and compares with docs/tempest.md.
+"""Runs tempest's tests of the Compute API and its scenarios against a new cloud, and compares with docs/compatibility/tempest.md.
 
     python -m tests.suites.tempest                      all of them
     python -m tests.suites.tempest --short              some of each kind, for every change
@@ -28,7 +28,7 @@ from tests.suites.tempest.cloud import cloud
 
 ROOT: Final = Path(__file__).resolve().parents[3]
 PROGRAMS: Final = ROOT / ".venv-suites" / "bin"
-DOCUMENT: Final = ROOT / "docs" / "tempest.md"
+DOCUMENT: Final = ROOT / "docs/compatibility/tempest.md"
 NAMES: Final = r"^tempest\.(api\.compute\.|(?=scenario\.|serial_tests\.))"
 """How the names of the tests begin. The document leaves this part out."""
 NOT_RUN: Final = "## Scenarios that are not run"

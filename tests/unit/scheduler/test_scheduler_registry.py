@@ -89,7 +89,7 @@ def test_settings_are_read_from_the_groups_nova_has() -> None:
 
 
 def test_the_example_for_plugin_writers_works() -> None:
-    page = (Path(__file__).parents[3] / "docs/extend/scheduler-plugins.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[3] / "docs/contributing/scheduler-plugins.md").read_text(encoding="utf-8")
     example: dict[str, Any] = {}
     exec(page.partition("```python\n")[2].partition("```")[0], example)
     check = example["FILTER"].prepare(request(extra_specs={"my:min_free_mb": "5"}))

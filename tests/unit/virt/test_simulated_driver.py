@@ -317,8 +317,8 @@ def test_each_protocol_is_implemented_and_has_a_rule_and_a_line_in_the_documents
     if name != "Health":  # simulated hypervisors are part of their agent, so they cannot hang while it runs
         assert isinstance(driver, getattr(protocols, name)), f"SimulatedDriver lacks a method of {name}"
     assert name in {rule.protocol.__name__ for rule in conformance.RULES}, f"add a conformance rule for {name}"
-    documents = Path(__file__).parents[3] / "docs/extend/drivers.md"
-    assert f"`{name}`" in documents.read_text(), f"add {name} to the table of protocols in docs/extend/drivers.md"
+    documents = Path(__file__).parents[3] / "docs/contributing/drivers.md"
+    assert f"`{name}`" in documents.read_text(), f"add {name} to the table of protocols in docs/contributing/drivers.md"
 
 
 def test_a_share_that_cannot_be_mounted_is_named_with_its_host(tmp_path: Path) -> None:

@@ -36,6 +36,6 @@ def test_a_cloud_may_keep_its_metrics_to_itself(tmp_path: Path) -> None:
 
 
 def test_the_page_for_operators_names_only_metrics_that_there_are() -> None:
-    page = (Path(__file__).parents[3] / "docs/operate/metrics.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/admin/monitoring.md").read_text()
     named = {re.sub("_(count|bucket)$", "", name) for name in re.findall(r"kilonova_(?:http|placement)_\w+", page)}
     assert named - {row.name for rows in TABLES.values() for row in rows} == set()
