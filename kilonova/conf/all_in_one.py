@@ -19,7 +19,7 @@ DEFAULT_PRIVATE_CIDR = "10.0.0.0/16"
 DEFAULT_PUBLIC_CIDR = "172.24.4.0/24"
 
 SIMULATED, QEMU = "simulated", "qemu"
-"""The kinds of guests. The names below are for real ones."""
+"""The kinds of guests. The constants below apply to QEMU guests only."""
 LOOPBACK_PUBLIC_CIDR = "127.101.0.0/16"  # any user may listen on these addresses
 MAX_REAL_HOSTS = 64  # each has a range of ports for migrations
 KEY_PAIR = "kilonova"
@@ -28,7 +28,7 @@ YARD_DIR, HOSTS_DIR, VOLUMES_DIR, SSH_KEY = "yard", "hosts", "volumes", "ssh/id_
 
 @dataclass(frozen=True)
 class Secrets:
-    """Passwords of the first users, and keys. They are generated once and stored in the state directory.
+    """The generated passwords of the built-in users and the cloud's keys, stored in the state directory.
 
     metadata_secret: the shared secret of the metadata proxy. password_key: encrypts administrator passwords of new
     servers.
@@ -44,7 +44,10 @@ class Secrets:
 
 @dataclass(frozen=True)
 class Certificate:
-    """The files of a TLS certificate. authority: certificate that clients must trust; None for a public authority."""
+    """The files of a TLS certificate.
+
+    authority: the CA certificate that clients must trust; None for a public CA.
+    """
 
     file: Path
     key: Path
@@ -53,13 +56,15 @@ class Certificate:
 
 @dataclass(frozen=True)
 class AllInOne:
-    """Settings of a cloud in one process.
+    """The settings of an all-in-one cloud.
 
-    state_dir: exists, and is locked by this process. hosts: number of hypervisors. private_cidr, public_cidr:
-    of the networks that the first start creates. secrets: passwords for users that do not exist yet; with
-    `reset_admin`, the existing user admin gets the new password too. checked: called after all checks have passed,
-    before anything is changed. seed: makes ids and choices repeatable. prefix: the path of a lab cloud. temporary: the
-    state ends with the process, as that of a lab cloud does. real_guests: QEMU runs them.
+    state_dir: an existing directory that this process has locked. hosts: the number of hypervisors. private_cidr,
+    public_cidr: the ranges of the networks that the first start creates. secrets: passwords for users that do not exist
+    yet; with `reset_admin`, the existing user admin gets the new password too.
+
+    checked: called after all checks have passed, before anything is changed. seed: makes ids and random choices
+    repeatable. prefix: the URL path of a lab cloud. temporary: the state is discarded when the process ends, as for a
+    lab cloud. real_guests: run guests with QEMU.
     """
 
     host: str

@@ -4,4 +4,8 @@ from __future__ import annotations
 
 from oslo_config import cfg
 
-OPTS = (cfg.IntOpt("user_limit", default=100, min=-1, help="Application credentials of a user; -1 is unlimited."),)
+OPTS = (
+    cfg.IntOpt(
+        "user_limit", default=100, min=-1, help="Maximum number of application credentials per user; -1 is unlimited."
+    ),
+)

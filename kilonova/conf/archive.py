@@ -1,4 +1,4 @@
-"""`[archive]`: what becomes of deleted servers in the databases."""
+"""`[archive]`: options for automatic archiving and purging of deleted servers."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ OPTS = (
         "after_days",
         default=0,
         min=0,
-        help="Days after which conductors archive deleted servers, so that nobody sees them any more; 0 is never.",
+        help="Days after which conductors archive deleted servers, which hides them from the API; 0 means never.",
     ),
     cfg.IntOpt(
         "purge_after_days",
         default=0,
         min=0,
-        help="Days after their deletion when archived servers are deleted from the archive; 0 is never.",
+        help="Days after a server's deletion at which it is purged from the archive tables; 0 means never.",
     ),
 )

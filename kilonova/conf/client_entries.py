@@ -1,4 +1,4 @@
-"""The entries for `clouds.yaml` with which clients log in as the first users of a cloud in one process."""
+"""The `clouds.yaml` entries for the built-in users of an all-in-one cloud."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ REGION: Final = "RegionOne"
 
 
 def client_entries(base_url: str, secrets: Secrets, authority: Path | None) -> dict[str, dict[str, Any]]:
-    """Return the entries demo, alt_demo, admin and system_admin. authority: the certificate that clients must trust."""
+    """Return the `clouds.yaml` entries for demo, alt_demo, admin and system_admin.
+
+    authority: the CA certificate that clients must trust.
+    """
     auth_url, trusted = f"{base_url}/identity", {"cacert": str(authority)} if authority else {}
 
     def entry(username: str, password: str, **scope: str) -> dict[str, Any]:

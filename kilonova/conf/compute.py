@@ -5,17 +5,21 @@ from __future__ import annotations
 from oslo_config import cfg
 
 OPTS = (
-    cfg.ListOpt("image_type_exclude_list", default=[], help="Disk formats this host does not offer."),
+    cfg.ListOpt(
+        "image_type_exclude_list", default=[], help="Image disk formats that this host does not advertise as supported."
+    ),
     cfg.BoolOpt(
         "live_migration_wait_for_vif_plug",
         default=True,
-        help="Before a guest is sent, wait until its ports work on the destination. Conductors read it.",
+        help="Wait until a guest's ports are plugged on the destination before live-migrating it. Read by conductors.",
     ),
-    cfg.StrOpt("cpu_shared_set", help="CPUs that unpinned guest CPUs share, such as 0-3,^1; unset means all."),
-    cfg.StrOpt("cpu_dedicated_set", help="CPUs for pinned guest CPUs, one for each."),
+    cfg.StrOpt("cpu_shared_set", help="Host CPUs that unpinned guest CPUs share, such as 0-3,^1; unset means all."),
+    cfg.StrOpt(
+        "cpu_dedicated_set", help="Host CPUs to which dedicated guest CPUs are pinned, one to one, such as 4-15."
+    ),
     cfg.BoolOpt(
         "packing_host_numa_cells_allocation_strategy",
         default=False,
-        help="Fill NUMA cells that are in use before free ones.",
+        help="Pack guests onto host NUMA cells that are already in use before using free cells.",
     ),
 )

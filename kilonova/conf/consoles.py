@@ -1,4 +1,4 @@
-"""`[vnc]`, `[spice]`, `[serial_console]`, `[mks]`, `[consoleauth]` and `[console]`: consoles that users open."""
+"""`[vnc]`, `[spice]`, `[serial_console]`, `[mks]`, `[consoleauth]` and `[console]`: remote console options."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ VNC = (
     cfg.URIOpt(
         "novncproxy_base_url",
         default="http://127.0.0.1:6080/vnc_auto.html",
-        help="Address of the console proxy for VNC, as browsers reach it; read by agents.",
+        help="URL of the console proxy for VNC, as browsers reach it; read by agents.",
     ),
-    cfg.HostAddressOpt("server_listen", default="127.0.0.1", help="Address on which guests' consoles listen."),
+    cfg.HostAddressOpt("server_listen", default="127.0.0.1", help="Address on which guests' VNC servers listen."),
     cfg.HostAddressOpt(
         "server_proxyclient_address",
         default="127.0.0.1",
@@ -24,12 +24,12 @@ SPICE = (
     cfg.URIOpt(
         "html5proxy_base_url",
         default="http://127.0.0.1:6082/spice_auto.html",
-        help="Address of the console proxy for SPICE, as browsers reach it; read by agents.",
+        help="URL of the console proxy for SPICE, as browsers reach it; read by agents.",
     ),
     cfg.URIOpt(
         "spice_direct_proxy_base_url",
         default="http://127.0.0.1:13002/nova",
-        help="Address of a proxy of your own for consoles of type spice-direct; read by agents.",
+        help="URL of an external proxy for consoles of type spice-direct; read by agents.",
     ),
     cfg.StrOpt("server_listen", default="127.0.0.1", help="Address on which guests' SPICE servers listen."),
     cfg.StrOpt(
@@ -44,7 +44,7 @@ SERIAL = (
     cfg.URIOpt(
         "base_url",
         default="ws://127.0.0.1:6083/",
-        help="Address of the console proxy for serial consoles; read by agents. With the address of its page "
+        help="URL of the console proxy for serial consoles; read by agents. With the URL of the proxy's page "
         "serial.html, the console opens in a browser.",
     ),
     cfg.StrOpt(
@@ -52,20 +52,25 @@ SERIAL = (
         default="127.0.0.1",
         help="Address at which the console proxy reaches the serial consoles of this host.",
     ),
-    cfg.StrOpt("port_range", default="10000:20000", regex=r"^\d+:\d+$", help="TCP ports for guests' serial consoles."),
+    cfg.StrOpt(
+        "port_range",
+        default="10000:20000",
+        regex=r"^\d+:\d+$",
+        help="Range of TCP ports for guests' serial consoles, as first:last.",
+    ),
 )
 
 MKS = (
     cfg.BoolOpt("enabled", default=False, help="Whether users can open WebMKS consoles; read by agents."),
-    cfg.URIOpt("mksproxy_base_url", default="http://127.0.0.1:6090/", help="Address of a proxy for WebMKS consoles."),
+    cfg.URIOpt("mksproxy_base_url", default="http://127.0.0.1:6090/", help="URL of a proxy for WebMKS consoles."),
 )
 
 AUTH = (
-    cfg.IntOpt("token_ttl", default=600, min=0, help="Seconds after which the address of a console expires."),
+    cfg.IntOpt("token_ttl", default=600, min=0, help="Seconds after which the token in a console URL expires."),
     cfg.BoolOpt(
         "enforce_session_timeout",
         default=False,
-        help="Whether the console proxy also ends open connections when their address expires.",
+        help="Whether the console proxy also ends open connections when their console token expires.",
     ),
 )
 
@@ -76,7 +81,7 @@ PROXY = (
         help="Hosts whose web pages may open consoles, besides the host of the console proxy itself.",
     ),
     cfg.IntOpt(
-        "max_connections", default=200, min=1, help="Maximum number of open consoles of a console proxy. Not in Nova."
+        "max_connections", default=200, min=1, help="Maximum number of open consoles per console proxy. Not in Nova."
     ),
     cfg.IntOpt(
         "max_connections_per_project",
@@ -88,6 +93,6 @@ PROXY = (
         "max_connections_per_token",
         default=10,
         min=1,
-        help="Maximum number of connections that are open with one address at the same time. Not in Nova.",
+        help="Maximum number of concurrent connections that use the same console token. Not in Nova.",
     ),
 )

@@ -8,11 +8,20 @@ from __future__ import annotations
 from oslo_config import cfg
 
 OPTS = (
-    cfg.StrOpt("connection", secret=True, help="SQLAlchemy URL; unset is an SQLite file under state_path."),
-    cfg.IntOpt("max_pool_size", default=5, min=1, help="Connections a process keeps open for each database."),
-    cfg.IntOpt("max_overflow", default=50, min=0, help="Further connections it opens under load, and closes again."),
+    cfg.StrOpt(
+        "connection", secret=True, help="SQLAlchemy URL of the database; unset means an SQLite file under state_path."
+    ),
+    cfg.IntOpt(
+        "max_pool_size", default=5, min=1, help="Number of connections that a process keeps open to each database."
+    ),
+    cfg.IntOpt(
+        "max_overflow",
+        default=50,
+        min=0,
+        help="Number of temporary database connections that a process may open beyond max_pool_size.",
+    ),
     cfg.IntOpt(
         "pool_timeout",
-        help="Seconds that a request waits for a free connection before it fails with status 503; unset is 30.",
+        help="Seconds that a request waits for a free database connection before failing with 503; unset means 30.",
     ),
 )

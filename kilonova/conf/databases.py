@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from kilonova.sql.engine import Database
 
 FILES: Final = {"api_database": "api", "database": "cell1", "placement_database": "placement"}
-"""Configuration group to the name of its SQLite file. Embedded services name their files after themselves."""
+"""The name of each configuration group's SQLite file. An embedded service's file is named after the service."""
 CELL0_FILE: Final = "cell0"
 
 
@@ -39,7 +39,7 @@ def address(conf: Any, group: str) -> str:
 
 
 def cell0_address(conf: Any) -> str:
-    """Return the URL of cell0: that of the cell with `_cell0` after the database's name."""
+    """Return cell0's database URL: the URL in `[database]` with `_cell0` appended to the database name."""
     if not is_named(conf, "database"):
         return _file(conf, CELL0_FILE)
     from kilonova.sql.urls import derive_url
@@ -54,14 +54,17 @@ def embedded_address(conf: Any, service: str) -> str:
 
 
 def open_database(conf: Any, group: str) -> Database:
-    """Open the database of a configuration group. AddressUnusable, StatePathUnusable."""
+    """Open the database of a configuration group. Raises AddressUnusable or StatePathUnusable."""
     if not is_named(conf, group):
         _make_directory(conf, group)
     return opener(conf, group)(address(conf, group))
 
 
 def opener(conf: Any, group: str = "database") -> Callable[[str], Database]:
-    """A function that opens a database URL with a group's pool options, for cells, whose URLs are in the registry."""
+    """Return a function that opens a database URL with a group's pool options.
+
+    It is used for cells, whose URLs come from the cell registry.
+    """
     from kilonova.sql.engine import Database
 
     options = conf[group]

@@ -10,13 +10,15 @@ OPTS = (
         "max_io_ops_per_host",
         default=8,
         min=0,
-        help="Building, resizing or snapshotting servers a host may have (IoOpsFilter).",
+        help="Maximum number of building, resizing or snapshotting servers per host (IoOpsFilter).",
     ),
-    cfg.IntOpt("max_instances_per_host", default=50, min=1, help="Servers a host may have (NumInstancesFilter)."),
+    cfg.IntOpt(
+        "max_instances_per_host", default=50, min=1, help="Maximum number of servers per host (NumInstancesFilter)."
+    ),
     cfg.MultiStrOpt(
         "available_filters",
         default=["nova.scheduler.filters.all_filters"],
-        help="Filters that may be enabled.",
+        help="Scheduler filters that may be enabled.",
     ),
     cfg.ListOpt(
         "enabled_filters",
@@ -27,55 +29,71 @@ OPTS = (
             "ServerGroupAntiAffinityFilter",
             "ServerGroupAffinityFilter",
         ],
-        help="Filters, in the order they run.",
+        help="Scheduler filters to apply, in the order they run.",
     ),
     cfg.ListOpt("weight_classes", default=["nova.scheduler.weights.all_weighers"], help="Weighers."),
-    cfg.FloatOpt("ram_weight_multiplier", default=1.0, help="Multiplier for free memory; negative fills hosts up."),
-    cfg.FloatOpt("cpu_weight_multiplier", default=1.0, help="Multiplier for free CPUs; negative fills hosts up."),
-    cfg.FloatOpt("disk_weight_multiplier", default=1.0, help="Multiplier for free disk; negative fills hosts up."),
-    cfg.FloatOpt("hypervisor_version_weight_multiplier", default=1.0, help="Multiplier for newer hypervisors."),
-    cfg.FloatOpt("num_instances_weight_multiplier", default=0.0, help="Multiplier for the number of servers."),
-    cfg.FloatOpt("io_ops_weight_multiplier", default=-1.0, help="Multiplier for busy hosts; negative avoids them."),
+    cfg.FloatOpt(
+        "ram_weight_multiplier", default=1.0, help="Weight multiplier for free memory; a negative value packs hosts."
+    ),
+    cfg.FloatOpt(
+        "cpu_weight_multiplier", default=1.0, help="Weight multiplier for free CPUs; a negative value packs hosts."
+    ),
+    cfg.FloatOpt(
+        "disk_weight_multiplier", default=1.0, help="Weight multiplier for free disk; a negative value packs hosts."
+    ),
+    cfg.FloatOpt(
+        "hypervisor_version_weight_multiplier", default=1.0, help="Weight multiplier for newer hypervisor versions."
+    ),
+    cfg.FloatOpt(
+        "num_instances_weight_multiplier", default=0.0, help="Weight multiplier for the number of servers on a host."
+    ),
+    cfg.FloatOpt(
+        "io_ops_weight_multiplier",
+        default=-1.0,
+        help="Weight multiplier for a host's running I/O operations; a negative value avoids busy hosts.",
+    ),
     cfg.FloatOpt(
         "soft_affinity_weight_multiplier",
         default=1.0,
         min=0.0,
-        help="Multiplier for hosts with members of the same server group (soft-affinity).",
+        help="Weight multiplier for hosts with members of the same server group (soft-affinity).",
     ),
     cfg.FloatOpt(
         "soft_anti_affinity_weight_multiplier",
         default=1.0,
         min=0.0,
-        help="Multiplier for hosts with few members of the same server group (soft-anti-affinity).",
+        help="Weight multiplier for hosts with few members of the same server group (soft-anti-affinity).",
     ),
     cfg.FloatOpt(
         "build_failure_weight_multiplier",
         default=1000000.0,
-        help="Multiplier for recent build failures, which are avoided.",
+        help="Weight multiplier for avoiding hosts with recent build failures.",
     ),
     cfg.FloatOpt(
         "cross_cell_move_weight_multiplier",
         default=1000000.0,
-        help="Multiplier for hosts of the server's present cell, when it moves.",
+        help="Weight multiplier for hosts in the current cell of a server that is being moved.",
     ),
-    cfg.FloatOpt("pci_weight_multiplier", default=1.0, min=0.0, help="Multiplier for hosts with few free PCI devices."),
+    cfg.FloatOpt(
+        "pci_weight_multiplier", default=1.0, min=0.0, help="Weight multiplier for hosts with few free PCI devices."
+    ),
     cfg.BoolOpt("pci_in_placement", default=False, help="Include PCI devices in the queries to Placement."),
     cfg.FloatOpt(
         "image_props_weight_multiplier",
         default=0.0,
-        help="Multiplier for hosts with servers that have the same image properties.",
+        help="Weight multiplier for hosts with servers that have the same image properties.",
     ),
     cfg.ListOpt(
         "image_props_weight_setting",
         default=[],
-        help="Image properties that count, as name=ratio; empty means all, with the ratio 1.",
+        help="Image properties that ImagePropertiesWeigher compares, as name=ratio; empty means all, with the ratio 1.",
     ),
     cfg.ListOpt(
         "project_tags_allowed",
         default=["preemptible"],
         help="Project tags that restrict a project to hosts with a common tag (ProjectTagsFilter).",
     ),
-    cfg.BoolOpt("shuffle_best_same_weighed_hosts", default=False, help="Shuffle hosts with the best weight."),
+    cfg.BoolOpt("shuffle_best_same_weighed_hosts", default=False, help="Shuffle the hosts that share the best weight."),
     cfg.StrOpt(
         "image_properties_default_architecture",
         choices=[
@@ -114,30 +132,38 @@ OPTS = (
             "xtensa",
             "xtensaeb",
         ],
-        help="Architecture of images that name none.",
+        help="CPU architecture that ImagePropertiesFilter assumes for images that name none.",
     ),
-    cfg.ListOpt("isolated_images", default=[], help="Images for isolated hosts."),
-    cfg.ListOpt("isolated_hosts", default=[], help="Isolated hosts."),
+    cfg.ListOpt(
+        "isolated_images", default=[], help="Ids of images that may run only on isolated_hosts (IsolatedHostsFilter)."
+    ),
+    cfg.ListOpt("isolated_hosts", default=[], help="Hosts on which isolated_images run (IsolatedHostsFilter)."),
     cfg.BoolOpt(
         "restrict_isolated_hosts_to_isolated_images",
         default=True,
-        help="Whether isolated hosts take isolated images only.",
+        help="Whether isolated_hosts accept only isolated_images (IsolatedHostsFilter).",
     ),
     cfg.StrOpt(
         "aggregate_image_properties_isolation_namespace",
         help="Prefix of the metadata keys that AggregateImagePropertiesIsolation reads.",
     ),
-    cfg.StrOpt("aggregate_image_properties_isolation_separator", default=".", help="Separator after that prefix."),
+    cfg.StrOpt(
+        "aggregate_image_properties_isolation_separator",
+        default=".",
+        help="Separator between namespace and key for AggregateImagePropertiesIsolation.",
+    ),
 )
 
 METRICS = (
     cfg.FloatOpt("weight_multiplier", default=1.0, help="Multiplier for the weighted sum of a host's metrics."),
-    cfg.ListOpt("weight_setting", default=[], help="Metrics that count, as name=ratio."),
-    cfg.BoolOpt("required", default=True, help="Whether scheduling fails if a host does not report one of them."),
+    cfg.ListOpt("weight_setting", default=[], help="Host metrics that MetricsWeigher sums, each as name=ratio."),
+    cfg.BoolOpt(
+        "required", default=True, help="Whether scheduling fails if a host does not report a metric in weight_setting."
+    ),
     cfg.FloatOpt(
         "weight_of_unavailable",
         default=-10000.0,
-        help="Weight of a host that does not report one of them, if they are not required.",
+        help="Weight of a host that does not report a metric in weight_setting, if `required` is false.",
     ),
 )
 WORKAROUNDS = (

@@ -1,4 +1,4 @@
-"""Names that options had in older releases of Nova. Nova still reads them, and installers still write some."""
+"""Deprecated names of options from older Nova releases. Nova still reads them, and installers still write some."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ FORMER_NAMES: Final[Mapping[tuple[str, str], tuple[str, str]]] = {
     ("DEFAULT", "novncproxy_base_url"): ("vnc", "novncproxy_base_url"),
     **{("DEFAULT", f"quota_{name}"): ("quota", name) for name in _QUOTAS},
 }  # fmt: skip
-"""The former group and name, and the present ones."""
+"""The current (group, name) of an option, by its deprecated (group, name)."""
 
 _RENAMED: Final = frozenset(FORMER_NAMES.values())
 
 
 def with_former_names(group: str, options: Iterable[cfg.Opt]) -> list[cfg.Opt]:
-    """Return the options of a group, which are also read under their former names."""
+    """Return a group's options, with the deprecated names of renamed options registered on copies."""
     return [_renamed(group, option) if (group, option.dest) in _RENAMED else option for option in options]
 
 

@@ -8,9 +8,9 @@ from oslo_config import cfg
 
 OPTS = (
     cfg.StrOpt(
-        "cert_file", help="Certificate in PEM, followed by its intermediate certificates; setting it enables HTTPS.",
+        "cert_file", help="PEM file with the server's certificate and its intermediates; setting it enables HTTPS.",
     ),
-    cfg.StrOpt("key_file", help="Private key of the certificate; unset means that it is in the same file."),
+    cfg.StrOpt("key_file", help="Private key of the server's certificate; unset means that cert_file contains it."),
     cfg.IntOpt(
         "max_connections", default=1000, min=1,
         help="Maximum number of connections; never more than half of the files that the process may open. When it is "
@@ -23,12 +23,12 @@ OPTS = (
     cfg.IntOpt("request_timeout", default=30, min=1, help="Seconds that a client has to send a request."),
     cfg.IntOpt(
         "transfer_timeout", default=60, min=1,
-        help="Seconds in which a client must send 64 KiB of an upload, or read some of a response.",
+        help="Seconds within which a client must send 64 KiB of an upload, or read part of a response.",
     ),
     cfg.BoolOpt(
         "wait_for_tasks", default=False,
-        help="Whether a GET of one server or volume that a task works on gets its response when the task has ended, "
-        "at the latest after a second. Only `kilonova up` can do this, and there it is the default.",
+        help="Whether a GET of a server or volume with a running task delays its response until the task ends, "
+        "for at most a second. Only `kilonova up` supports this, and enables it by default.",
     ),
     cfg.IntOpt("keep_alive_timeout", default=75, min=1, help="Seconds that a connection stays open between requests."),
 )  # fmt: skip

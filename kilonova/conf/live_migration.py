@@ -1,4 +1,4 @@
-"""Options of live migration. Those that Nova has in `[libvirt]` stay there, and apply to every driver."""
+"""Driver-independent live migration options. Options that Nova has in `[libvirt]` keep that group."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ DEFAULT = (
         "max_concurrent_live_migrations",
         default=1,
         min=0,
-        help="Guests that a host sends at once; the others are queued. 0 is no limit.",
+        help="Maximum number of concurrent outgoing live migrations per host; others are queued. 0 is unlimited.",
     ),
 )
 
@@ -24,11 +24,11 @@ LIBVIRT = (
         "live_migration_timeout_action",
         default="abort",
         choices=["abort", "force_complete"],
-        help="What happens to a live migration at its time limit.",
+        help="Action to take when a live migration exceeds live_migration_completion_timeout.",
     ),
     cfg.BoolOpt(
         "live_migration_permit_post_copy",
         default=False,
-        help="Force live migrations to complete by post-copy, and not by pausing the guest.",
+        help="When a live migration is forced to complete, switch to post-copy instead of pausing the guest.",
     ),
 )

@@ -137,7 +137,7 @@ _CREDENTIALS = frozenset((
 
 
 class ConfigError(ValueError):
-    """The configuration is invalid; the text is one sentence for the operator."""
+    """The configuration is invalid. The message is one sentence for the operator."""
 
 
 def load(
@@ -147,10 +147,10 @@ def load(
     application: str = "compute",
     warn: bool = True,
 ) -> cfg.ConfigOpts:
-    """Load the options of an application: defaults, then the files in order, then `overrides`.
+    """Load and validate an application's options: defaults, then the files in order, then `overrides`.
 
-    overrides: `"group.name"` or `"name"` to value. warn: log each option in the files that has no effect. All declared
-    options are validated here, not at first use; ConfigError names the file or option that is wrong.
+    overrides: values by `"group.name"` or `"name"`. warn: log each option in the files that has no effect. All declared
+    options are validated here, not at first use. Raises ConfigError, which names the wrong file or option.
     """
     paths = [str(path) for path in files]
     conf = cfg.ConfigOpts()
@@ -172,7 +172,10 @@ def load(
 
 
 def _read(conf: cfg.ConfigOpts, paths: list[str]) -> None:
-    """Read the files. Raises ConfigError, which never quotes a line, because that could contain a secret."""
+    """Parse the configuration files into `conf`.
+
+    Raises ConfigError, which never quotes a line, because the line could contain a secret.
+    """
     for path in filter(os.path.isfile, paths):
         with suppress(OSError):  # oslo.config reports it
             _check_encoding(path)
@@ -183,7 +186,7 @@ def _read(conf: cfg.ConfigOpts, paths: list[str]) -> None:
         raise ConfigError(f"The configuration cannot be read: {text}") from None
     known = {option.dest for option in reconcilers.OPTS}
     for group, name in _named_in(paths):
-        if group == "reconcilers" and name not in known:  # a warning is not enough for what prevents deletions
+        if group == "reconcilers" and name not in known:  # a misspelled safeguard must fail, not only warn
             raise ConfigError(f"[reconcilers] has no option {name}, only {' and '.join(sorted(known))}.")
 
 
@@ -225,7 +228,10 @@ def _plain(error: Exception) -> str:
 
 
 def without_effect(files: Iterable[str], rows: Options) -> list[str]:
-    """One sentence for each option in the files that Kilonova does not read: known to Nova, not needed or unknown."""
+    """Return one sentence for each option in the files that Kilonova ignores.
+
+    The sentence says whether the option is known to Nova, not needed here, or unknown.
+    """
     known = json.loads(Path(__file__).with_name("known_options.json").read_bytes())
     declared = {(group, option.dest) for group, options in _all_rows(rows).items() for option in options}
     declared |= {("DEFAULT", name) for name in _log_options()} | FORMER_NAMES.keys()
@@ -279,9 +285,9 @@ def _named_in(files: Iterable[str]) -> list[tuple[str, str]]:
 
 
 def _my_ip() -> str:
-    """Return the address of the interface with the default route, or loopback without one.
+    """Return the address of the interface with the default route, or loopback if there is no such route.
 
-    Connecting UDP sends nothing.
+    Connecting a UDP socket sends no packet.
     """
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:

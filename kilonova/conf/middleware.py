@@ -5,7 +5,7 @@ from __future__ import annotations
 from oslo_config import cfg
 
 OSLO_MIDDLEWARE = (
-    cfg.IntOpt("max_request_body_size", default=114688, min=0, help="Largest body of a request, in bytes."),
+    cfg.IntOpt("max_request_body_size", default=114688, min=0, help="Maximum size of a request body, in bytes."),
     cfg.BoolOpt(
         "enable_proxy_headers_parsing",
         default=False,
@@ -15,7 +15,7 @@ OSLO_MIDDLEWARE = (
 
 CORS = (
     cfg.ListOpt("allowed_origin", help="Origins whose web pages may call the APIs; unset turns CORS off."),
-    cfg.BoolOpt("allow_credentials", default=True, help="Whether such calls may carry credentials."),
+    cfg.BoolOpt("allow_credentials", default=True, help="Whether cross-origin requests may carry credentials."),
     cfg.ListOpt(
         "expose_headers",
         default=[
@@ -26,13 +26,13 @@ CORS = (
             "OpenStack-API-Version",
             "X-OpenStack-Nova-API-Version",
         ],
-        help="Headers a page may read.",
+        help="Response headers that cross-origin web pages may read.",
     ),
     cfg.IntOpt("max_age", default=3600, help="Seconds for which browsers may cache a preflight response."),
     cfg.ListOpt(
         "allow_methods",
         default=["GET", "PUT", "POST", "DELETE", "PATCH", "HEAD"],
-        help="Methods that such calls may use.",
+        help="HTTP methods that cross-origin requests may use.",
     ),
     cfg.ListOpt(
         "allow_headers",
@@ -43,6 +43,6 @@ CORS = (
             "OpenStack-API-Version",
             "X-OpenStack-Nova-API-Version",
         ],
-        help="Headers a page may send.",
+        help="Headers that cross-origin requests may send.",
     ),
 )

@@ -24,7 +24,11 @@ MESSAGING = (
         default=[],
         help="Drivers of oslo.messaging that send notifications (messagingv2, log …), repeatable; unset sends none.",
     ),
-    cfg.StrOpt("transport_url", secret=True, help="Their message broker; unset is [DEFAULT] transport_url."),
+    cfg.StrOpt(
+        "transport_url",
+        secret=True,
+        help="URL of the message broker for notifications; unset means [DEFAULT] transport_url.",
+    ),
     cfg.ListOpt("topics", default=["notifications"], help="Topics of unversioned notifications."),
-    cfg.IntOpt("retry", default=-1, help="Retries for a notification that cannot be sent; -1 without limit."),
+    cfg.IntOpt("retry", default=-1, help="Number of retries for a notification that cannot be sent; -1 is unlimited."),
 )

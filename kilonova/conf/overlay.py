@@ -1,6 +1,6 @@
-"""A view of a loaded configuration in which some options have other values.
+"""A read-only view of a loaded configuration with some option values overridden.
 
-The clouds of one process share one configuration, because to load it takes longer than to assemble a cloud.
+The clouds of one process share one configuration, because loading it takes longer than assembling a cloud.
 """
 
 from __future__ import annotations
@@ -10,7 +10,10 @@ from typing import Any
 
 
 class Overlay:
-    """Is read like the configuration below it. values: `"group.name"` or `"name"` to value; they are not validated."""
+    """A view of an oslo.config object that overrides some values and is read in the same way.
+
+    below: the underlying configuration. values: overrides by `"group.name"` or `"name"`; they are not validated.
+    """
 
     def __init__(self, below: Any, values: Mapping[str, Any]) -> None:
         self._below = below

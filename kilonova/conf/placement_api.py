@@ -16,23 +16,36 @@ API = (
 )
 
 OPTS = (
-    cfg.IntOpt("allocation_conflict_retry_count", default=10, min=0, help="Retries after conflicts with other writes."),
+    cfg.IntOpt(
+        "allocation_conflict_retry_count",
+        default=10,
+        min=0,
+        help="Number of retries when writing allocations conflicts with a concurrent write.",
+    ),
     cfg.IntOpt(
         "max_allocation_candidates",
         default=-1,
-        help="Number of candidates after which the search ends; -1 applies only the built-in limit.",
+        help="Number of allocation candidates after which the search ends; -1 applies only the built-in limit.",
     ),
     cfg.BoolOpt(
         "randomize_allocation_candidates",
         default=False,
-        help="Return random candidates when there are more than requested.",
+        help="Return a random sample of allocation candidates when there are more than requested.",
     ),
     cfg.StrOpt(
         "allocation_candidates_generation_strategy",
         default="depth-first",
         choices=["depth-first", "breadth-first"],
-        help="Whether a limited result lists all candidates of one provider tree before the next, or takes turns.",
+        help="Order of allocation candidates under a limit: one provider tree after another, or round-robin.",
     ),
-    cfg.StrOpt("incomplete_consumer_project_id", default=_NOBODY, help="Project of consumers written before 1.8."),
-    cfg.StrOpt("incomplete_consumer_user_id", default=_NOBODY, help="User of consumers written before 1.8."),
+    cfg.StrOpt(
+        "incomplete_consumer_project_id",
+        default=_NOBODY,
+        help="Project id recorded for consumers created with microversions before 1.8.",
+    ),
+    cfg.StrOpt(
+        "incomplete_consumer_user_id",
+        default=_NOBODY,
+        help="User id recorded for consumers created with microversions before 1.8.",
+    ),
 )

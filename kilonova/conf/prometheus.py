@@ -8,12 +8,12 @@ OPTS = (
     cfg.BoolOpt(
         "enabled",
         default=True,
-        help="Whether processes that have the path /metrics serve it, without authentication.",
+        help="Whether processes that support Prometheus metrics serve them at /metrics, without authentication.",
     ),
     cfg.PortOpt(
         "conductor_port",
         min=1,
-        help="Port on which a conductor serves /metrics; unset is none. Further instances use the next ports.",
+        help="Port on which a conductor serves /metrics; unset disables it. Further instances use the next ports.",
     ),
     cfg.HostAddressOpt("conductor_host", default="127.0.0.1", help="Address on which a conductor serves /metrics."),
 )

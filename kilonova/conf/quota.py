@@ -11,7 +11,7 @@ OPTS = (
         "driver",
         default=_DRIVERS[0],
         choices=_DRIVERS,
-        help="Where limits come from: the API database, nowhere, or the unified limits of the identity service.",
+        help="Quota driver: limits from the API database, no limits, or the identity service's unified limits.",
     ),
     cfg.StrOpt(
         "unified_limits_resource_strategy",
@@ -25,14 +25,32 @@ OPTS = (
         default=["servers"],
         help="Names of resources in the identity service, for unified_limits_resource_strategy.",
     ),
-    cfg.IntOpt("instances", default=10, min=-1, help="Servers of a project."),
-    cfg.IntOpt("cores", default=20, min=-1, help="Virtual CPUs of a project."),
-    cfg.IntOpt("ram", default=51200, min=-1, help="MiB of memory of a project."),
-    cfg.IntOpt("metadata_items", default=128, min=-1, help="Metadata items of a server."),
-    cfg.IntOpt("injected_files", default=5, min=-1, help="Files in a create request."),
-    cfg.IntOpt("injected_file_content_bytes", default=10240, min=-1, help="Bytes of such a file."),
-    cfg.IntOpt("injected_file_path_length", default=255, min=-1, help="Characters of its path."),
-    cfg.IntOpt("key_pairs", default=100, min=-1, help="Key pairs of a user."),
-    cfg.IntOpt("server_groups", default=10, min=-1, help="Server groups of a project."),
-    cfg.IntOpt("server_group_members", default=10, min=-1, help="Servers of a group."),
+    cfg.IntOpt("instances", default=10, min=-1, help="Default quota of servers per project; -1 is unlimited."),
+    cfg.IntOpt("cores", default=20, min=-1, help="Default quota of virtual CPUs per project; -1 is unlimited."),
+    cfg.IntOpt("ram", default=51200, min=-1, help="Default quota of memory per project in MiB; -1 is unlimited."),
+    cfg.IntOpt(
+        "metadata_items", default=128, min=-1, help="Maximum number of metadata items per server; -1 is unlimited."
+    ),
+    cfg.IntOpt(
+        "injected_files", default=5, min=-1, help="Maximum number of injected files per request; -1 is unlimited."
+    ),
+    cfg.IntOpt(
+        "injected_file_content_bytes",
+        default=10240,
+        min=-1,
+        help="Maximum size of an injected file in bytes; -1 is unlimited.",
+    ),
+    cfg.IntOpt(
+        "injected_file_path_length",
+        default=255,
+        min=-1,
+        help="Maximum length of an injected file's path in characters; -1 is unlimited.",
+    ),
+    cfg.IntOpt("key_pairs", default=100, min=-1, help="Default quota of key pairs per user; -1 is unlimited."),
+    cfg.IntOpt(
+        "server_groups", default=10, min=-1, help="Default quota of server groups per project; -1 is unlimited."
+    ),
+    cfg.IntOpt(
+        "server_group_members", default=10, min=-1, help="Default quota of servers per server group; -1 is unlimited."
+    ),
 )

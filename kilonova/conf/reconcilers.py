@@ -15,7 +15,7 @@ OPTS = (
         "max_affected_servers",
         default=10,
         min=-1,
-        help="A run of a reconciler that would remove something from more running servers than this removes nothing"
-        " from them, and reports it; -1 is no limit. Conductors read it.",
+        help="Maximum number of running servers from which one reconciler run may remove something. Above it, the run"
+        " removes nothing from them and only reports; -1 is unlimited. Conductors read it.",
     ),
 )

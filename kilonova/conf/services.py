@@ -12,21 +12,25 @@ from oslo_config import cfg
 
 def _connection() -> tuple[cfg.Opt, ...]:
     return (
-        cfg.StrOpt("cafile", help="Certificate authorities for TLS."),
-        cfg.StrOpt("certfile", help="Client certificate for TLS."),
-        cfg.StrOpt("keyfile", help="Key of the client certificate."),
-        cfg.BoolOpt("insecure", default=False, help="Do not check the certificate of the service."),
-        cfg.FloatOpt("timeout", help="Seconds to wait for an answer; unset is 60."),
+        cfg.StrOpt("cafile", help="PEM file of the CAs that verify the service's TLS certificate."),
+        cfg.StrOpt("certfile", help="PEM client certificate for TLS connections to the service."),
+        cfg.StrOpt("keyfile", help="PEM private key of the client certificate in certfile."),
+        cfg.BoolOpt("insecure", default=False, help="Do not verify the service's TLS certificate."),
+        cfg.FloatOpt("timeout", help="Seconds to wait for the service's response; unset means 60."),
     )
 
 
 def _endpoint(service_type: str) -> tuple[cfg.Opt, ...]:
     return (
-        cfg.StrOpt("service-type", default=service_type, help="Type in the catalog."),
-        cfg.StrOpt("service-name", help="Name in the catalog; unset takes the first of the type."),
-        cfg.ListOpt("valid-interfaces", default=["internal", "public"], help="Interfaces, best first."),
-        cfg.StrOpt("region-name", help="Region in the catalog."),
-        cfg.StrOpt("endpoint-override", help="URL to use in the place of the catalog's."),
+        cfg.StrOpt("service-type", default=service_type, help="Service type to look up in the catalog."),
+        cfg.StrOpt("service-name", help="Service name to look up in the catalog; unset takes the first of the type."),
+        cfg.ListOpt(
+            "valid-interfaces",
+            default=["internal", "public"],
+            help="Endpoint interfaces to use, in order of preference.",
+        ),
+        cfg.StrOpt("region-name", help="Region of the service's endpoint in the catalog."),
+        cfg.StrOpt("endpoint-override", help="Endpoint URL to use instead of the one in the catalog."),
     )
 
 
@@ -44,7 +48,7 @@ NEUTRON = (
         "metadata_proxy_shared_secret",
         default="",
         secret=True,
-        help="Secret with which that proxy signs its requests.",
+        help="Secret with which Neutron's metadata proxy signs its requests.",
     ),
     cfg.StrOpt(
         "default_floating_pool",
@@ -61,7 +65,7 @@ MANILA = (
     cfg.IntOpt(
         "share_apply_policy_timeout",
         default=10,
-        help="Seconds to wait until the service has given a host access to a share.",
+        help="Seconds to wait until Manila has given a host access to a share.",
     ),
 )
 CINDER = (
@@ -70,31 +74,37 @@ CINDER = (
         "catalog_info",
         default="volumev3::publicURL",
         regex=r"^[\w-]+:[\w-]*:.*$",
-        help="Type, name and interface in the catalog, with colons between.",
+        help="Cinder's entry in the catalog, as service_type:service_name:interface.",
     ),
-    cfg.StrOpt("endpoint_template", help="URL to use in the place of the catalog's; a project at its end is ignored."),
-    cfg.StrOpt("os_region_name", help="Region in the catalog."),
-    cfg.BoolOpt("cross_az_attach", default=True, help="Whether server and volume may be in different zones."),
+    cfg.StrOpt(
+        "endpoint_template", help="Cinder URL to use instead of the catalog's; a project at its end is ignored."
+    ),
+    cfg.StrOpt("os_region_name", help="Region of Cinder's endpoint in the catalog."),
+    cfg.BoolOpt(
+        "cross_az_attach", default=True, help="Whether a server may attach a volume from another availability zone."
+    ),
 )
 SERVICE_USER = (
     *_connection(),
     cfg.BoolOpt(
-        "send_service_user_token", default=False, help="A service token is always sent. Setting false gets a warning."
+        "send_service_user_token",
+        default=False,
+        help="Ignored: a service token is always sent. Setting it to false logs a warning.",
     ),
 )
 VENDORDATA_DYNAMIC_AUTH = _connection()
 
 
 def connection_options(conf: Any, group: str) -> Any:
-    """Return the TLS options and the timeout of a group.
+    """Return an object with the TLS options and the timeout of an option group.
 
-    keystonemiddleware declares those of `[keystone_authtoken]` when it is imported, which agents and conductors never
-    do. So they are read into an object of their own, like those of a group that the application does not declare.
+    keystonemiddleware declares these options for `[keystone_authtoken]` on import, which agents and conductors never
+    do. So that group, and any other that does not declare them, is read into a separate configuration object.
     """
     if group != "keystone_authtoken" and "cafile" in conf[group]:
         return conf[group]
-    own = cfg.ConfigOpts()
-    own.register_opts([*_connection(), cfg.IntOpt("http_connect_timeout")], group=group)
-    own([], default_config_files=list(conf.config_file), default_config_dirs=[])
-    own.set_default("timeout", own[group].http_connect_timeout, group=group)
-    return own[group]
+    separate = cfg.ConfigOpts()
+    separate.register_opts([*_connection(), cfg.IntOpt("http_connect_timeout")], group=group)
+    separate([], default_config_files=list(conf.config_file), default_config_dirs=[])
+    separate.set_default("timeout", separate[group].http_connect_timeout, group=group)
+    return separate[group]

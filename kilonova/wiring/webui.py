@@ -1,4 +1,4 @@
-"""The web page, in front of the APIs of `kilonova up` or of `kilonova api`."""
+"""Mounting of the web UI in front of the APIs of `kilonova up` or `kilonova api`."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from kilonova.wiring.service_users import CREDENTIALS
 
 
 def with_page(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOne) -> WsgiApp:
-    """Add the page to a cloud in one process. On loopback it accepts one-time keys."""
-    with_keys = keys.is_loopback(settings.host) and not settings.temporary  # no command issues keys for those
+    """Wrap an all-in-one cloud's APIs with the web UI. On loopback it accepts one-time sign-in keys."""
+    with_keys = keys.is_loopback(settings.host) and not settings.temporary  # no command issues keys for lab clouds
     page = PageContext(
         services=tuple(sorted(services)),
         consoles=_consoles(conf),
@@ -33,7 +33,7 @@ def with_page(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllIn
 
 
 def with_page_beside_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, identity: HttpIdentity) -> WsgiApp:
-    """Add the page to a process whose identity service runs elsewhere, unless `[api] page` is off."""
+    """Wrap the APIs with a web UI that signs in at an external Keystone, unless `[api] page` is off."""
     if not conf.api.page:
         return apis
     transport = socket_transport(conf.keystone)
@@ -48,7 +48,10 @@ def with_page_beside_keystone(apis: WsgiApp, services: Iterable[str], conf: Any,
 
 
 def _as_client(apis: WsgiApp, address: str) -> WsgiTransport:
-    """Return a transport whose requests count as the client's. The process's own have no limit on wrong passwords."""
+    """Create an in-process transport whose requests appear to come from the client's address.
+
+    The process's own requests would be exempt from the limit on wrong passwords.
+    """
     return WsgiTransport(lambda environ, start: apis(environ | {IN_PROCESS: False, "REMOTE_ADDR": address}, start))
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 
 def auth_uri(conf: Any) -> str:
-    """`[keystone_authtoken]www_authenticate_uri`, or an empty string."""
+    """Return `[keystone_authtoken] www_authenticate_uri`, or an empty string if it is unset."""
     from keystonemiddleware import auth_token
 
     for group, options in auth_token.list_opts():

@@ -48,7 +48,7 @@ def options(parser: argparse.ArgumentParser, *, port: int | None = None, instanc
         add("--host", default="127.0.0.1", metavar="ADDRESS", help="address to listen on (default %(default)s)")
         add("--port", type=int, default=port, help="port to listen on (default %(default)s)")
     if instances:
-        text = "number that distinguishes several such processes on one host; keep it across restarts (default %(default)s)"
+        text = "number that tells such processes on one host apart; keep it across restarts (default %(default)s)"
         add("--instance", type=int, default=1, metavar="N", help=text)
 
 

@@ -1,7 +1,8 @@
-"""Lab clouds: temporary clouds beside the main one, each below `/clouds/<id>` of its HTTP server.
+"""Lab clouds: temporary, isolated clouds that the main cloud's HTTP server serves under `/clouds/<id>`.
 
-Each has its own databases, passwords, threads and simulated hosts, whatever the main cloud is configured to use. They
-end with the process. When a client has taken a cloud with the default options, a spare one starts for the next client.
+Each has its own databases, passwords, threads and simulated hosts, regardless of the main cloud's configuration. They
+end with the process. When a client takes a cloud with the default options, a spare cloud is started for the next
+client.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ LOG = logging.getLogger(__name__)
 
 PREFIX: Final = "/clouds"
 MAX_CLOUDS: Final = 250
-_FILES_OF_CLOUD: Final = 50  # open files of a cloud at work
+_FILES_OF_CLOUD: Final = 50  # open files of a busy cloud
 _FILES_OF_PROCESS: Final = 400  # for the main cloud, the spare one, and the connections of clients
 
 _OWN_SERVICES: Final[dict[str, Any]] = {
@@ -63,20 +64,23 @@ class _Running(NamedTuple):
 
 
 class LabClouds:
-    """The lab clouds of a process: see `lab.controls.Clouds`. main: the settings of the main cloud. Thread-safe."""
+    """The thread-safe manager of a process's lab clouds; implements `lab.controls.CloudManager`.
+
+    main: the settings of the main cloud.
+    """
 
     def __init__(self, main: AllInOne, shared: Shared) -> None:
         self._main, self._shared, self._directory = main, shared, main.state_dir / "clouds"
-        self._context = copy_context()  # for the clouds' threads, which must not inherit that of a request
+        self._context = copy_context()  # for the clouds' threads, which must not inherit a request's context
         self._lock = threading.Lock()
         self._running: dict[str, _Running] = {}
-        self._places_taken = 0  # also by clouds that start
+        self._places_taken = 0  # includes clouds that are starting
         self._spare_lock = threading.Lock()  # held while the spare cloud starts
         self._spare: _Running | None = None
         self._stopped = False
 
     def start(self) -> None:
-        """Delete the files of the lab clouds of a process that was killed."""
+        """Delete lab cloud files left behind by a process that was killed."""
         shutil.rmtree(self._directory, ignore_errors=True)
 
     def stop(self) -> None:
@@ -89,36 +93,36 @@ class LabClouds:
                 self.delete(cloud.id)
 
     def create(self, hosts: int, seed: int | None) -> LabCloud:
-        """Return a new cloud that runs. Raises TooManyClouds and CloudNotRunning."""
-        usual = (hosts, seed) == (DEFAULT_HOSTS, None)
+        """Create and start a lab cloud. Raises LabCloudLimitExceeded or CloudNotRunning."""
+        has_defaults = (hosts, seed) == (DEFAULT_HOSTS, None)
         self._take_place()
         try:
             with run_token.interrupted():
-                cloud, app = (self._take_spare() if usual else None) or self._new(hosts, seed)
+                cloud, app = (self._take_spare() if has_defaults else None) or self._new(hosts, seed)
         except BaseException:
             self._free_place()
             raise
         cloud = replace(cloud, created_at=clock.utcnow())
         self._running[cloud.id] = _Running(cloud, app)
-        if usual:
-            with suppress(RuntimeError):  # the system has no thread to give
+        if has_defaults:
+            with suppress(RuntimeError):  # the system cannot start another thread
                 threads.start("spare-cloud", self._start_spare)
         return cloud
 
     def all(self) -> list[LabCloud]:
-        """Return the clouds, oldest first."""
+        """Return the running lab clouds, oldest first."""
         return [running.cloud for running in list(self._running.values())]
 
     def get(self, cloud_id: str) -> LabCloud:
-        """Return the description of a cloud. Raises NoSuchCloud."""
+        """Return a lab cloud by its id. Raises LabCloudNotFound."""
         return self._find(cloud_id).cloud
 
     def serving(self, cloud_id: str) -> ReplaceableCloud:
-        """Return the application of a cloud. Raises NoSuchCloud."""
+        """Return the WSGI application of a lab cloud. Raises LabCloudNotFound."""
         return self._find(cloud_id).app
 
     def delete(self, cloud_id: str) -> None:
-        """Stop a cloud and delete its files. Raises NoSuchCloud."""
+        """Stop a lab cloud and delete its files. Raises LabCloudNotFound."""
         with self._lock:
             running = self._find(cloud_id)
             del self._running[cloud_id]
@@ -127,13 +131,13 @@ class LabClouds:
             _end(running)
 
     def _find(self, cloud_id: str) -> _Running:
-        found = self._running.get(cloud_id)
-        if found is None:
+        running = self._running.get(cloud_id)
+        if running is None:
             raise NoSuchCloud(id=cloud_id[:64])
-        return found
+        return running
 
     def _start_spare(self) -> None:
-        with self._spare_lock, suppress(CloudNotRunning):  # the next client that asks for one is told why
+        with self._spare_lock, suppress(CloudNotRunning):  # the next create call reports the error
             if self._spare is None and not self._stopped:
                 self._spare = self._new(DEFAULT_HOSTS, None)
 
@@ -199,10 +203,10 @@ def _end(running: _Running) -> None:
 
 
 def _raise_file_limit() -> int:
-    """Raise the soft limit of open files as far as all clouds need and the hard limit allows. Returns the limit."""
-    wanted = _FILES_OF_PROCESS + MAX_CLOUDS * _FILES_OF_CLOUD
+    """Raise the soft limit of open files to fit MAX_CLOUDS clouds, up to the hard limit, and return it."""
+    needed = _FILES_OF_PROCESS + MAX_CLOUDS * _FILES_OF_CLOUD
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    soft, hard = (wanted if one == resource.RLIM_INFINITY else min(one, wanted) for one in limits)
+    soft, hard = (needed if limit == resource.RLIM_INFINITY else min(limit, needed) for limit in limits)
     if soft < hard:
         with suppress(OSError, ValueError):  # macOS has a third limit
             resource.setrlimit(resource.RLIMIT_NOFILE, (hard, limits[1]))

@@ -1,4 +1,7 @@
-"""Keeps the yard's keeper and uplink running, and serves the cloud's URL in the yard, for `kilonova inside`."""
+"""Monitoring of the rootless namespace of QEMU guests: restarts its supervisor and uplink if they die.
+
+It also serves the cloud's URL inside the namespace, for `kilonova inside`.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +24,10 @@ _INTERVAL: Final = 1.0  # seconds
 
 
 class YardWatch:
-    """A part of the process.
+    """A process component that repairs the rootless namespace every second and serves the APIs inside it.
 
-    serve: makes an HTTP server of the cloud for a socket that listens. renewed: starts the daemons of a new yard.
+    serve: creates an HTTP server of the cloud for a listening socket. renewed: starts the daemons after the namespace
+    was recreated.
     """
 
     def __init__(
@@ -33,15 +37,15 @@ class YardWatch:
         self._renewed, self._stopped = renewed, threading.Event()
         self._thread: threading.Thread | None = None
         self._server: HttpServer | None = None
-        self._served_in = ""  # the identity of a yard
+        self._served_in = ""  # the identity of the namespace in which the server listens
 
     def start(self) -> None:
-        """Raises NamespaceError."""
+        """Repair the namespace once and start the monitoring thread. Raises an OSError if the repair fails."""
         self._repair()
         self._thread = threads.start("yard-watch", self._watch)
 
     def stop(self) -> None:
-        """The yard goes on."""
+        """Stop monitoring and stop the HTTP server. The namespace and its guests keep running."""
         self._stopped.set()
         if self._thread:
             self._thread.join()
@@ -73,6 +77,6 @@ class YardWatch:
     def _listen(self) -> socket.socket:
         host, port = urlsplit(self._settings.base_url).hostname, self._settings.port
         address = ip_address(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][4][0])
-        at_once = ["nodad"] if address.version == 6 else []
-        self._yard.run(["ip", "address", "replace", str(address), "dev", "lo", *at_once])
+        flags = ["nodad"] if address.version == 6 else []
+        self._yard.run(["ip", "address", "replace", str(address), "dev", "lo", *flags])
         return self._yard.listen((str(address), port))

@@ -1,6 +1,7 @@
-"""The hosts of `kilonova up --guests qemu`: the libvirt driver, with a libvirt daemon in the yard for each host.
+"""The hypervisors of `kilonova up --guests qemu`: the libvirt driver, with one libvirtd per host.
 
-The yard is the user namespace of the guests (`kilonova.rootless`). Only clouds with real guests import this module.
+The daemons and guests run in the rootless namespace (`kilonova.rootless`). Only clouds with real guests import this
+module.
 """
 
 from __future__ import annotations
@@ -31,7 +32,11 @@ from kilonova.wiring.parts import Part, WsgiApp
 
 
 class RealHosts:
-    """Starts the yard and the daemons, or takes them over. Raises NamespaceError."""
+    """The QEMU hosts of an all-in-one cloud, with their libvirt driver.
+
+    Construction starts the rootless namespace and the libvirt daemons, or adopts running ones. It raises an OSError if
+    the namespace cannot be set up.
+    """
 
     def __init__(self, settings: AllInOne, conf: Any, sources: Sources) -> None:
         self.yard = RootlessNamespace(settings.state_dir / YARD_DIR).open()
@@ -43,33 +48,39 @@ class RealHosts:
         self.driver = LibvirtDriver(self._hosts)
 
     def start_daemons(self) -> None:
-        """Have one libvirt daemon run for each host, and no other."""
+        """Start one libvirt daemon for each host, and stop the daemons of other hosts."""
         libvirtd.stop_others(self.yard, [host.name for host in self._hosts])
         for number, host in enumerate(self._hosts, 1):
             home = host.instances_path.parent
             libvirtd.start(self.yard, host.name, number, home, kvm=host.settings.virt_type == "kvm")
 
     def parts(self, embedded: Embedded, metadata: WsgiApp, secret: str) -> list[Any]:
-        """What starts after the embedded services and before the agent. secret: signs requests for metadata."""
+        """Return the components to start between the embedded services and the agent: data plane, guest resume.
+
+        secret: signs metadata requests.
+        """
         proxy = MetadataProxy(self.yard, metadata, partial(sign, secret))
-        wires = DataPlane(self.yard, embedded.network, proxy, {host.name: host.tap_prefix for host in self._hosts})
-        return [wires, Part(self.resume_guests, lambda: None)]
+        data_plane = DataPlane(self.yard, embedded.network, proxy, {host.name: host.tap_prefix for host in self._hosts})
+        return [data_plane, Part(self.resume_guests, lambda: None)]
 
     def is_migrating(self) -> bool:
         """Return whether a live migration is in progress."""
         return any(map(all_guests.is_migrating, self._hosts))
 
     def memory_in_use(self) -> int:
-        """Return the bytes that `save_guests` writes at most."""
+        """Return the guests' memory use in bytes, which is the most that `save_guests` writes."""
         return sum(map(all_guests.get_used_memory, self._hosts))
 
     def save_guests(self) -> None:
-        """Put the whole state of the guests into files, after the agent has stopped."""
+        """Save the full state of all guests to files. Call it after the agent has stopped."""
         for host in self._hosts:
             all_guests.save(host, _to_resume(host))
 
     def resume_guests(self) -> None:
-        """Undo `save_guests`, also that of another process or of a snapshot, before the agent starts."""
+        """Resume the guests that `save_guests` saved, also in another process or a snapshot.
+
+        Call it before the agent starts.
+        """
         for host in self._hosts:
             all_guests.resume(host, _to_resume(host))
 
@@ -103,7 +114,7 @@ class RealHosts:
 
 
 def check(settings: AllInOne, conf: Any) -> None:
-    """Raises ConfigError for a configuration that does not suit real guests, or would abandon some."""
+    """Raise ConfigError if the driver does not suit real guests, or --hosts would drop a host with servers."""
     if conf.compute_driver not in (None, "", "simulated", "libvirt.LibvirtDriver"):
         raise ConfigError(f"[DEFAULT] compute_driver = {conf.compute_driver} cannot be used with --guests qemu.")
     for number in range(MAX_REAL_HOSTS, settings.hosts, -1):
@@ -115,15 +126,20 @@ def check(settings: AllInOne, conf: Any) -> None:
 
 
 def discard(state_dir: Path) -> None:
-    """End the guests at once, because their files are about to be replaced. Programs of `kilonova inside` go on."""
+    """Destroy all guests immediately, because their files are about to be replaced.
+
+    Programs started by `kilonova inside` keep running.
+    """
     libvirtd.stop_all(RootlessNamespace(state_dir / YARD_DIR).open())
 
 
-def shut_down(yard: RootlessNamespace, hosts: int, timeout: float) -> None:
+def shut_down(namespace: RootlessNamespace, hosts: int, timeout: float) -> None:
     """Ask the guests of a stopped cloud to shut down, and wait for them."""
-    with suppress(OSError):  # the caller switches off what is left
-        yard.repair()
-    all_guests.shut_down([Connection(libvirtd.get_daemon(yard, number + 1).uri) for number in range(hosts)], timeout)
+    with suppress(OSError):  # the caller powers off the remaining guests
+        namespace.repair()
+    all_guests.shut_down(
+        [Connection(libvirtd.get_daemon(namespace, number + 1).uri) for number in range(hosts)], timeout
+    )
 
 
 def _home(state_dir: Path, number: int) -> Path:

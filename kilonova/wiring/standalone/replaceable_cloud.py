@@ -1,8 +1,8 @@
-"""A cloud that keeps its address while its state is replaced.
+"""A cloud whose state can be replaced (reset or snapshot restore) while it keeps its URL.
 
-A reset or a restore stops all parts, exchanges the files, and assembles the parts again. So no cache, queue or timer
-can remember the old state, and no part needs to know about resets. Requests wait meanwhile. With real guests, a
-save stops and assembles the parts too, so that nothing writes to a disk while it is copied.
+A reset or restore stops all components, swaps the files and assembles the components again. So no cache, queue or timer
+can remember the old state, and no component needs to know about resets. Requests wait meanwhile. With real guests,
+saving a snapshot also stops and reassembles the components, so that nothing writes to a disk while it is copied.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 LOG = logging.getLogger(__name__)
 
-_PATIENCE: Final = 0.5  # seconds that running requests have to end; their results are discarded anyway
+_PATIENCE: Final = 0.5  # seconds to let running requests finish; their results are discarded anyway
 
 
 class StateElsewhere(Conflict):
@@ -52,7 +52,10 @@ class CloudNotRunning(TryAgain):
 
 @dataclass(frozen=True, slots=True)
 class _Replacement:
-    """A reset or restore whose cloud has not started yet. issued: the tokens of the clients."""
+    """A reset or restore whose new cloud has not started yet.
+
+    issued: the clients' tokens, which stay valid.
+    """
 
     snapshot: str | None
     issued: list[Row]
@@ -61,10 +64,10 @@ class _Replacement:
 
 
 class ReplaceableCloud:
-    """A WSGI application, and the `lab.controls.CloudState` of its cloud.
+    """The WSGI application of one cloud, with reset and snapshots; implements `lab.controls.CloudState`.
 
-    options: those in which the cloud differs from the configuration of the process. checked: called after the checks of
-    the files, before anything is created. Raises ConfigError and the errors of `Databases.check`.
+    options: overrides of the process's configuration for this cloud. checked: called after the files are checked,
+    before anything is created. Raises ConfigError or an error of `Databases.check`.
     """
 
     def __init__(
@@ -82,19 +85,19 @@ class ReplaceableCloud:
             own_file = {"state_path": options["state_path"], "placement_database.connection": None}
             self._conf, self._placement_conf = Overlay(shared.conf, options), Overlay(shared.placement_conf, own_file)
         self._files = StateFiles(settings.state_dir, durable=not settings.temporary)
-        self._context = copy_context()  # for the cloud's threads, which must not inherit that of a request
+        self._context = copy_context()  # for the cloud's threads, which must not inherit a request's context
         self._gate, self._lock = Gate(), threading.Lock()
         self._stopped = False
         self._unfinished: _Replacement | None = None
         self._assemble(checked)
 
     def start(self) -> None:
-        """Start the parts."""
+        """Start the cloud's components."""
         with seeds.use(self._seed.source("start") if self._seed else None):
             self.current.cloud.start()
 
     def stop(self) -> None:
-        """Stop the parts for good."""
+        """Stop the cloud's components permanently."""
         with self._lock, self._gate.closed(_PATIENCE):
             self._stopped = True
             self.current.cloud.stop()
@@ -118,15 +121,18 @@ class ReplaceableCloud:
         finally:
             self._gate.leave()
 
-    # -- the controls
+    # -- reset and snapshots
 
     def reset(self) -> None:
-        """Return to the state of the first start. Raises as `restore` does."""
+        """Reset the cloud to the state of its first start. Raises the same errors as `restore`."""
         self._replace_state(None)
         LOG.info("The cloud at %s was reset", self._settings.base_url)
 
     def restore(self, name: str) -> None:
-        """Return to the state of a snapshot. Raises StateElsewhere, CloudNotRunning and what `StateFiles` raises."""
+        """Restore the cloud from a snapshot.
+
+        Raises SnapshotUnsupported, CloudNotRunning or an error of `StateFiles`.
+        """
         self._replace_state(name)
         LOG.info("The cloud at %s was restored from the snapshot %s", self._settings.base_url, name)
 
@@ -135,7 +141,10 @@ class ReplaceableCloud:
         return self._files.snapshots()
 
     def save(self, name: str, *, replace: bool) -> Snapshot:
-        """Save a snapshot between two requests. Workflows go on, and after a restore they do so from their journal."""
+        """Save a snapshot while new requests are held back.
+
+        Running workflows continue; after a restore they resume from their journal.
+        """
         with self._alone():
             self._require_own_state()
             with self._gate.closed(_PATIENCE):
@@ -144,15 +153,18 @@ class ReplaceableCloud:
                 return self._files.save(name, replace=replace)
 
     def delete_snapshot(self, name: str) -> None:
-        """Delete a snapshot. Raises NoSuchSnapshot."""
+        """Delete a snapshot. Raises SnapshotNotFound."""
         with self._alone():
             self._files.delete(name)
 
-    # -- from one assembly to the next
+    # -- replacing the components
 
     @contextmanager
     def _alone(self) -> Iterator[None]:
-        """Run one change at a time, on a cloud that runs. Raises CloudNotRunning."""
+        """Hold the lock that serializes resets and snapshot operations, finishing an interrupted one first.
+
+        Raises CloudNotRunning if the cloud is stopped or cannot start.
+        """
         self._gate.leave()
         with run_token.interrupted(), self._lock, preserved():
             if self._stopped:
@@ -162,12 +174,15 @@ class ReplaceableCloud:
             yield
 
     def _try_again(self) -> None:
-        """Start a cloud whose last start has failed, for example on a full disk. Raises CloudNotRunning."""
+        """Retry starting a cloud whose last start failed, for example on a full disk. Raises CloudNotRunning."""
         with self._alone():
             self._gate.enter()
 
     def _save_with_guests(self, hosts: RealHosts, name: str, replace: bool) -> Snapshot:
-        """Return the next start resumes the guests: after this save, after a crash in it, and after a restore."""
+        """Stop the cloud, save its QEMU guests and a snapshot, and start it again.
+
+        Every start resumes saved guests: after this save, after a crash during it, and after a restore.
+        """
         self._files.check_name(name, replace=replace)
         self._require_ready()
         _refuse_migration(hosts)
@@ -217,7 +232,10 @@ class ReplaceableCloud:
         self._shared.cloud_discarded()
 
     def _finish(self, replacement: _Replacement, *, again: bool = False) -> None:
-        """Assemble and start the new parts. again: an earlier try has used the files. Raises CloudNotRunning."""
+        """Assemble and start the cloud's new components, completing a reset, restore or save.
+
+        again: an earlier attempt has used the files, so they are prepared anew. Raises CloudNotRunning.
+        """
         try:
             if again and not replacement.same_files:
                 self._exchange_files()
@@ -239,20 +257,20 @@ class ReplaceableCloud:
         checked()
         starts = self._files.starts()
         self._seed = None if settings.seed is None else seeds.Seed(f"{settings.seed} {starts.count}")
-        of_contents = self._seed or (None if starts.count else seeds.Seed(starts.origin))
-        if of_contents is not None:
+        content_seed = self._seed or (None if starts.count else seeds.Seed(starts.origin))
+        if content_seed is not None:
             self._files.count_start(starts)
         try:
-            with seeds.use(of_contents.source("start") if of_contents else None):
-                made = assemble(settings, self._conf, databases, self._shared, self._controls)
+            with seeds.use(content_seed.source("start") if content_seed else None):
+                assembly = assemble(settings, self._conf, databases, self._shared, self._controls)
             if settings.temporary and not starts.count:
-                made.embedded.lift_quotas()
+                assembly.embedded.lift_quotas()
         except BaseException:
             databases.retire()
             raise
-        self.current = made
+        self.current = assembly
         self._shared.cloud_assembled()
-        self._app: WsgiApp = Repeatable(made.app, self._seed, made.api) if self._seed else made.app
+        self._app: WsgiApp = Repeatable(assembly.app, self._seed, assembly.api) if self._seed else assembly.app
 
 
 def _refuse_migration(hosts: RealHosts) -> None:
@@ -261,5 +279,5 @@ def _refuse_migration(hosts: RealHosts) -> None:
 
 
 def not_running(error: Exception) -> CloudNotRunning:
-    """Return the error for the client of a cloud that could not start."""
+    """Convert a start-up failure into the CloudNotRunning error that clients receive."""
     return CloudNotRunning(reason=(error.text if isinstance(error, KilonovaError) else format_error(error)).rstrip("."))

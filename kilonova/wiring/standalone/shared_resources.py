@@ -1,4 +1,4 @@
-"""What all clouds of one process share, because it is expensive to build and holds no state of a cloud."""
+"""Configuration and policy objects shared by all clouds of a process: expensive to build, and stateless."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ _COLLECT_AFTER: Final = 8  # clouds
 
 
 class Shared:
-    """The configurations of the process and its policies. waits: the requests of its HTTP server that wait."""
+    """The configuration and policies that all clouds of a process share.
+
+    waits: the HTTP server's registry of requests that wait for a task to end.
+    """
 
     def __init__(self, conf: Any, placement_conf: Any, waits: TaskWaits | None) -> None:
         self.conf, self.placement_conf, self.waits = conf, placement_conf, waits
@@ -38,14 +41,15 @@ class Shared:
         return scheduler_policy.make_policy(scheduler_api.OPS, self.conf)
 
     def cloud_assembled(self) -> None:
-        """Count a new cloud."""
+        """Count a newly assembled cloud, to decide when to collect garbage."""
         with self._lock:
             self._in_memory += 1
 
     def cloud_discarded(self) -> None:
-        """Free the memory of stopped clouds when they are half of all, because that pauses the running ones.
+        """Count a discarded cloud, and collect garbage once discarded clouds are half of those in memory.
 
-        Their objects are old reference cycles, for which Python itself looks very rarely.
+        Collection pauses the running clouds, so it is batched. It is needed because discarded clouds are old reference
+        cycles, which Python rarely collects by itself.
         """
         with self._lock:
             self._discarded += 1

@@ -1,4 +1,4 @@
-"""The key of `kilonova ssh`: a file in the state directory, and a key pair of the users demo and admin."""
+"""The SSH key for `kilonova ssh`: a file in the state directory, registered as a key pair of demo and admin."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kilonova.sql.engine import Database
 
 
 def register(state_dir: Path, identity: Database, api: Database) -> None:
-    """Create the key and the key pairs where they are missing. Raises ConfigError for a damaged key."""
+    """Create the SSH key and the key pairs of demo and admin if missing. Raises ConfigError for a damaged key."""
     public = _public_key(state_dir / SSH_KEY)
     pair = {"name": KEY_PAIR, "type": "ssh", "public_key": public, "fingerprint": compute_fingerprint("ssh", public)}
     with identity.read() as connection:

@@ -1,6 +1,7 @@
-"""The process of `kilonova up`: its configuration, its log, and one HTTP server for the main cloud and the lab clouds.
+"""Assembly of the `kilonova up` process: configuration, logging and one HTTP server for all its clouds.
 
-`one_process` assembles a cloud, `replaceable` does so again at each reset, and `lab_clouds` keeps the additional ones.
+The module `all_in_one` assembles a cloud, `replaceable_cloud` reassembles it at each reset, and `lab_clouds` manages
+the additional clouds.
 """
 
 from __future__ import annotations
@@ -38,10 +39,10 @@ _PREFIXES = ("", f"{PREFIX}/{{cloud}}")
 
 
 def all_in_one(settings: AllInOne) -> Cloud:
-    """Assemble the process without starting it. Raises ConfigError for an invalid configuration."""
+    """Assemble the `kilonova up` process without starting it. Raises ConfigError for an invalid configuration."""
     conf = _configuration(settings)
     limits = server_settings(conf)
-    # A tenth of the connections of one address, so that a client that waits much can still ask other things.
+    # A tenth of the connections of one address, so that a client with many waiting requests can still send others.
     waits = TaskWaits(min(limits.connections, limits.connections_per_address) // 10)
     placement_conf = load(settings.config_files, {"state_path": conf.state_path}, application="placement", warn=False)
     shared = Shared(conf, placement_conf, waits if conf.http.wait_for_tasks else None)
@@ -75,7 +76,7 @@ def all_in_one(settings: AllInOne) -> Cloud:
 
 @dataclass(frozen=True)
 class AllClouds:
-    """The WSGI application of the process: it passes each request to the cloud that its path names."""
+    """A WSGI application that routes each request to the main cloud or, by its path, to a lab cloud."""
 
     main: ReplaceableCloud
     lab_clouds: LabClouds
@@ -88,7 +89,7 @@ class AllClouds:
         return below(prefix, cloud)(environ, start_response)
 
     async def consoles(self, scope: Any, receive: Any, send: Any) -> None:
-        """The ASGI application of the console proxies."""
+        """Route an ASGI console connection to the console proxy of the cloud that its path names."""
         try:
             _, cloud = self._find(scope["path"])
         except NoSuchCloud:
@@ -113,7 +114,7 @@ def _configuration(settings: AllInOne) -> Any:
         from kilonova.wiring.standalone import qemu_guests
 
         qemu_guests.check(settings, conf)
-        conf.set_default("reserved_host_memory_mb", 0)  # the hosts' shares leave the machine its part already
+        conf.set_default("reserved_host_memory_mb", 0)  # the hosts' memory already excludes the machine's reserve
     return conf
 
 
