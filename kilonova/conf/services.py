@@ -1,4 +1,4 @@
-"""Options for the services that compute calls: `[keystone]`, `[placement]`, `[neutron]`, `[glance]`, `[cinder]` …
+"""Options for the clients of the services that compute calls: `[keystone]`, `[neutron]`, `[cinder]` and others.
 
 keystoneauth registers the options for credentials (`auth_type`, `auth_url`, `username` …) when they are used.
 """

@@ -1,4 +1,4 @@
-"""Settings classes: frozen dataclasses whose fields take their defaults and their values from options."""
+"""Helpers for settings classes: frozen dataclasses whose fields take defaults and values from options."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def option(path: str, *, application: str = "compute", **overrides: Any) -> Any:
 
 
 def get_default(path: str, *, application: str = "compute") -> Any:
-    """Return the default of the option `group.name`, with a list as a tuple."""
+    """Return the default of the option `group.name`; a list is returned as a tuple."""
     group, name = path.split(".")
     (declared,) = (row for row in APPLICATIONS[application][group] if row.dest == name)
     return _freeze(declared.default)

@@ -1,1 +1,1 @@
-"""The laboratory of `kilonova up`: the API at /lab, which resets, copies, breaks and records a cloud."""
+"""The lab API of `kilonova up` at /lab: reset, snapshots, temporary clouds, fault injection and call recording."""

@@ -1,4 +1,4 @@
-"""The laboratory's API as one WSGI callable. All its operations are for administrators, so rows name no policy."""
+"""The lab API as a WSGI application. All its operations are admin-only, so none names a policy rule."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ class LabForbidden(Forbidden):
 
 
 def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], WsgiApp]) -> WsgiApp:
-    """Make the application. behind: wraps it in the middleware; its version and OpenAPI documents need no token."""
+    """Create the lab API's WSGI application.
+
+    behind: wraps it in the middleware. The version and OpenAPI documents are served outside that, without a token.
+    """
     checks = (_require_administrator, *BODY_FIRST)
     service = HttpService("lab", OPS, lab, OwnErrorFormat(), VERSIONS, auth_uri=auth_uri, checks=checks)
     return with_documents(behind(App(service)), VERSIONS, openapi_document)
@@ -42,7 +45,7 @@ def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], Wsgi
 
 @cache
 def openapi_document() -> bytes:
-    """Return the OpenAPI 3.1 document of the newest version."""
+    """Return the OpenAPI 3.1 document of the lab API's newest version, as JSON."""
     return json.dumps(
         openapi.document("Kilonova Laboratory", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
     )

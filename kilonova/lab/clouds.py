@@ -1,4 +1,4 @@
-"""`/lab/clouds`: temporary clouds in the same process, for example one for each test."""
+"""Handlers of `/lab/clouds`, which manage temporary clouds in the same process, for example one per test."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ class NotMainCloud(Conflict):
 
 
 def create(req: LabRequest) -> dict[str, Any]:
-    asked = (req.body or {}).get("cloud", {})
-    return {"cloud": _view(_clouds(req).create(asked.get("hosts", DEFAULT_HOSTS), asked.get("seed")))}
+    options = (req.body or {}).get("cloud", {})
+    return {"cloud": _view(_clouds(req).create(options.get("hosts", DEFAULT_HOSTS), options.get("seed")))}
 
 
 def index(req: LabRequest) -> dict[str, Any]:
-    return {"clouds": [_view(one) for one in _clouds(req).all()]}
+    return {"clouds": [_view(cloud) for cloud in _clouds(req).all()]}
 
 
 def show(req: LabRequest) -> dict[str, Any]:

@@ -1,4 +1,7 @@
-"""What the laboratory's API can do with whole clouds. `kilonova.wiring` implements it, because it assembles them."""
+"""Interfaces through which the lab API resets, snapshots, creates and deletes whole clouds.
+
+`kilonova.wiring` implements them, because it assembles the clouds.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from kilonova.lab.state_files import Snapshot
 
 
 class CloudState(Protocol):
-    """The whole state of the cloud that a request was sent to. `reset` and `restore` return when it runs again."""
+    """Reset and snapshot operations on one cloud. `reset` and `restore` return when it is running again."""
 
     def reset(self) -> None: ...
 
@@ -34,7 +37,7 @@ class LabCloud:
 
 
 class Clouds(Protocol):
-    """The lab clouds of the process."""
+    """Operations that create, list and delete the lab clouds of the process."""
 
     def create(self, hosts: int, seed: int | None) -> LabCloud: ...
 
@@ -47,7 +50,10 @@ class Clouds(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Controls:
-    """The controls of one cloud. clouds: None in a lab cloud, whose administrator must not reach the others."""
+    """The whole-cloud operations that one cloud's lab API may use.
+
+    clouds: None in a lab cloud, whose administrator must not reach the other clouds.
+    """
 
     state: CloudState
     clouds: Clouds | None

@@ -1,4 +1,4 @@
-"""The context that handlers of the laboratory's API get as `req.api`."""
+"""The context that handlers of the lab API receive as `req.api`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kilonova.lab.faults.injector import FaultInjector
 
 @dataclass(frozen=True, slots=True)
 class LabContext:
-    """The parts of one cloud that the laboratory acts on."""
+    """The components of one cloud that lab API handlers use."""
 
     faults: FaultInjector
     recorder: Recorder

@@ -1,7 +1,7 @@
-"""Makes the requests to a cloud with a seed repeatable.
+"""WSGI middleware that makes requests to a cloud started with --seed give repeatable results.
 
-Each request gets its own random numbers (`core.seeds`). That is not enough for hosts and addresses, which depend on how
-far earlier builds have come. So a request that changes something first waits for the running workflows.
+Each request gets its own random number source (`core.seeds`). That is not enough for hosts and addresses, which depend
+on how far earlier builds have progressed. So a write request first waits for the running workflows.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _NEVER_WAIT: Final = ("/identity/", "/lab/", "/scheduler/")
 
 
 class Repeatable:
-    """A WSGI application around that of a cloud, for the requests of its clients."""
+    """WSGI middleware that seeds each client request, and makes writes wait for running workflows."""
 
     def __init__(self, app: WsgiApp, seed: seeds.Seed, api: ApiContext) -> None:
         self._app, self._seed, self._api = app, seed, api

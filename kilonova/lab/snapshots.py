@@ -1,4 +1,4 @@
-"""`/lab/reset` and `/lab/snapshots`: return the cloud to its first start, or to a saved state."""
+"""Handlers of `/lab/reset` and `/lab/snapshots`, which reset a cloud, or save and restore its state."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ def reset(req: LabRequest) -> None:
 
 
 def index(req: LabRequest) -> dict[str, Any]:
-    return {"snapshots": [_view(one) for one in req.api.controls.state.snapshots()]}
+    return {"snapshots": [_view(snapshot) for snapshot in req.api.controls.state.snapshots()]}
 
 
 def save(req: LabRequest) -> dict[str, Any]:
-    asked = req.body["snapshot"]
-    return {"snapshot": _view(req.api.controls.state.save(asked["name"], replace=asked.get("replace", False)))}
+    options = req.body["snapshot"]
+    return {"snapshot": _view(req.api.controls.state.save(options["name"], replace=options.get("replace", False)))}
 
 
 def restore(req: LabRequest) -> None:

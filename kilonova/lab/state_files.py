@@ -1,10 +1,10 @@
-"""The files that hold the state of a cloud: its snapshots, and their exchange for other files.
+"""A cloud's state on disk: saving snapshots, and replacing the state for a reset or restore.
 
     databases/ images/ guests.db agent.db starts.json      the state
     hosts/ volumes/                                        with real guests: their disks, definitions and memory
     snapshots/NAME/                                        the same files, and snapshot.json
 
-A directory is written under a draft's name and renamed when it is complete. So a killed process or a full disk leaves
+A directory is written under a temporary name and renamed when it is complete. So a killed process or a full disk leaves
 a whole snapshot or none, and the old state or the new one. Callers run one change at a time.
 """
 
@@ -61,7 +61,10 @@ class StateNotWritten(Unavailable):
 
 
 class Snapshot(msgspec.Struct, frozen=True):
-    """The content of snapshot.json. program: the version that saved it. files: bytes by relative path."""
+    """The manifest of a cloud snapshot, stored as snapshot.json.
+
+    program: the Kilonova version that saved it. files: sizes in bytes by relative path.
+    """
 
     name: str
     created_at: str
@@ -70,10 +73,10 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 
 class Starts(msgspec.Struct, frozen=True):
-    """The content of starts.json.
+    """A cloud's original random seed and its count of seeded starts, stored as starts.json.
 
-    origin: the seed of the ids of the first users, images and networks, which are the same after a reset. count: starts
-    that have used a seed; each has other numbers, so that no id is made twice.
+    origin: the seed of the ids of the initial users, images and networks, which stay the same after a reset. count: the
+    starts that have used a seed; each gets different random numbers, so that no id is generated twice.
     """
 
     origin: str
@@ -81,27 +84,30 @@ class Starts(msgspec.Struct, frozen=True):
 
 
 class StateFiles:
-    """The state and the snapshots in the directory of one cloud. durable: changes must survive a power failure."""
+    """The state files and snapshots in one cloud's directory.
+
+    durable: sync changes to disk so that they survive a power failure.
+    """
 
     def __init__(self, directory: Path, *, durable: bool = True) -> None:
         self._directory, self._snapshots, self._durable = directory, directory / "snapshots", durable
 
     def starts(self) -> Starts:
-        """Return the record of earlier starts, or a new one."""
+        """Return the start history from starts.json, or a new history if the file is missing or unreadable."""
         try:
             return msgspec.json.decode((self._directory / _STARTS).read_bytes(), type=Starts)
         except (OSError, msgspec.DecodeError):
             return Starts(ids.new_hex())
 
     def count_start(self, before: Starts) -> None:
-        """Record one more start. Raises OSError."""
+        """Write starts.json with the start count increased by one. Raises OSError."""
         draft = self._directory / f".{_STARTS}.new"
         draft.write_bytes(msgspec.json.encode(Starts(before.origin, before.count + 1)))
         self._sync(draft)
         draft.replace(self._directory / _STARTS)
 
     def require_room(self, size: int = 0) -> None:
-        """Raises StateNotWritten unless the cloud could still start after so many more bytes were written."""
+        """Raise StateWriteFailed unless the disk has room for `size` bytes plus the reserve that a start needs."""
         if shutil.disk_usage(self._directory).free < (needed := size + _ROOM):
             raise StateNotWritten(path=str(self._directory), reason=f"less than {needed >> 20} MB are free")
 
@@ -109,23 +115,23 @@ class StateFiles:
 
     def snapshots(self) -> list[Snapshot]:
         """Return the snapshots, oldest first."""
-        found = []
+        manifests = []
         for path in self._snapshots.glob("*"):
             with suppress(NoSuchSnapshot, SnapshotUnusable):
-                found.append(self._manifest(path.name))
-        return sorted(found, key=lambda one: (one.created_at, one.name))
+                manifests.append(self._manifest(path.name))
+        return sorted(manifests, key=lambda snapshot: (snapshot.created_at, snapshot.name))
 
     def check_name(self, name: str, *, replace: bool) -> None:
-        """Raises SnapshotNameInvalid and SnapshotExists."""
+        """Raise SnapshotNameInvalid for a malformed name, or SnapshotExists if it is taken and not `replace`."""
         if not _NAME.fullmatch(name):
             raise SnapshotNameInvalid
         if (self._snapshots / name).exists() and not replace:
             raise SnapshotExists(name=name)
 
     def save(self, name: str, *, replace: bool) -> Snapshot:
-        """Copy the state of one moment, while the cloud runs. Real guests must not run.
+        """Save a consistent snapshot while the cloud runs. Real guests must not be running.
 
-        Raises SnapshotNameInvalid, SnapshotExists, StateNotWritten and the errors of `sql.sqlite_backup`.
+        Raises SnapshotNameInvalid, SnapshotExists, StateWriteFailed or an error of `sql.sqlite_backup`.
         """
         self.check_name(name, replace=replace)
         target = self._snapshots / name
@@ -143,7 +149,7 @@ class StateFiles:
         return snapshot
 
     def delete(self, name: str) -> None:
-        """Delete a snapshot. That needs no room on the disk. Raises NoSuchSnapshot."""
+        """Delete a snapshot; this works on a full disk. Raises SnapshotNotFound."""
         self._folder(name).rename(self._directory / _DRAFT)
         self._tidy()
 
@@ -170,17 +176,17 @@ class StateFiles:
 
     def _manifest(self, name: str) -> Snapshot:
         try:
-            found = msgspec.json.decode((self._folder(name) / _MANIFEST).read_bytes(), type=Snapshot)
+            manifest = msgspec.json.decode((self._folder(name) / _MANIFEST).read_bytes(), type=Snapshot)
         except (OSError, msgspec.DecodeError) as error:
             raise SnapshotUnusable(name=name, reason=f"its file {_MANIFEST} cannot be read") from error
-        return msgspec.structs.replace(found, name=name)
+        return msgspec.structs.replace(manifest, name=name)
 
-    # -- the exchange
+    # -- replacing the state
 
     def prepare(self, name: str | None) -> None:
-        """Write the next state beside the present one: that of a snapshot, or with None that before the first start.
+        """Stage the next state beside the current state: a snapshot's, or with None the state before first start.
 
-        From then on `exchange` puts it in place. Raises NoSuchSnapshot, SnapshotUnusable and StateNotWritten.
+        `apply_prepared` then puts it in place. Raises SnapshotNotFound, SnapshotUnusable or StateWriteFailed.
         """
         with self._draft() as draft:
             if name is None:
@@ -193,13 +199,13 @@ class StateFiles:
 
     @property
     def prepared(self) -> bool:
-        """Whether the next `exchange` will delete the present state."""
+        """Whether a new state is staged, so that `apply_prepared` will delete the current state."""
         return (self._directory / _NEXT).exists()
 
     def exchange(self) -> None:
-        """Put a prepared state in place, if there is one, and finish what a killed process has left.
+        """Replace the current state with the staged state, if any, and finish a swap that a crash interrupted.
 
-        The cloud must not run. Raises OSError, and can be repeated then.
+        The cloud must be stopped. Raises OSError, after which the call can be repeated.
         """
         here = self._directory
         if self.prepared:
@@ -233,7 +239,10 @@ class StateFiles:
 
     @contextmanager
     def _draft(self) -> Iterator[Path]:
-        """An empty state that the block fills and renames. Raises StateNotWritten in the place of an OSError."""
+        """Yield an empty temporary state directory for the caller to fill and rename.
+
+        An OSError is converted to StateWriteFailed.
+        """
         draft = self._directory / _DRAFT
         try:
             for path in (draft, draft / _DATABASES, draft / _IMAGES):
@@ -245,7 +254,7 @@ class StateFiles:
             self._tidy()
 
     def _tidy(self) -> None:
-        """Delete the draft. A snapshot that was to be replaced gets its name back if it has no successor."""
+        """Delete the temporary directory, and put back a replaced snapshot whose replacement was not completed."""
         draft = self._directory / _DRAFT
         shutil.rmtree(draft, ignore_errors=True)
         for old in list((self._snapshots / _REPLACED).glob("*")):
@@ -263,7 +272,7 @@ class StateFiles:
 
 
 def _link(image: Path, target: Path) -> None:
-    """The data of an image never changes, so a hard link is as good as a copy, where the file system has them."""
+    """Hard-link an image file, which is safe because image data never changes; copy it if linking fails."""
     try:
         os.link(image, target)
     except OSError:
@@ -271,11 +280,13 @@ def _link(image: Path, target: Path) -> None:
 
 
 def _copy_disk(source: Path, target: Path) -> None:
-    """Copy a file without filling its holes. On Btrfs and XFS the copy shares its blocks."""
+    """Copy a disk file, keeping it sparse. On Btrfs and XFS the copy shares the original's blocks."""
     target.parent.mkdir(parents=True, exist_ok=True)
-    done = subprocess.run(["cp", "--reflink=auto", "--preserve", "--", source, target], capture_output=True, text=True)
-    if done.returncode:
-        raise OSError(done.stderr.strip().rpartition(": ")[2])
+    result = subprocess.run(
+        ["cp", "--reflink=auto", "--preserve", "--", source, target], capture_output=True, text=True
+    )
+    if result.returncode:
+        raise OSError(result.stderr.strip().rpartition(": ")[2])
 
 
 def _remove(path: Path) -> None:

@@ -1,4 +1,7 @@
 """The state directory of an all-in-one cloud: its path, its lock, and the files that later starts need.
+
+The directory contains:
+
     lock          held (flock) as long as a process uses the directory
     state.json    format of the directory, version of the program, and options of the first start
     secrets.json  generated passwords, readable by the owner only

@@ -1,1 +1,1 @@
-"""Recordings of API calls: how they are made, compared and replayed."""
+"""Recording, comparison and replay of a cloud's API calls."""

@@ -1,4 +1,4 @@
-"""/recording: starts, stops and returns the recording of a cloud's API calls."""
+"""Handlers of `/lab/recording`, which start, stop and return the recording of a cloud's API calls."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from kilonova.lab.lab_context import LabRequest
 
 
 def show(req: LabRequest) -> dict[str, Any]:
-    """Say whether calls are being recorded, and how many there are."""
+    """Show whether API calls are being recorded, and how many have been recorded."""
     recorder = req.api.recorder
     return {"recording": {"active": recorder.active, "count": recorder.count, "truncated": recorder.truncated}}
 
 
 def start(req: LabRequest) -> dict[str, Any]:
-    """Start a new recording, which replaces the last one."""
+    """Start a new recording of API calls, discarding the previous recording."""
     req.api.recorder.start()
     return show(req)
 
 
 def stop(req: LabRequest) -> None:
-    """Stop recording. The recorded calls stay."""
+    """Stop recording API calls. The calls recorded so far remain available."""
     req.api.recorder.stop()
 
 

@@ -1,4 +1,4 @@
-"""/recording/diff and /recording/replay: what `kilonova calls diff` and `replay` do, for the buttons of the page.
+"""Handlers of `/lab/recording/diff` and `/lab/recording/replay`: `kilonova calls diff|replay` for the web UI.
 
 The body of both is a saved recording. It is read as a stream, because it may be far larger than other bodies.
 """
@@ -25,15 +25,15 @@ class NotARecording(Invalid):
 
 
 def diff(req: LabRequest) -> dict[str, Any]:
-    """Compare the saved recording in the body with the cloud's present recording."""
+    """Compare the saved recording in the request body with the cloud's current recording."""
     saved, present = _uploaded(req), msgspec.json.decode(req.api.recorder.document(), type=Recording)
     return {"differences": list(steps.diff(saved, present))}
 
 
 def replay(req: LabRequest) -> dict[str, Any]:
-    """Send the calls of the saved recording in the body again, up to the first response that differs."""
+    """Replay the saved recording in the request body, stopping at the first response that differs."""
     saved = _uploaded(req)
-    with run_token.interrupted():  # other threads of this process answer the calls
+    with run_token.interrupted():  # other threads of this process serve the calls
         running = req.api.new_replay(saved)
         for step in steps.steps_of(saved.calls):
             if lines := running.run(step):

@@ -1,4 +1,4 @@
-"""Compares documents of two runs, and learns which ids and addresses of the old run mean which of the new one."""
+"""Comparison of JSON bodies from two runs of the same API calls, mapping old ids and addresses to new ones."""
 
 from __future__ import annotations
 
@@ -24,11 +24,13 @@ _SHOWN: Final = 120  # characters of a value
 
 @dataclass(frozen=True)
 class Matcher:
-    """partners: new values by old ones. sure, taken: the old and the new ids that cannot get another partner.
+    """A comparer of JSON bodies from an old and a new run, which learns how their generated ids correspond.
 
-    Addresses are never sure, because clouds use them again. Nor are the ids of list items that look alike.
-    lenient: objects in transition count as equal also in the new run; in the old one they always do.
-    request: the documents are requests, in which the client has chosen hosts and addresses.
+    partners: new values by old value. sure, taken: the old and the new ids whose pairing is final. Pairings of
+    addresses are never final, because clouds reuse addresses; nor are those of list items that look alike.
+
+    lenient: resources in a transitional state match anything in the new run too; in the old run they always do.
+    request: the bodies are requests, in which the client has chosen hosts and addresses.
     """
 
     partners: ChainMap[str, str] = field(default_factory=ChainMap)
@@ -38,23 +40,26 @@ class Matcher:
     request: bool = False
 
     def translate(self, text: str) -> str:
-        """Return a text of the old run with the ids and addresses of the new one."""
-        return GENERATED.sub(lambda found: self.partners.get(found[0], found[0]), text)
+        """Replace the old run's ids and addresses in a text with their counterparts in the new run."""
+        return GENERATED.sub(lambda match: self.partners.get(match[0], match[0]), text)
 
     def pair(self, old: str, new: str) -> bool:
-        """Learn that two ids mean the same object. False if one of them is known to mean another."""
+        """Record that an old and a new id name the same resource. Return False if either is paired differently."""
         if old in self.sure or new in self.taken:
             return self.partners.get(old) == new
         self.partners[old], self.sure[old], self.taken[new] = new, True, True
         return True
 
     def differences(self, old: Any, new: Any, where: str) -> list[str]:
-        """Return a line for each difference of two documents. It learns from them only if there is none."""
+        """Return one line for each difference between two JSON bodies.
+
+        New id pairings are stored only if there is no difference.
+        """
         trial = self._trial()
-        found = list(trial._values(old, new, where))
-        if not found:
+        lines = list(trial._values(old, new, where))
+        if not lines:
             self._adopt(trial, sure=True)
-        return found
+        return lines
 
     def _trial(self) -> Matcher:
         return replace(
@@ -91,8 +96,8 @@ class Matcher:
         if old and all(map(GENERATED.fullmatch, old)):  # objects by their ids, as Placement has them
             yield from self._lists(_entries(old), _entries(new), where)
             return
-        passing = not self.request and (in_transition(old) or (self.lenient and in_transition(new)))
-        for key in ("id", "name") if passing else old | new:
+        transitional = not self.request and (in_transition(old) or (self.lenient and in_transition(new)))
+        for key in ("id", "name") if transitional else old | new:
             before, after = old.get(key, _MISSING), new.get(key, _MISSING)
             if key == "id" and isinstance(before, int) and isinstance(after, int):
                 collection = where.rpartition(".")[2].partition("[")[0].removesuffix("s")
@@ -103,7 +108,7 @@ class Matcher:
                 yield from self._values(before, after, f"{where}.{key}")
 
     def _lists(self, old: list[Any], new: list[Any], where: str) -> Iterator[str]:
-        """Yield the order of items does not count, because many lists are sorted by ids."""
+        """Yield the differences between two lists, ignoring order, because many lists are sorted by id."""
         named: dict[str, dict[int, Any]] = defaultdict(dict)
         for index, item in enumerate(new):
             named[_name(item)][index] = item
@@ -117,7 +122,7 @@ class Matcher:
                 yield from self._values(before, after, f"{where}[{name}]")
 
     def _take(self, item: Any, candidates: dict[int, Any], unmatched: dict[int, Any], where: str) -> bool:
-        """Remove from `unmatched` a candidate that equals the item. False if there is none."""
+        """Find a candidate that matches the item and remove it from `unmatched`. Return False if there is none."""
         trials = ((index, self._trial()) for index in candidates)
         equal = {index: trial for index, trial in trials if not any(trial._values(item, candidates[index], where))}
         for index, trial in equal.items():

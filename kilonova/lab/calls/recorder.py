@@ -1,4 +1,4 @@
-"""Records the API calls of one cloud's clients in memory."""
+"""In-memory recording of the API calls that clients make to one cloud."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ class NothingRecorded(NotFound):
 
 
 class Recorder:
-    """Thread-safe. active: it records. truncated: it has stopped by itself, at MOST_BYTES."""
+    """A thread-safe, in-memory recorder of one cloud's API calls.
+
+    active: whether it is recording. truncated: whether it stopped because the recording reached MAX_BYTES.
+    """
 
     def __init__(self, api: ApiContext, base_url: str) -> None:
         self._api, self._base_url = api, base_url
@@ -42,27 +45,27 @@ class Recorder:
         return len(self._calls)
 
     def start(self) -> None:
-        """Forget earlier calls, and record from now on."""
-        found = {"images": self._api.images.list_images(), "networks": self._api.network.list_networks()}
+        """Discard earlier calls and start recording."""
+        resources = {"images": self._api.images.list_images(), "networks": self._api.network.list_networks()}
         with self._lock:
             self._names = {
-                kind: {row["id"]: row["name"] for row in rows if row["name"]} for kind, rows in found.items()
+                kind: {row["id"]: row["name"] for row in rows if row["name"]} for kind, rows in resources.items()
             }
             self._calls, self._bytes, self.active, self.truncated = [], 0, True, False
 
     def stop(self) -> None:
-        """Record no more calls, and keep those that are recorded."""
+        """Stop recording, but keep the calls recorded so far."""
         self.active = False
 
     def document(self) -> bytes:
-        """Return the `Recording` as JSON. Raises NothingRecorded."""
+        """Return the `Recording` as JSON. Raises RecordingNotFound if none was started."""
         with self._lock:
             if self._names is None:
                 raise NothingRecorded
             return msgspec.json.encode(Recording("kilonova-calls-1", self.truncated, self._names, self._calls))
 
     def add(self, exchange: Exchange) -> None:
-        """Record a call if a recording is active. Of the laboratory's own calls, only those about faults count."""
+        """Record a call if recording is active. Calls to the lab API are skipped, except those to /lab/faults."""
         if not self.active or (exchange.environ[SERVICE] == "lab" and not exchange.path.startswith("/lab/faults")):
             return
         call = self._call(exchange)
@@ -74,7 +77,7 @@ class Recorder:
                 self._calls.append(call)
 
     def _call(self, exchange: Exchange) -> Call:
-        """Return the documents stay JSON text, which takes a fraction of the memory of objects."""
+        """Convert an HTTP exchange to a `Call`. Bodies stay JSON text, which needs far less memory than objects."""
         body = masked_json(exchange.body)
         response = masked_json(b"".join(exchange.response)) if isinstance(exchange.response, list | tuple) else None
         return Call(

@@ -1,4 +1,4 @@
-"""The format of a recording, as the API returns it and files hold it. It contains no secrets (`http.masking`)."""
+"""The JSON format of recorded API calls, in responses and in files. Secrets are masked (`http.masking`)."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 CLOUD: Final = "{cloud}"
-"""Stands for the cloud's address in bodies."""
+"""The placeholder for the cloud's URL in recorded bodies."""
 NAMED: Final = {"images": "/image/v2/images", "networks": "/networking/v2.0/networks"}
-"""Collections whose ids a script may know without asking, with their paths. A replay finds their members by name."""
+"""Paths of the collections whose ids a script may use without listing them. A replay finds their members by name."""
 
 _HeaderName = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9-]+\Z")]
 _HeaderValue = Annotated[str, msgspec.Meta(pattern=r"^[\t -\xff]*\Z")]
@@ -26,9 +26,10 @@ class Caller(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Call(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A request and its response. path: below the cloud's address. body, response: JSON documents, or None.
+    """A recorded API request and its response.
 
-    data_size: the bytes of a request body that is not JSON, such as an image. Its content is not recorded.
+    path: relative to the cloud's URL. body, response: JSON documents, or None. data_size: the size in bytes of a
+    request body that is not JSON, such as an image; its content is not recorded.
     """
 
     method: Annotated[str, msgspec.Meta(pattern=r"^[A-Z_-]+\Z")]
@@ -42,9 +43,10 @@ class Call(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Recording(msgspec.Struct, frozen=True):
-    """Calls in the order of their ends. names: for the collections in NAMED, the ids at the start and their names.
+    """A sequence of recorded API calls, in order of completion.
 
-    truncated: later calls are missing, because the recording had reached its largest size.
+    names: for each of NAMED_COLLECTIONS, the names by id when recording started. truncated: later calls are missing,
+    because the recording reached its maximum size.
     """
 
     format: Literal["kilonova-calls-1"]
@@ -54,5 +56,5 @@ class Recording(msgspec.Struct, frozen=True):
 
 
 def portable(masked: bytes | None, base_url: str) -> bytes:
-    """Return a result of `masked_json` in the form that recordings have."""
+    """Replace the cloud's URL with a placeholder in a masked JSON body; a missing body becomes `null`."""
     return (masked or b"null").replace(base_url.encode(), CLOUD.encode())

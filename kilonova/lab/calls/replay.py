@@ -1,4 +1,4 @@
-"""Sends the steps of a recording to a cloud, and compares its responses with the recorded ones."""
+"""Replay of recorded API calls against a cloud, comparing its responses with the recorded responses."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from kilonova.lab.calls.recording import CLOUD, NAMED, Call, Caller, Recording, 
 from kilonova.lab.calls.steps import STATE_STATUSES, Step, response_differences
 from kilonova.lab.calls.volatile import shows_transition
 
-_SETTLE: Final = 3.0  # seconds that a step waits although nothing shows that the cloud is at work
+_SETTLE: Final = 3.0  # seconds to retry a step when no resource is visibly in transition
 _POLL_EACH: Final = 0.1
 _PIECE: Final = 1024 * 1024
 _FILE_FOR_GUESTS: Final = "Cg=="  # an empty line
-_OWN_HEADERS: Final = {"Content-Type": "application/json", "X-Kilonova-Page": "1"}  # no fault hits these calls
+_OWN_HEADERS: Final = {"Content-Type": "application/json", "X-Kilonova-Page": "1"}  # exempt from injected faults
 
 
 class ReplayLoginFailed(Unauthenticated):
@@ -28,9 +28,10 @@ class ReplayLoginFailed(Unauthenticated):
 
 
 class Replay:
-    """One replay. passwords: by user name. timeout: seconds that a step waits for the recorded response.
+    """A session that replays the steps of one recording against a cloud.
 
-    Masked secrets are sent as one random password, so the replay can log in as the users that it creates.
+    passwords: by user name. timeout: seconds that a step waits for the recorded response. Masked secrets are all sent
+    as one random password, so that the replay can log in as the users that it creates.
     """
 
     def __init__(
@@ -42,18 +43,24 @@ class Replay:
         self._tokens: dict[Caller, str] = {}
 
     def run(self, step: Step) -> list[str]:
-        """Send a step; returns a line for each difference. Raises ReplayLoginFailed and RemoteUnavailable."""
+        """Send a step, retrying until the response matches or a timeout passes; return a line per difference.
+
+        Raises ReplayLoginFailed or RemoteUnavailable.
+        """
         matcher, began = replace(self._matcher, lenient=not step.reads), clock.monotonic()
         while True:
-            answer = self._repeat(step.call)
-            response = json.loads(portable(masked_json(answer.body), self._base_url))
-            found = response_differences(matcher, step.call, answer.status, response)
-            if not found or clock.monotonic() - began >= self._patience(step, answer.status, response):
-                return found
+            reply = self._repeat(step.call)
+            response = json.loads(portable(masked_json(reply.body), self._base_url))
+            differences = response_differences(matcher, step.call, reply.status, response)
+            if not differences or clock.monotonic() - began >= self._patience(step, reply.status, response):
+                return differences
             clock.sleep(_POLL_EACH)
 
     def _patience(self, step: Step, status: int, response: Any) -> float:
-        """Seconds for which a step is repeated. A write is repeated only if it was refused, perhaps as too early."""
+        """Return for how many seconds to retry a step whose response differs from the recording.
+
+        A write is retried only if it was rejected, because it may have come too early.
+        """
         briefly = min(_SETTLE, self._timeout)
         if not step.reads:
             return {409: self._timeout, 400: briefly}.get(status, 0) if step.call.status < 300 else 0
@@ -84,26 +91,26 @@ class Replay:
             auth["scope"] = {"project": {"name": caller.project, "domain": domain}}
         elif caller.system:
             auth["scope"] = {"system": {"all": True}}
-        answer = self._send("POST", "/identity/v3/auth/tokens", _OWN_HEADERS, json.dumps({"auth": auth}))
-        if answer.status != 201:
-            raise ReplayLoginFailed(user=caller.user, status=answer.status)
-        token = answer.json()["token"]
+        response = self._send("POST", "/identity/v3/auth/tokens", _OWN_HEADERS, json.dumps({"auth": auth}))
+        if response.status != 201:
+            raise ReplayLoginFailed(user=caller.user, status=response.status)
+        token = response.json()["token"]
         self._matcher.pair(caller.user_id, token["user"]["id"])
         if caller.project and caller.project_id:
             self._matcher.pair(caller.project_id, token["project"]["id"])
-        return self._tokens.setdefault(caller, answer.headers["x-subject-token"])
+        return self._tokens.setdefault(caller, response.headers["x-subject-token"])
 
     def _find_named(self, call: Call, token: str) -> None:
-        """Look up the images and networks that a call uses, unless an earlier response has shown them."""
+        """Map a call's image and network ids to this cloud's by name, unless they are already mapped."""
         request = call.path + json.dump_str(call.body)
         for kind, path in NAMED.items():
             for old, name in self._names.get(kind, {}).items():
                 if old in request and old not in self._matcher.partners:
-                    answer = self._send(
+                    response = self._send(
                         "GET", path + format_query({"name": name}), _OWN_HEADERS | {"X-Auth-Token": token}, None
                     )
-                    if answer.status == 200 and len(found := answer.json()[kind]) == 1:
-                        self._matcher.pair(old, found[0]["id"])
+                    if response.status == 200 and len(matches := response.json()[kind]) == 1:
+                        self._matcher.pair(old, matches[0]["id"])
 
     def _send(self, method: str, path: str, headers: Mapping[str, str], body: Body) -> Response:
         try:

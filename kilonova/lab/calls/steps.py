@@ -1,4 +1,4 @@
-"""The steps of a recording, which do not depend on how fast the cloud was, and the differences of two recordings."""
+"""Reduction of recorded API calls to timing-independent steps, and the diff of two recordings."""
 
 from __future__ import annotations
 
@@ -14,12 +14,15 @@ from kilonova.lab.calls.recording import Call, Recording
 from kilonova.lab.calls.volatile import blanked
 
 STATE_STATUSES: Final = (200, 204, 404)
-"""The statuses with which a read tells the state of an object. Others are failures."""
+"""The HTTP statuses with which a read reports a resource's state. All others are failures."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A call and its number in the recording, from 1. polled: the client repeated it, and this was the last time."""
+    """A recorded call to compare or replay, with its 1-based position in the recording.
+
+    polled: the client repeated the call, and this was the last repetition.
+    """
 
     number: int
     call: Call
@@ -27,7 +30,7 @@ class Step:
 
     @property
     def reads(self) -> bool:
-        """Whether the call changes nothing."""
+        """Whether the call is read-only (GET or HEAD)."""
         return self.call.method in ("GET", "HEAD")
 
     def __str__(self) -> str:
@@ -35,7 +38,7 @@ class Step:
 
 
 def steps_of(calls: Iterable[Call]) -> list[Step]:
-    """Return the calls without logins and other calls about tokens. Equal reads between two writes become one step."""
+    """Convert recorded calls to steps, dropping token calls and merging identical reads between two writes."""
     steps: list[Step] = []
     places: dict[tuple[Any, ...], int] = {}
     for number, call in enumerate(calls, 1):
@@ -54,7 +57,7 @@ def steps_of(calls: Iterable[Call]) -> list[Step]:
 
 
 def response_differences(matcher: Matcher, old: Call, status: int, response: Any) -> list[str]:
-    """Return a line for each difference between the response to a recorded call and another one."""
+    """Return one line for each difference between a recorded call's response and a new response."""
     if status == old.status:
         return matcher.differences(old.response, response, "response")
     if status == 404 and old.method == "GET" and '"deleting"' in json.dump_str(old.response):
@@ -66,7 +69,7 @@ def response_differences(matcher: Matcher, old: Call, status: int, response: Any
 
 
 def diff(old: Recording, new: Recording) -> Iterator[str]:
-    """Lines for the steps that only the old recording has (-), only the new one (+), and those that differ (~)."""
+    """Yield a line for each step that was removed (-), added (+) or changed (~) between two recordings."""
     before, after, matcher = steps_of(old.calls), steps_of(new.calls), Matcher()
     outlines = [[(step.call.method, blanked(step.call.path)) for step in steps] for steps in (before, after)]
     for tag, old_from, old_to, new_from, new_to in SequenceMatcher(None, outlines[0], outlines[1], False).get_opcodes():
@@ -75,10 +78,12 @@ def diff(old: Recording, new: Recording) -> Iterator[str]:
             yield from (f"- {step}" for step in removed)
             yield from (f"+ {step}" for step in added)
             continue
-        for one, other in zip(removed, added, strict=True):
-            lines = replace(matcher, request=True).differences(_request(one.call), _request(other.call), "request")
-            lines += response_differences(matcher, one.call, other.call.status, other.call.response)
-            yield from (f"~ {one}", *(f"    {line}" for line in lines)) if lines else ()
+        for old_step, new_step in zip(removed, added, strict=True):
+            lines = replace(matcher, request=True).differences(
+                _request(old_step.call), _request(new_step.call), "request"
+            )
+            lines += response_differences(matcher, old_step.call, new_step.call.status, new_step.call.response)
+            yield from (f"~ {old_step}", *(f"    {line}" for line in lines)) if lines else ()
 
 
 def _request(call: Call) -> dict[str, Any]:

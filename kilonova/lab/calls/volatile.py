@@ -1,4 +1,4 @@
-"""What may differ between two runs of the same calls: generated values, some fields, and objects in transition."""
+"""Values that may differ between two runs of the same API calls: generated values and transitional states."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ GENERATED: Final = re.compile(
     """,
     re.VERBOSE,
 )
-"""Parts of texts that a cloud generates. Addresses are those of IP and Ethernet, but not whole networks."""
+"""Matches the values that a cloud generates. `address` matches IP and MAC addresses, but not CIDRs."""
 
 VOLATILE_FIELDS: Final = frozenset({
     # the scheduler's choice among equal hosts
@@ -31,7 +31,7 @@ VOLATILE_FIELDS: Final = frozenset({
 })  # fmt: skip
 """Fields of responses whose values are not compared."""
 VOLATILE_REQUEST_FIELDS: Final = frozenset({"public_key"})
-"""The same for requests: clients generate key pairs."""
+"""Fields of requests whose values are not compared, because clients generate key pairs."""
 ADDED_FIELDS: Final = frozenset({"dns_domain", "dns_name", "ip_allocation", "kilonova_dns_name"})
 """Fields of responses that recordings of earlier releases lack. They are compared only if a recording has them."""
 
@@ -41,18 +41,18 @@ _PASSING_STATUSES: Final = frozenset({
 
 
 def blanked(text: str) -> str:
-    """Return a text without its generated parts."""
-    return GENERATED.sub(lambda found: f"<{found.lastgroup}>", text)
+    """Replace the generated ids, addresses and timestamps in a text with placeholders."""
+    return GENERATED.sub(lambda match: f"<{match.lastgroup}>", text)
 
 
 def in_transition(value: Any) -> bool:
-    """Return whether a value is a server, volume or image on which the cloud is working."""
+    """Return whether a JSON value is a server, volume or image with a running task or a transitional status."""
     if not isinstance(value, dict):
         return False
     return bool(value.get("OS-EXT-STS:task_state")) or str(value.get("status")) in _PASSING_STATUSES
 
 
 def shows_transition(value: Any) -> bool:
-    """Return whether anything in a document is in transition."""
+    """Return whether a JSON document contains a resource in a transitional state, at any depth."""
     inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
     return in_transition(value) or any(map(shows_transition, inner))

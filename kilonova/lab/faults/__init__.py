@@ -1,1 +1,1 @@
-"""Faults on demand: their kinds, the faults that are set, and their effects on APIs, commands and hosts."""
+"""Fault injection: the kinds of faults, the active faults, and their effects on APIs, drivers and hosts."""

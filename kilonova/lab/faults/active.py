@@ -1,4 +1,4 @@
-"""The faults that are set in one cloud. They are in memory only, so a restart or a reset ends them."""
+"""The registry of one cloud's injected faults. It is in memory only, so a restart or a reset clears it."""
 
 from __future__ import annotations
 
@@ -27,9 +27,10 @@ class TooManyFaults(Conflict):
 
 @dataclass(eq=False)
 class Fault:
-    """A fault. parameters: as the user sees them. selectors: the same in the form in which events are compared.
+    """An injected fault.
 
-    removed: the user has ended it, so whatever it delays may go on.
+    parameters: as the user sees them. selectors: the parameters normalized for matching against events. removed: the
+    user has removed the fault, so operations that it delays may continue.
     """
 
     id: int
@@ -41,21 +42,27 @@ class Fault:
 
     @property
     def remaining(self) -> int | None:
-        """How often it will still happen; None for no limit."""
+        """The number of times the fault will still trigger; None if unlimited."""
         return self.parameters["times"] - self.hits if "times" in self.parameters else None
 
     @property
     def description(self) -> str:
-        """Its effect in a sentence."""
+        """A sentence that describes the fault's effect."""
         return self.kind.describe(self.parameters)
 
     def selects(self, event: Mapping[str, Collection[str]]) -> bool:
-        """Return whether it applies to an event, which lists for some parameters the values that mean this event."""
+        """Return whether the fault applies to an event.
+
+        event: the values that identify the event, by parameter name.
+        """
         return all(self.selectors[name] in values for name, values in event.items() if name in self.selectors)
 
 
 class ActiveFaults:
-    """Thread-safe. all: the faults that are neither removed nor used up, oldest first; it is read without a lock."""
+    """The thread-safe registry of a cloud's injected faults.
+
+    all: the faults that are neither removed nor used up, oldest first; safe to read without a lock.
+    """
 
     def __init__(self) -> None:
         self.all: tuple[Fault, ...] = ()
@@ -64,7 +71,7 @@ class ActiveFaults:
         self._in_effect: WeakSet[Fault] = WeakSet()  # also used-up ones, while they still delay something
 
     def add(self, kind: Kind, parameters: Mapping[str, Any], selectors: Mapping[str, Any]) -> Fault:
-        """Set a fault. Raises TooManyFaults."""
+        """Register a new fault. Raises FaultLimitExceeded if there are MAX_FAULTS already."""
         with self._lock:
             if len(self.all) >= MOST_FAULTS:
                 raise TooManyFaults(most=MOST_FAULTS)
@@ -76,7 +83,7 @@ class ActiveFaults:
         return fault
 
     def remove(self, fault_id: str) -> None:
-        """End a fault. Raises FaultNotFound."""
+        """Remove a fault by its id. Raises FaultNotFound."""
         with self._lock:
             fault = next((fault for fault in self.all if str(fault.id) == fault_id), None)
             if fault is None:
@@ -85,18 +92,18 @@ class ActiveFaults:
             self._drop(fault)
 
     def clear(self) -> None:
-        """End all faults."""
+        """Remove all faults."""
         with self._lock:
             for fault in self._in_effect:
                 fault.removed = True
             self.all = ()
 
     def of_kind(self, kind: Kind) -> list[Fault]:
-        """Return the faults of one kind."""
+        """Return the active faults of one kind."""
         return [fault for fault in self.all if fault.kind is kind]
 
     def hit(self, kind: Kind, event: Mapping[str, Collection[str]]) -> Fault | None:
-        """Return the oldest fault of a kind that applies to an event. This counts as one of its times."""
+        """Return the oldest fault of a kind that matches an event, or None, and count the hit against its limit."""
         with self._lock:
             fault = next((fault for fault in self.of_kind(kind) if fault.selects(event)), None)
             if fault is not None:

@@ -1,4 +1,4 @@
-"""/faults and /fault-kinds."""
+"""Handlers of `/lab/faults` and `/lab/fault-kinds`, which inject, list and remove faults."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ def index(req: LabRequest) -> dict[str, Any]:
 
 
 def create(req: LabRequest) -> dict[str, Any]:
-    """Set a fault. GET /fault-kinds says which parameters each kind takes."""
+    """Inject a fault. GET /fault-kinds lists the parameters of each kind."""
     kind = KINDS[req.body["fault"]["kind"]]
     given = Body(_body_of(kind), req.version).read(req.body)["fault"]
     return {"fault": _view(req.api.faults.add(kind, {name: given[name] for name in given if name != "kind"}))}
 
 
 def delete(req: LabRequest) -> None:
-    """Remove a fault. Whatever it delays goes on at once."""
+    """Remove a fault. Operations that it delays continue immediately."""
     req.api.faults.remove(req.path["id"])
 
 

@@ -1,6 +1,6 @@
-"""Faults of drivers. They act on an agent's commands just before these reach the driver, so they work with any driver.
+"""Injected driver errors and delays, applied to an agent's commands just before they reach any driver.
 
-A delayed command holds no thread: the agent puts it aside and asks again.
+A delayed command holds no thread: the agent sets it aside and checks again later.
 """
 
 from __future__ import annotations
@@ -22,33 +22,39 @@ _REMEMBERED: Final = 2000  # commands; conductors keep at most 500 open at an ag
 
 @dataclass(frozen=True, slots=True)
 class _Hits:
-    """The faults that have hit one command when it arrived."""
+    """The faults that one agent command triggered when it arrived."""
 
     at: float
     delays: tuple[Fault, ...]
     error: Fault | None
 
     def seconds_left(self) -> float:
-        """Delays add up, and a hold has no end."""
+        """Return the seconds that the command must still wait. Delays add up, and a hold is infinite."""
         delay: float = sum(fault.parameters.get("seconds", float("inf")) for fault in self.delays if not fault.removed)
         return self.at + delay - clock.monotonic()
 
 
 class CommandFaults:
-    """Thread-safe. names_of: the names of the server with an id; none if it is gone."""
+    """A thread-safe hook that applies injected faults to an agent's commands.
+
+    names_of: returns the names of the server with a given id; empty if the server no longer exists.
+    """
 
     def __init__(self, faults: ActiveFaults, names_of: Callable[[str], Collection[str]]) -> None:
         self._faults, self._names_of = faults, names_of
         self._lock = threading.Lock()
-        self._hits: dict[str, _Hits] = {}  # by command, so that one that is asked for again counts once
+        self._hits: dict[str, _Hits] = {}  # by command, so that a rechecked command triggers faults once
 
     def before(self, command: str, request: Any) -> float:
-        """Seconds that a command still has to wait. After these, raises the driver's error if it is to fail."""
+        """Return the seconds that a command must still wait, or 0 if it may run.
+
+        Once any delay has passed, raises the driver's error if a fault makes the command fail.
+        """
         if not self._faults.all and not self._hits:
             return 0.0
         hits = self._hits_of(command, request)
-        if (left := hits.seconds_left()) > 0:
-            return left
+        if (remaining := hits.seconds_left()) > 0:
+            return remaining
         for fault in hits.delays:
             if fault.kind is SLOW_IMAGE:
                 phases.add(phases.IMAGE_DOWNLOAD, min(fault.parameters["seconds"], clock.monotonic() - hits.at))

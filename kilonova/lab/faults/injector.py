@@ -1,4 +1,4 @@
-"""Sets and removes the faults of one cloud: checks what they name, and makes hosts silent or full."""
+"""Injection and removal of one cloud's faults: validates their targets, and marks hosts as down or full."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ class FaultImpossible(Invalid):
 
 
 class FaultInjector:
-    """Thread-safe. Make it before the agent starts."""
+    """The thread-safe entry point for injecting and removing a cloud's faults.
+
+    Create it before the agent starts.
+    """
 
     def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory, operations: Operations) -> None:
         self.active = ActiveFaults()
@@ -33,7 +36,7 @@ class FaultInjector:
         agent.intercept(CommandFaults(self.active, self._names_of).before)
 
     def add(self, kind: Kind, given: Mapping[str, Any]) -> Fault:
-        """Set a fault. Raises FaultImpossible, OperationUnknown and TooManyFaults."""
+        """Validate and inject a fault. Raises FaultInvalid, OperationUnknown or FaultLimitExceeded."""
         parameters = kind.defaults() | dict(given)
         if kind in (API_ERROR, API_DELAY):
             parameters["service"] = service_of(self._operations, given.get("operation"), given.get("service"))
@@ -46,12 +49,12 @@ class FaultInjector:
         return fault
 
     def remove(self, fault_id: str) -> None:
-        """End a fault and its effects. Raises FaultNotFound."""
+        """Remove a fault and end its effects. Raises FaultNotFound."""
         self.active.remove(fault_id)
         self._apply()
 
     def clear(self) -> None:
-        """End all faults and their effects."""
+        """Remove all faults and end their effects."""
         self.active.clear()
         self._apply()
 
@@ -72,12 +75,12 @@ class FaultInjector:
         return name
 
     def _image_id(self, image: str) -> str:
-        found = self._api.images.list_images(**{"id" if ids.is_uuid_like(image) else "name": image})
-        if not found:
+        images = self._api.images.list_images(**{"id" if ids.is_uuid_like(image) else "name": image})
+        if not images:
             raise FaultImpossible(reason=f"there is no image {image}")
-        if len(found) > 1:
-            raise FaultImpossible(reason=f"{len(found)} images have the name {image}; give the id of one")
-        return str(found[0]["id"])
+        if len(images) > 1:
+            raise FaultImpossible(reason=f"{len(images)} images have the name {image}; give the id of one")
+        return str(images[0]["id"])
 
     def _names_of(self, server: str) -> list[str]:
-        return [found.display_name for found in lookup.load_from_cells(self._api, [server])]
+        return [record.display_name for record in lookup.load_from_cells(self._api, [server])]

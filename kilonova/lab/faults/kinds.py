@@ -1,4 +1,4 @@
-"""The kinds of faults, one row each. Schemas, options of the command, forms and the reference derive from them."""
+"""The table of fault kinds, from which API schemas, command options, web UI forms and docs are generated."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ CALLS: Final = {name: name.removeprefix("guest_") for name in COMMANDS}
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """A parameter of a fault. bounds: of a number, or of a string's length. absent: the words for no value."""
+    """A parameter of a fault kind.
+
+    bounds: the range of a number, or of a string's length. absent: the words that describe an omitted value.
+    """
 
     name: str
     help: str
@@ -29,7 +32,10 @@ class Parameter:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Kind:
-    """A kind of fault. sentence: describes one fault, as a format string for its parameters."""
+    """A kind of fault that can be injected, with its parameters.
+
+    sentence: a format string that describes one fault from its parameters.
+    """
 
     name: str
     summary: str
@@ -37,22 +43,26 @@ class Kind:
     parameters: tuple[Parameter, ...]
 
     def defaults(self) -> dict[str, Any]:
-        """Return the parameters that have a default, with it."""
+        """Return the default values of the parameters that have a default, by name."""
         return {row.name: row.default for row in self.parameters if row.default is not None}
 
     def describe(self, values: Mapping[str, Any]) -> str:
-        """Return the sentence for a fault with these parameters."""
+        """Return the sentence that describes a fault with these parameter values."""
         return self.sentence.format_map({row.name: values.get(row.name, row.absent) for row in self.parameters})
 
 
 _OPERATION = Parameter(
     "operation",
-    'method, path and perhaps action, such as "POST /servers" or "POST /servers/{id}/action reboot"; otherwise all',
+    'the API operation to affect, such as "POST /servers" or "POST /servers/{id}/action reboot"; otherwise all',
     absent="every operation",
 )
-_SERVICE = Parameter("service", "the service; otherwise the first that has the operation", choices=SERVICES)
+_SERVICE = Parameter("service", "the service to affect; otherwise the first that has the operation", choices=SERVICES)
 _STATUS = Parameter(
-    "status", "the HTTP status", "integer", default=500, choices=(400, 401, 403, 404, 409, 413, 429, 500, 502, 503, 504)
+    "status",
+    "the HTTP status of the error response",
+    "integer",
+    default=500,
+    choices=(400, 401, 403, 404, 409, 413, 429, 500, 502, 503, 504),
 )
 _RETRY_AFTER = Parameter(
     "retry_after", "seconds in the header Retry-After of 429 and 503", "integer", default=1, bounds=(0, 3600)
@@ -63,20 +73,24 @@ _CALLERS = Parameter(
     default="clients",
     choices=("clients", "services"),
 )
-_TIMES = Parameter("times", "how often it happens; otherwise until it is removed", "integer", bounds=(1, 1_000_000))
+_TIMES = Parameter(
+    "times", "how many times the fault happens; otherwise until it is removed", "integer", bounds=(1, 1_000_000)
+)
 _SECONDS = Parameter("seconds", "the delay in seconds", "number", default=5, bounds=(0, 3600))
-_HOST = Parameter("host", "the name of the host", required=True)
-_ANY_HOST = Parameter("host", "the name of the host; otherwise all hosts", absent="every host")
-_ANY_CALL = Parameter("call", "the driver's task; otherwise all", choices=tuple(CALLS.values()), absent="every call")
-_CALL = replace(_ANY_CALL, help="the driver's task", default="spawn")
+_HOST = Parameter("host", "the name of the host to affect", required=True)
+_ANY_HOST = Parameter("host", "the name of the host to affect; otherwise all hosts", absent="every host")
+_ANY_CALL = Parameter(
+    "call", "the driver call to affect; otherwise all", choices=tuple(CALLS.values()), absent="every call"
+)
+_CALL = replace(_ANY_CALL, help="the driver call to affect", default="spawn")
 _OUTCOME = Parameter(
     "outcome",
-    "failed: another host may be tried; aborted: none is tried; unharmed: the guest stays as it was",
+    "the kind of error; failed: another host may be tried; aborted: none is tried; unharmed: the guest is unchanged",
     default="failed",
     choices=("failed", "aborted", "unharmed"),
 )
-_IMAGE = Parameter("image", "the name or id of the image; otherwise all images", absent="every image")
-_SERVER = Parameter("server", "the id or name of the server, which need not exist yet", required=True)
+_IMAGE = Parameter("image", "the name or id of the image to delay; otherwise all images", absent="every image")
+_SERVER = Parameter("server", "the id or name of the server to hold, which need not exist yet", required=True)
 
 API_ERROR: Final = Kind(
     "api-error",

@@ -1,4 +1,4 @@
-"""Faults of API operations: errors in the format of the operation's service, and late answers."""
+"""Injected API faults: error responses in the format of the operation's service, and delayed responses."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kilonova.lab.faults.active import ActiveFaults
 from kilonova.lab.faults.kinds import API_DELAY, API_ERROR, SERVICES
 
 Operations = Mapping[str, Iterable[AnyOp]]
-"""The rows of each service in SERVICES."""
+"""The declared API operations of each service in SERVICES."""
 
 _PREFIX: Final = re.compile(r"^(/\w+)?/v[\d.]+(/\{_?project\w*\})?(?=/)")
 _VARIABLE: Final = re.compile(r"\{\w*\}")
@@ -29,13 +29,16 @@ class OperationUnknown(Invalid):
 
 
 def canonical(operation: str) -> str:
-    """`METHOD path [action]` without the path's version prefix, and with `{id}` for each variable."""
+    """Normalize `METHOD path [action]`: drop the path's version prefix and write each variable as `{id}`."""
     method, _, rest = " ".join(operation.split()).partition(" ")
     return f"{method.upper()} {_VARIABLE.sub('{id}', _PREFIX.sub('', rest))}"
 
 
 def service_of(operations: Operations, operation: str | None, service: str | None) -> str:
-    """Return the service that has an operation: the given one, or else the first. Raises OperationUnknown."""
+    """Return the service that has an operation: `service` if given, otherwise the first that matches.
+
+    Raises OperationUnknown if none has it.
+    """
     candidates = (service,) if service else SERVICES
     if operation is None:
         return candidates[0]
@@ -45,15 +48,15 @@ def service_of(operations: Operations, operation: str | None, service: str | Non
             for spelling in (f"{op.method} {op.path}", f"{op.method} {op.path} {op.action or ''}"):
                 known.setdefault(spelling.strip(), name)
                 known.setdefault(canonical(spelling), name)
-    found = known.get(operation) or known.get(canonical(operation))  # `GET /v2/images` is not Compute's `GET /images`
-    if found is None:
+    owner = known.get(operation) or known.get(canonical(operation))  # `GET /v2/images` is not Compute's `GET /images`
+    if owner is None:
         closest = ", ".join(get_close_matches(canonical(operation), known, cutoff=0))
         raise OperationUnknown(operation=operation, where=service or "any service", closest=closest)
-    return found
+    return owner
 
 
 def with_faults(app: WsgiApp, faults: ActiveFaults) -> WsgiApp:
-    """Wrap the application of a cloud, so that its operations fail or answer late as the faults say."""
+    """Wrap a cloud's WSGI application so that active faults make operations fail or respond late."""
 
     def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         if not faults.all:

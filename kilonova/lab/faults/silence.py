@@ -1,8 +1,9 @@
-"""Silences single hosts of an agent that serves many, and whose one heartbeat counts for all of them.
+"""The `agent-silent` fault: makes single hosts appear down although their shared agent still sends heartbeats.
 
-The service record of a silent host is given to an absent agent, whose last heartbeat is old. So the whole control plane
-finds the host down in its usual way. The real agent takes the host back by reporting it again, which it also does after
-a restart. Commands to the absent agent wait until then, as they would in a broker's queue.
+One agent serves many hosts, and its heartbeat counts for all of them. So the host's service record is assigned to a
+fake agent with an old heartbeat, and the control plane detects the outage in its usual way. The real agent takes the
+host back by reporting it again, which it also does after a restart. Until then, commands to the fake agent wait, as
+they would in a broker's queue.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class Agent(Protocol):
 
 
 class SilentHosts:
-    """The silent hosts of one agent, and the commands that wait for them."""
+    """The hosts of one agent that are simulated as down, and the commands queued for them."""
 
     def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory) -> None:
         self._api, self._agent, self._directory = api, agent, directory
@@ -50,7 +51,7 @@ class SilentHosts:
         api.bus.serve("agent", handlers, address=_ABSENT_AGENT)
 
     def set(self, hosts: frozenset[str]) -> None:
-        """Make exactly these hosts silent. Only one thread at a time may call this."""
+        """Make exactly these hosts appear down, and deliver the queued commands of the others. Not thread-safe."""
         if hosts == self._queues.keys():
             return
         self._agent.set_silent(hosts)
