@@ -10,8 +10,8 @@ OPTS = (
     cfg.IntOpt("vcpus", default=32, min=1, help="Number of CPUs of each simulated host."),
     cfg.IntOpt("memory_mb", default=196608, min=1, help="Memory of each simulated host in MiB."),
     cfg.IntOpt("local_gb", default=4096, min=1, help="Disk size of each simulated host in GiB."),
-    cfg.IntOpt("numa_cells", default=0, min=0, max=64, help="Number of NUMA nodes of each simulated host; 0 reports no topology."),
-    cfg.IntOpt("cpu_sockets", default=0, min=0, help="Number of CPU sockets of each simulated host with NUMA nodes; 0 means one per node."),
+    cfg.IntOpt("numa_cells", default=0, min=0, max=64, help="NUMA nodes per simulated host; 0 reports none."),
+    cfg.IntOpt("cpu_sockets", default=0, min=0, help="Sockets per simulated NUMA host; 0 means one per node."),
     cfg.IntOpt("cpu_threads", default=1, min=1, help="Number of threads per core of simulated hosts with NUMA nodes."),
     cfg.ListOpt("hugepages", default=[], help="Huge pages of each simulated NUMA node, as size in KiB:count."),
     cfg.ListOpt(
@@ -23,13 +23,13 @@ OPTS = (
     cfg.FloatOpt("destroy_delay", default=0.0, min=0.0, help="Seconds that destroying a simulated guest takes."),
     cfg.FloatOpt("power_delay", default=0.0, min=0.0, help="Seconds that a simulated power state change takes."),
     cfg.FloatOpt("snapshot_delay", default=0.0, min=0, help="Seconds that a simulated root disk snapshot takes."),
-    cfg.FloatOpt("disk_delay", default=0.0, min=0.0, help="Seconds that attaching or detaching a simulated disk takes."),
-    cfg.FloatOpt("migration_speed", default=0.0, min=0.0, help="Speed of simulated live migrations in MiB/s; 0 makes them instant."),
+    cfg.FloatOpt("disk_delay", default=0.0, min=0.0, help="Seconds that a simulated disk attach or detach takes."),
+    cfg.FloatOpt("migration_speed", default=0.0, min=0.0, help="MiB/s of simulated live migrations; 0 is instant."),
     cfg.FloatOpt(
         "dirty_rate", default=0.0, min=0.0,
         help="MiB/s of memory that a simulated guest dirties. At migration_speed or more, migrations never converge.",
     ),
-    cfg.StrOpt("shared_storage", default="", help="Name of a simulated shared storage; hosts with the same value share their guests' disks."),
+    cfg.StrOpt("shared_storage", default="", help="Simulated hosts with the same value share their guests' disks."),
     cfg.ListOpt(
         "faults", default=[],
         help="Simulated driver calls that fail: command@N (the Nth call), command@N-M or command@N:host. Append ! if "
