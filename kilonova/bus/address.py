@@ -1,4 +1,4 @@
-"""Addresses of brokers (`transport_url`)."""
+"""Normalization of message broker addresses (`transport_url`), so that two URLs can be compared."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ Place = tuple[frozenset[str], str]
 
 
 def place(url: str) -> Place:
-    """Which brokers and which virtual host, whatever the user, the password and the order of the brokers."""
+    """Return the brokers and the virtual host of a transport URL, ignoring credentials and broker order."""
     rest = url.partition("://")[2].partition("?")[0]
     hosts, _, virtual_host = rest.partition("/")
-    found = (host.rpartition("@")[2].lower() for host in hosts.split(","))
-    return frozenset(host if _has_port(host) else f"{host}:5672" for host in found), virtual_host
+    brokers = (host.rpartition("@")[2].lower() for host in hosts.split(","))
+    return frozenset(host if _has_port(host) else f"{host}:5672" for host in brokers), virtual_host
 
 
 def _has_port(host: str) -> bool:

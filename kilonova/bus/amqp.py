@@ -1,9 +1,11 @@
-"""The bus between processes: RabbitMQ, reached through oslo.messaging, which of ours only this and `notifier` import.
+"""The RPC bus between processes: RabbitMQ through oslo.messaging.
 
-A message is one JSON string of `codec`, context and errors included, so the library's serializers and remote
-exceptions are not used. A message is acknowledged when it arrives, before its handler runs: what dies with a process
-is sent again by whoever needs it (see `calls`). Importing this module costs 0.3 s and 36 MB; only `wiring` does, and
-only where a transport URL is configured. A bus is not to be shared over a fork.
+Only this module and the oslo.messaging notifier import that library. A message is a single JSON string from `codec`,
+including context and errors, so the library's serializers and remote exceptions are not used. A message is acknowledged
+on arrival, before its handler runs; if a process dies with it, the sender must resend it (see `calls`).
+
+Importing this module costs 0.3 s and 36 MB, so only `wiring` imports it, and only if a transport URL is configured. A
+bus must not be shared across a fork.
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context, current
 from kilonova.sql.engine import in_transaction
 
-with warnings.catch_warnings():  # it imports eventlet, which nothing of ours uses and which says that it is old
+with warnings.catch_warnings():  # it imports eventlet, which Kilonova does not use and which warns of its deprecation
     warnings.simplefilter("ignore")
     import oslo_messaging as messaging
     from oslo_messaging import opts
@@ -42,22 +44,22 @@ Groups = list[tuple[str | None, list[cfg.Opt]]]
 
 EXCHANGE = "kilonova"
 RABBIT_DEFAULTS: Mapping[str, Any] = {
-    "rabbit_quorum_queue": True,  # waiting messages survive the broker; a classic queue of the library's does not
-    "rabbit_qos_prefetch_count": 64,  # without a limit all that waits goes to whoever asks first
+    "rabbit_quorum_queue": True,  # unlike the library's classic queues, these survive a broker restart
+    "rabbit_qos_prefetch_count": 64,  # without a limit the first consumer gets all queued messages
     "kombu_reconnect_delay": 0.1,
     "rabbit_retry_backoff": 1,
     "rabbit_interval_max": 2,  # after a broker's restart: back within 2 s instead of 8
 }
-"""Our defaults of `[oslo_messaging_rabbit]`; what an operator sets there wins."""
+"""Kilonova's defaults for `[oslo_messaging_rabbit]`; the operator's settings take precedence."""
 
-_METHOD = "message"  # the one method of every server; which row it is stands in the message
-_SOME_SERVER = "any"  # the library wants a name for servers without an address; nobody sends to it
+_METHOD = "message"  # the only endpoint method; the RPC method's name is inside the message
+_SOME_SERVER = "any"  # the library requires a name for servers without an address; it is never a target
 _NOBODY = "nobody"
 _HANDLERS_END_WITHIN = 30.0  # seconds
-_CONNECTIONS_END_WITHIN = 5.0  # they want a broker to say good-bye to
+_CONNECTIONS_END_WITHIN = 5.0  # closing a connection blocks while the broker is unreachable
 _CLIENT_RETRIES = 1  # a second or two; 0 would fail for good on a connection that the broker has closed meanwhile
 _LOOK_SECONDS = 3.0
-_SILENCE = 10  # seconds that the server of a long call may say nothing; whole ones, two at least
+_SILENCE = 10  # heartbeat timeout of a long call, in whole seconds; at least 2
 _BROKER_ERRORS = (messaging.MessagingException, AMQPError, KombuError, OSError)
 # The library registers these on oslo.config's global object only, the second not in every release.
 _STRAY_GROUPS = {
@@ -67,9 +69,9 @@ _STRAY_GROUPS = {
 
 
 def messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.ConfigOpts:
-    """Return the library's options, private to one bus: our defaults, then the files that `conf` was read from.
+    """Build one bus's private oslo.messaging options: Kilonova's defaults, overridden by the files of `conf`.
 
-    url: instead of `conf.transport_url`, for a cell with a broker of its own. ConfigError for what cannot be used.
+    url: overrides `conf.transport_url`, for a cell with its own broker. Raises ConfigError for an invalid option.
     """
     options, groups = library_options(conf)
     options.set_default("control_exchange", EXCHANGE)
@@ -77,7 +79,7 @@ def messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.Confi
         options.set_default(name, value, group="oslo_messaging_rabbit")
     options.set_override("transport_url", url or conf.transport_url)
     options.set_override("rpc_response_timeout", conf.rpc_response_timeout)
-    with suppress(ValueError, cfg.Error):  # `check` reports it
+    with suppress(ValueError, cfg.Error):  # `check_options` reports it
         rabbit = options.oslo_messaging_rabbit
         # A queue manager uses the same names again, and the broker may have these queues as transient ones.
         durable = rabbit.rabbit_quorum_queue and not rabbit.use_queue_manager
@@ -87,7 +89,7 @@ def messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.Confi
 
 
 def library_options(conf: cfg.ConfigOpts) -> tuple[cfg.ConfigOpts, Groups]:
-    """Return the library's options as the files have them, and which there are."""
+    """Read oslo.messaging's options from the files of `conf`; return them and their definitions by group."""
     options = cfg.ConfigOpts()
     groups = [*opts.list_opts(), *_stray_options()]
     for group, rows in groups:
@@ -102,26 +104,26 @@ def _stray_options() -> Iterator[tuple[str, list[cfg.Opt]]]:
             yield group, getattr(importlib.import_module(module), group)
 
 
-def check(own: cfg.ConfigOpts, groups: Groups) -> None:
-    """ConfigError for an option, or a transport URL, that cannot be used."""
+def check(options: cfg.ConfigOpts, groups: Groups) -> None:
+    """Raise ConfigError if an oslo.messaging option or the transport URL is invalid."""
     for group, rows in groups:
         for option in rows:
             try:
-                getattr(own[group] if group else own, option.dest)
+                getattr(options[group] if group else options, option.dest)
             except (ValueError, cfg.Error) as error:
-                words = " ".join(str(error).split())
-                raise ConfigError(f"[{group or 'DEFAULT'}] {option.name} cannot be used: {words}") from None
+                text = " ".join(str(error).split())
+                raise ConfigError(f"[{group or 'DEFAULT'}] {option.name} cannot be used: {text}") from None
     try:
-        url = messaging.TransportURL.parse(own)
+        url = messaging.TransportURL.parse(options)
         usable = url.transport == "rabbit"
     except (messaging.InvalidTransportURL, ValueError):
         usable = False
-    if not usable:  # without the URL itself, for there is a password in it
+    if not usable:  # the message omits the URL because it contains a password
         raise ConfigError(
             "transport_url cannot be used: it is to look like rabbit://user:password@host:5672/vhost,"
             " with commas between several user:password@host:port"
         )
-    rabbit = own.oslo_messaging_rabbit
+    rabbit = options.oslo_messaging_rabbit
     if rabbit.rabbit_stream_fanout and not (rabbit.rabbit_transient_quorum_queue and rabbit.rabbit_qos_prefetch_count):
         raise ConfigError(
             "[oslo_messaging_rabbit] rabbit_stream_fanout wants rabbit_transient_quorum_queue = true"
@@ -130,22 +132,22 @@ def check(own: cfg.ConfigOpts, groups: Groups) -> None:
 
 
 def _options_for_durable_queues(rabbit: Any) -> list[str]:
-    """Return the options that are off, so that some queues are transient."""
-    wanted = [] if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues else ["rabbit_quorum_queue"]
-    return wanted if rabbit.rabbit_transient_quorum_queue else [*wanted, "rabbit_transient_quorum_queue"]
+    """Return the names of the options that must be enabled to make all queues durable."""
+    missing = [] if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues else ["rabbit_quorum_queue"]
+    return missing if rabbit.rabbit_transient_quorum_queue else [*missing, "rabbit_transient_quorum_queue"]
 
 
 def _brokers(options: cfg.ConfigOpts) -> tuple[list[tuple[str, int]], str]:
-    """Where the brokers are, and the same to be told; without names and passwords."""
+    """Return the broker addresses as (host, port) pairs, and as text for log lines, without credentials."""
     url = messaging.TransportURL.parse(options)
-    places = [(host.hostname or "localhost", host.port or 5672) for host in url.hosts] or [("localhost", 5672)]
-    return places, f"{', '.join(f'{host}:{port}' for host, port in places)} /{url.virtual_host or ''}"
+    addresses = [(host.hostname or "localhost", host.port or 5672) for host in url.hosts] or [("localhost", 5672)]
+    return addresses, f"{', '.join(f'{host}:{port}' for host, port in addresses)} /{url.virtual_host or ''}"
 
 
-def _look_for(places: list[tuple[str, int]], brokers: str) -> None:
-    """Nothing when one of them takes a connection; BrokerAway."""
+def _look_for(addresses: list[tuple[str, int]], brokers: str) -> None:
+    """Raise BrokerUnreachable unless at least one broker accepts a TCP connection."""
     reason = ""
-    for host, port in places:
+    for host, port in addresses:
         try:
             socket.create_connection((host, port), timeout=_LOOK_SECONDS).close()
         except OSError as error:
@@ -156,10 +158,10 @@ def _look_for(places: list[tuple[str, int]], brokers: str) -> None:
 
 
 class AmqpBus:
-    """See `bus.Bus`. Connections are made when they are first needed; `connect` makes them at once.
+    """The `Bus` implementation for RabbitMQ. It connects on first use, or immediately with `connect`.
 
-    for_clients: a client of the API waits while something is sent, so without a broker that fails after about two
-    seconds. Otherwise the sender waits until there is one.
+    for_clients: an API client is waiting during each send, so sending fails after about two seconds without a broker.
+    Otherwise the sender waits until a broker is reachable.
     """
 
     def __init__(self, conf: cfg.ConfigOpts, url: str | None = None, *, for_clients: bool = False) -> None:
@@ -173,35 +175,39 @@ class AmqpBus:
         self._client = messaging.get_rpc_client(
             self._transport,
             messaging.Target(),
-            transport_options=messaging.TransportOptions(at_least_once=True),  # what nobody gets is said at once
+            transport_options=messaging.TransportOptions(at_least_once=True),  # unroutable messages fail at once
         )
         self._lock = threading.Lock()
         self._servers: dict[object, _Server] = {}
 
     def connect(self) -> None:
-        """See `Bus.connect`: make the connections of a first call.
+        """Open the connections that the first call needs.
 
-        The connection for answers is made without a limit of tries, so a first call would otherwise wait there.
-        BrokerAway, or ConfigError when the broker is there and refuses us.
+        oslo.messaging retries the reply connection without limit, so the first call would otherwise block there. Raises
+        BrokerUnreachable, or ConfigError if the broker is reachable but rejects the connection.
         """
         _look_for(self._places, self._brokers)
         LOG.info("Connecting to the message broker at %s", self._brokers)
-        nobody = self._client.prepare(topic=_NOBODY, timeout=self._seconds["short"])
+        probe = self._client.prepare(topic=_NOBODY, timeout=self._seconds["short"])
         with self._refusals(), suppress(messaging.MessageUndeliverable):
             self._check_queues()
-            nobody.call({}, _METHOD, message="")
+            probe.call({}, _METHOD, message="")
 
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
-        """See `Bus.call`. RuntimeError inside a write transaction, TypeError for a row that is cast."""
+        """Send an RPC call through the broker and wait for the reply.
+
+        Raises the errors of `Bus.call`, RuntimeError inside a write transaction, and TypeError if the method is
+        declared as a cast.
+        """
         if row.kind != "call":
             raise TypeError(f"{row.name} is cast, not called")
         if in_transaction():
             raise RuntimeError(f"call {row.name} inside a write transaction")
         data = codec.encode_request(row, request, ctx or current()).decode()
         short, seconds = self._seconds["short"], self._seconds[row.timeout]
-        # The server of a long call says every so often that it is at work, or the caller waits no longer: who took
-        # the message may have died with it.
-        line = self._client.prepare(
+        # The server of a long call sends heartbeats, and the caller stops waiting without them: the process that took
+        # the message may have died.
+        client = self._client.prepare(
             topic=row.topic,
             server=to or None,
             timeout=seconds,
@@ -209,22 +215,27 @@ class AmqpBus:
             call_monitor_timeout=min(short, _SILENCE) if seconds > short else None,
         )
         with _our_errors(row, to):
-            reply: str = line.call({}, _METHOD, message=data)
+            reply: str = client.call({}, _METHOD, message=data)
         return cast(Rep, codec.decode_reply(row, reply.encode()))
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
-        """See `Bus.cast`. Returns when the broker has the message; waits for one that is away, unless for clients."""
+        """Send an RPC cast, and return once the broker has accepted it.
+
+        Waits for an unreachable broker unless the bus was created with `for_clients`.
+        """
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
         data = codec.encode_request(row, request, ctx or current()).decode()
         with _our_errors(row, to):
-            line = self._client.prepare(topic=row.topic, server=to or None, retry=self._retries)
-            line.cast({}, _METHOD, message=data)
+            client = self._client.prepare(topic=row.topic, server=to or None, retry=self._retries)
+            client.cast({}, _METHOD, message=data)
 
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
-        """See `Bus.serve`. Waits for the broker. The queue of an address outlives its server: what is sent to it
-        meanwhile waits there. ValueError for a name that is no row, or an address that this bus serves already;
-        ConfigError when the broker is there and refuses us.
+        """Start an RPC server for a topic, waiting for the broker if necessary. Returns a function that stops it.
+
+        The queue of an address outlives its server, so messages sent in the meantime wait there. Raises ValueError for
+        an unknown method name or an address that this bus already serves, and ConfigError if the broker rejects the
+        connection.
         """
         server = _Server(self._transport, topic, checked(topic, handlers), address)
         key: object = (topic, address) if address else server
@@ -243,10 +254,10 @@ class AmqpBus:
         return lambda: self._stop(key, server)
 
     def close(self) -> None:
-        """Stop every server, all at once, let what they have taken end, and close the connections.
+        """Stop all RPC servers in parallel, let their running handlers finish, and close the connections.
 
-        What is still in the broker stays there for the next server. Gives up after half a minute, with a line in the
-        log, when a handler does not end, and after five seconds more when the broker is away.
+        Messages still in the broker stay there for the next server. Logs a warning and gives up after 30 seconds if a
+        handler does not finish, and after five more seconds if the broker is unreachable.
         """
         with self._lock:
             servers, self._servers = list(self._servers.values()), {}
@@ -255,12 +266,12 @@ class AmqpBus:
 
     @contextmanager
     def _refusals(self) -> Iterator[None]:
-        """A wrong password or virtual host is for the operator to mend; waiting does not help."""
+        """Convert the broker's rejection of a password or virtual host to ConfigError, since retrying cannot help."""
         try:
             yield
         except (AccessRefused, NotAllowed) as error:
-            words = f"The message broker at {self._brokers} refuses transport_url: {error.reply_text}"
-            raise ConfigError(words) from None
+            text = f"The message broker at {self._brokers} refuses transport_url: {error.reply_text}"
+            raise ConfigError(text) from None
 
     def _check_queues(self) -> None:
         """Raise ConfigError if the options ask for transient queues and the broker refuses them."""
@@ -280,7 +291,7 @@ class AmqpBus:
 
 
 class _Server:
-    """One server of the library: a topic, an address within it."""
+    """An oslo.messaging RPC server for one topic and, optionally, one address within that topic."""
 
     def __init__(self, transport: Any, topic: str, handlers: Mapping[str, Handler], address: str) -> None:
         target = messaging.Target(topic=topic, server=address or _SOME_SERVER)
@@ -288,51 +299,51 @@ class _Server:
         self._server = messaging.get_rpc_server(transport, target, [self._endpoint])
 
     def start(self) -> None:
-        """Wait for the broker, then take messages."""
+        """Wait for the broker, then start consuming messages."""
         self._server.start()
 
     def stop(self) -> None:
-        """Take no more messages, let the handlers of those that were taken end: a second, six when it was idle."""
+        """Stop consuming, and wait for running handlers. Takes about one second, or six if the server was idle."""
         try:
             self._server.stop()
             self._server.wait()
         except _BROKER_ERRORS as error:
-            LOG.info("The broker was away when the server of %s stopped: %s", self._topic, error)
-        # While the library closes its channel it still acknowledges messages, and hands them to nobody.
+            LOG.info("The broker was unreachable when the server of %s stopped: %s", self._topic, error)
+        # While the library closes its channel it still acknowledges messages, but does not dispatch them.
         listener = getattr(self._server.listener, "_poll_style_listener", None)
         for incoming in getattr(listener, "incoming", ()):
             incoming.reply(self._endpoint.message({}, incoming.message["args"]["message"]))
 
 
 class _Endpoint:
-    """What the library calls for a message. Each public method can be called over the wire, so there is one."""
+    """The oslo.messaging endpoint. Every public method is callable remotely, so it has only one."""
 
     def __init__(self, topic: str, handlers: Mapping[str, Handler]) -> None:
         self._topic, self._handlers = topic, handlers
 
     def message(self, _context: dict[str, Any], message: str) -> str:
-        """Answer one message of `codec`."""
+        """Handle one encoded request and return the encoded reply."""
         return answer(self._topic, self._handlers, message.encode()).decode()
 
 
 @contextmanager
 def _our_errors(row: Call[Any, Any], to: str) -> Iterator[None]:
-    """The library's errors as ours."""
-    began = clock.monotonic()
+    """Translate oslo.messaging's errors to NoConsumer, RpcTimeout and BrokerUnavailable."""
+    started_at = clock.monotonic()
     try:
         yield
     except messaging.MessageUndeliverable:
         raise NobodyServes(topic=row.topic, address=to or "its topic") from None
     except messaging.MessagingTimeout:
-        seconds = round(clock.monotonic() - began)
+        seconds = round(clock.monotonic() - started_at)
         raise NoAnswer(topic=row.topic, name=row.name, seconds=seconds) from None
     except _BROKER_ERRORS as error:
         LOG.warning("%s could not be sent to %s %s: %s", row.name, row.topic, to, error)
         raise NoBroker from error
 
 
-def _together(functions: list[Callable[[], None]], what: str, seconds: float) -> None:
-    """Run all at the same time, and wait for them so many seconds at most."""
+def _together(functions: list[Callable[[], None]], label: str, seconds: float) -> None:
+    """Run the functions in parallel, wait at most `seconds`, and log a warning if any has not finished."""
     pool, ended = Pool("bus-close", len(functions)), threading.Semaphore(0)
 
     def run(function: Callable[[], None]) -> None:
@@ -347,4 +358,4 @@ def _together(functions: list[Callable[[], None]], what: str, seconds: float) ->
     late = sum(not ended.acquire(timeout=max(0.0, end - clock.monotonic())) for _ in functions)
     pool.close(0.0)
     if late:
-        LOG.warning("%s of %s %s of the bus did not end within %s seconds", late, len(functions), what, seconds)
+        LOG.warning("%s of %s %s of the bus did not end within %s seconds", late, len(functions), label, seconds)

@@ -1,4 +1,4 @@
-"""How a server of any transport answers one message: decode, run the handler, encode. It knows of no transport."""
+"""Transport-independent handling of one RPC message: decode it, run its handler, and encode the reply."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LOG = logging.getLogger(__name__)
 
 
 def checked(topic: str, handlers: Mapping[str, Handler]) -> dict[str, Handler]:
-    """Return the handlers as they are; ValueError for a name that is no row of the topic."""
+    """Return a copy of the handlers. Raises ValueError if a name is not an RPC method of the topic."""
     for name in handlers:
         if name not in CALLS or CALLS[name].topic != topic:
             raise ValueError(f"{name} is no row of topic {topic}")
@@ -25,9 +25,10 @@ def checked(topic: str, handlers: Mapping[str, Handler]) -> dict[str, Handler]:
 
 
 def answer(topic: str, handlers: Mapping[str, Handler], data: bytes) -> bytes:
-    """Decode, run, encode; the thread's context is given back. Never raises an Exception.
+    """Decode an RPC request, run its handler, and return the encoded reply or error. Never raises Exception.
 
-    The handler's log lines are those of the service that the topic is named after.
+    The thread's request context is restored afterwards. The handler's log lines are attributed to the service that the
+    topic is named after.
     """
     name = "?"
     before = log.enter(topic)
@@ -44,8 +45,8 @@ def answer(topic: str, handlers: Mapping[str, Handler], data: bytes) -> bytes:
             LOG.debug("%s answered %s: %s", name, error.code, error)
             return codec.encode_fault(error)
         except Exception as error:
-            passing = to_try_again(error)
-            LOG.error("handler of %s failed: %s", name, error, exc_info=None if passing else error)
-            return codec.encode_fault(passing or error)
+            retry_error = to_try_again(error)
+            LOG.error("handler of %s failed: %s", name, error, exc_info=None if retry_error else error)
+            return codec.encode_fault(retry_error or error)
         finally:
             log.leave(before)

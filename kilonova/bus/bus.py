@@ -1,4 +1,4 @@
-"""What every transport offers. Two exist: threads in one process (`local`), RabbitMQ (`amqp`)."""
+"""The `Bus` interface for RPC, and its errors. It is implemented in-process and over RabbitMQ (`amqp`)."""
 
 from __future__ import annotations
 
@@ -13,59 +13,68 @@ Handler = Callable[[Context, Any], Any]
 
 
 class NobodyServes(Unavailable):
-    """The message could not be delivered: nobody serves the topic or has the address."""
+    """The message could not be delivered: no RPC server consumes the topic or has the address."""
 
     code, message = "nobody_serves", "No {topic} answers at {address}."
     _RECEIVER = "the server that got "
 
     @classmethod
     def by_receiver(cls, topic: str, call: str) -> NobodyServes:
-        """Return the response of a server that has no handler for a call."""
+        """Create the error with which an RPC server replies to a method that it has no handler for."""
         return cls(topic=topic, address=cls._RECEIVER + call)
 
     @property
     def is_response(self) -> bool:
-        """Whether a server of the topic has received the call."""
+        """Whether an RPC server received the call but had no handler, as opposed to no server receiving it."""
         return str(self.details["address"]).startswith(self._RECEIVER)
 
 
 class NoAnswer(Unavailable):
-    """The call was sent, and no answer came in time. It may have been carried out."""
+    """The RPC call was sent, but no reply arrived in time. It may still have been executed."""
 
     code, message = "no_answer", "The {topic} did not answer {name} in {seconds} seconds."
 
 
 class NoBroker(Unavailable):
-    """The broker took no message within the tries that the sender has. Whether an answer got lost is not known."""
+    """Communication with the broker failed after all retries. It is unknown whether a reply was lost."""
 
     code, message = "no_broker", "The message broker cannot be reached."
 
 
 class BrokerAway(NoBroker):
-    """Nobody listens at the broker's address."""
+    """No broker accepts connections at the configured addresses."""
 
     code, message = "broker_away", "The message broker at {brokers} does not answer: {reason}."
 
 
 class Bus(Protocol):
-    """Both transports encode and decode every message, so nothing works by sharing an object."""
+    """The interface for sending and serving RPC messages.
+
+    Both implementations serialize every message, so no code can rely on sharing an object.
+    """
 
     def connect(self) -> None:
-        """Make what sending and being answered take; to be called once, at start. NoBroker when nobody is there."""
+        """Open the connections for requests and replies; call once at startup. Raises BrokerUnavailable."""
         ...
 
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
-        """Ask and wait. `to` is an agent's id. Raises the handler's domain error, NobodyServes, NoAnswer, NoBroker."""
+        """Send an RPC call and wait for its reply. to: the id of the agent to address.
+
+        Raises the handler's domain error, NoConsumer, RpcTimeout or BrokerUnavailable.
+        """
         ...
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
-        """Send and go on. NobodyServes when it is known that nobody will get it."""
+        """Send an RPC message without waiting for a reply. Raises NoConsumer if it is known to be undeliverable."""
         ...
 
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
-        """Handle the rows named in `handlers` for a topic, at an address for agents. Answers a function that stops."""
+        """Serve a topic's RPC methods with the given handlers. Returns a function that stops serving.
+
+        address: the agent's id, for servers that are addressed individually.
+        """
         ...
 
     def close(self) -> None:
-        """Let running handlers end, then stop."""
+        """Wait for running handlers to finish, then shut down the bus."""
         ...

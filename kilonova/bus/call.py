@@ -1,4 +1,4 @@
-"""What a row of the table of calls says: who receives a message, its types, and how long its sender waits."""
+"""`Call`, the declaration of an RPC method: its topic, its message types and its timeout."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ Rep = TypeVar("Rep", bound="msgspec.Struct | None")
 
 @dataclass(frozen=True, slots=True)
 class Call(Generic[Req, Rep]):
-    """One row. `topic` is who serves it; an agent is addressed by its id, the others by the topic alone.
+    """The declaration of one RPC method.
 
-    timeout: "short" is `rpc_response_timeout`, "long" is `long_rpc_timeout`; casts have none. urgent: a command that an
-    agent carries out at once, also while another one for the same server is running.
+    topic: the service that handles it; an agent is addressed by its id, the other services by topic alone. timeout:
+    "short" is `rpc_response_timeout`, "long" is `long_rpc_timeout`; casts have none. urgent: the agent runs the command
+    immediately, even while another command for the same server is running.
     """
 
     name: str
@@ -29,5 +30,5 @@ class Call(Generic[Req, Rep]):
 
     @property
     def command(self) -> bool:
-        """Whether it is a command of a workflow: a cast to an agent with a ticket, answered by `command_report`."""
+        """Whether this is a workflow command: a cast to an agent with a `CommandId`, reported by `command_report`."""
         return self.topic == "agent" and "ticket" in self.request.__struct_fields__

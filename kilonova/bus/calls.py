@@ -1,7 +1,8 @@
-"""The table of calls: every message between our processes is a row here. Callers and dispatch derive from it.
+"""The RPC methods between Kilonova's processes, and their messages. Callers and dispatch derive from them.
 
-Messages grow by optional fields only, so that a rolling upgrade works one release apart. Casts may be lost or
-doubled by the transport; whoever needs certainty sends again (see `workflows.engine.engine`) and answers repeats.
+Messages gain only optional fields, so that a rolling upgrade works across one release. The transport may lose or
+duplicate casts, so a sender that needs certainty resends (see `workflows.engine.engine`), and handlers must tolerate
+repeats.
 """
 
 from __future__ import annotations
@@ -26,14 +27,14 @@ from kilonova.core.scheduling.request_spec import RequestSpec, Selection
 
 
 class Wake(msgspec.Struct, frozen=True):
-    """A workflow has something to do. database: "api" or the uuid of a cell."""
+    """A notice to a conductor that a workflow is ready to run. database: "api" or the UUID of a cell."""
 
     database: str
     workflow: str
 
 
 class Event(msgspec.Struct, frozen=True):
-    """Something a parked workflow may wait for, e.g. name `network-vif-plugged`, key the port's id."""
+    """An event that a parked workflow may wait for, such as `network-vif-plugged` with the port's id as key."""
 
     database: str
     server: str
@@ -43,27 +44,27 @@ class Event(msgspec.Struct, frozen=True):
 
 
 class Events(msgspec.Struct, frozen=True):
-    """Several events at once."""
+    """A batch of events to deliver to waiting workflows."""
 
     events: tuple[Event, ...]
 
 
 WORKFLOW_OVERRIDDEN = "workflow_overridden"
-"""The error_code of a report on a command that was refused, because a later workflow has ended the command's."""
+"""The error_code of a command that was rejected because a later workflow has overridden its workflow."""
 GUEST_UNHARMED = "guest_unharmed"
-"""The error_code of a report where the guest is as it was before the command."""
+"""The error_code of a failed command that left the guest unchanged."""
 GUEST_NOT_FOUND = "guest_not_found"
-"""The error_code where the hypervisor does not have the guest."""
+"""The error_code if the guest does not exist on the hypervisor."""
 DISK_KEPT = "disk_kept"
 """The error_code of a rebuild after which the guest is off, and still has its old root disk."""
 SHARE_FAILED = "share_failed"
-"""The error_code where a share could not be mounted before the guest's start, or unmounted after its end."""
+"""The error_code if a share could not be mounted before the guest started, or unmounted after it stopped."""
 
 
 class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How a command ended. retriable: the failure says nothing against trying another host.
+    """An agent's report of a command's result. retriable: the failure does not rule out trying another host.
 
-    phases: milliseconds of parts of the work, such as an image download (`core.phases`).
+    phases: the duration in milliseconds of parts of the work, such as an image download (`core.phases`).
     """
 
     ticket: Ticket
@@ -76,9 +77,10 @@ class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class GuestChanged(msgspec.Struct, frozen=True):
-    """A guest has reached a power state (a number of `core.states`) by itself. reason: a few words for people.
+    """A report that a guest changed its power state (a `core.states` number) without a command.
 
-    version: that the server's row had before the guest was read; None asks for it.
+    reason: a short human-readable explanation. version: the version of the server's database row before the guest was
+    read; None requests that version.
     """
 
     server: str
@@ -89,18 +91,22 @@ class GuestChanged(msgspec.Struct, frozen=True):
 
 
 CHANGED_UNSEEN = "found so when its agent started"
-"""The reason for a guest that has changed while nobody watched, for instance with a reboot of its host."""
+"""The `GuestChanged.reason` for a change while the agent was not running, for instance during a host reboot."""
 
 
 class Followed(msgspec.Struct, frozen=True):
-    """settled: nothing more is to be done about a `GuestChanged`. version: of the server's row, unless it is busy."""
+    """The conductor's reply to `GuestChanged`.
+
+    settled: the change needs no further action. version: the version of the server's database row; None if the server
+    is busy.
+    """
 
     settled: bool
     version: int | None = None
 
 
 class ConfigDriveOf(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The config drive of a server. admin_password: given to the guest, stored nowhere."""
+    """A request for a server's config drive. admin_password: passed to the guest, and never stored."""
 
     server: str
     admin_password: str | None = None
@@ -108,21 +114,21 @@ class ConfigDriveOf(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ConfigDrive(msgspec.Struct, frozen=True):
-    """The files of a config drive by their paths."""
+    """The files of a config drive, by path."""
 
     files: dict[str, bytes]
 
 
 class ConnectorOf(msgspec.Struct, frozen=True):
-    """How does a host reach volumes?"""
+    """A request for a host's volume connector."""
 
     host: str
 
 
 class Connector(msgspec.Struct, frozen=True):
-    """A host's connector in the words of the volume service: host, ip, initiator, nqn, multipath …
+    """A host's volume connector, with Cinder's keys: host, ip, initiator, nqn, multipath and others.
 
-    share_address: from which the host mounts shares; None from an agent of an earlier release.
+    share_address: the address from which the host mounts shares; None from an agent of an earlier release.
     """
 
     properties: dict[str, Any]
@@ -130,9 +136,9 @@ class Connector(msgspec.Struct, frozen=True):
 
 
 class HostReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One hypervisor as its agent sees it. Only what changed since the last report need be sent.
+    """An agent's report of one hypervisor's resources. Only hosts that changed since the last report need one.
 
-    numa_topology and pci_stats: texts of `core.numa.wire` and `core.pci.pools`, None for a host without.
+    numa_topology, pci_stats: serialized by `core.numa.wire` and `core.pci.pools`; None if the host has none.
     """
 
     host: str
@@ -160,7 +166,7 @@ class HostReport(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class HostReports(msgspec.Struct, frozen=True):
-    """Up to 500 hosts of one agent process. epoch rises each time the process starts."""
+    """A batch of up to 500 host reports from one agent process. epoch: increases each time the process starts."""
 
     agent: str
     epoch: int
@@ -169,11 +175,11 @@ class HostReports(msgspec.Struct, frozen=True):
 
 
 class AgentBeat(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An agent process is alive. in_hand: ids of the commands it is working on. hosts: how many it serves.
+    """An agent process's heartbeat.
 
-    ask: the answer shall say which of its hosts are disabled. first: since its start the process has not told of its
-    hosts, so the answer shall say whether just these are on record. silent: those whose hypervisor does not
-    answer; None: as before.
+    in_hand: the ids of the commands in progress. hosts: the number of hosts that it serves. ask: the reply must list
+    its disabled hosts. first: the process has not reported its hosts since it started, so the reply must say whether
+    exactly these hosts are on record. silent: the hosts whose hypervisor is unreachable; None means unchanged.
     """
 
     agent: str
@@ -186,12 +192,14 @@ class AgentBeat(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class BeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """unknown: the conductor has no record of this agent's hosts; send full reports.
+    """The conductor's reply to a heartbeat or to host reports.
 
-    disabled: hosts whose service is disabled, of those reported, or of all when the beat asked; None: not looked up.
-    refused: hosts that were not taken, because their node is known under another uuid.
-    time: the time that the control plane goes by, to a beat.
-    evacuated: (server, host) of guests that must not run because their servers were evacuated, when the beat asked.
+    unknown: the conductor has no record of this agent's hosts, so the agent must send full reports. disabled: the hosts
+    whose service is disabled, among the reported hosts, or among all if the heartbeat set `ask`; None if not looked up.
+    refused: the hosts that were rejected because their node is registered under another UUID.
+
+    time: the control plane's clock, in reply to a heartbeat. evacuated: if the heartbeat set `ask`, (server, host) of
+    the guests that must not run because their servers were evacuated.
     """
 
     unknown: bool = False
@@ -202,10 +210,11 @@ class BeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class SelectDestinations(msgspec.Struct, frozen=True):
-    """Find and claim hosts for these servers, all equal, all or none.
+    """A request to select and claim hosts for identical servers; it succeeds for all of them or for none.
 
-    operation: "build" for servers that hold nothing yet; "move" for one that may, and keeps it beside the claim;
-    "rebuild" only asks whether the forced host still takes the server, and claims nothing.
+    operation: "build" is for servers without allocations. "move" is for a server that may have allocations, and keeps
+    them next to the new claim. "rebuild" only checks whether the forced host still accepts the server, and claims
+    nothing.
     """
 
     spec: RequestSpec
@@ -215,13 +224,16 @@ class SelectDestinations(msgspec.Struct, frozen=True):
 
 
 class Destinations(msgspec.Struct, frozen=True):
-    """Per server, in the order asked: the claimed host first, then alternates."""
+    """The selected hosts for each server, in request order: the claimed host first, then the alternates."""
 
     selections: tuple[tuple[Selection, ...], ...]
 
 
 class Simulate(msgspec.Struct, frozen=True):
-    """Decide as for so many equal servers, and claim nothing. filters: switched on or off for this request."""
+    """A request to schedule `count` identical servers as a dry run, without claiming resources.
+
+    filters: the filters to enable or disable for this request only.
+    """
 
     spec: RequestSpec
     count: int = 1
@@ -229,33 +241,36 @@ class Simulate(msgspec.Struct, frozen=True):
 
 
 class Simulated(msgspec.Struct, frozen=True):
-    """What would have been decided."""
+    """The scheduling decision that a dry run produced."""
 
     decision: Decision
 
 
 class PlanMoves(msgspec.Struct, frozen=True):
-    """Decide as if these servers moved one after the other, and claim nothing. specs: by server."""
+    """A request to plan moving servers one after another, without claiming resources. specs: by server UUID."""
 
     specs: dict[str, RequestSpec]
 
 
 class PlannedMoves(msgspec.Struct, frozen=True):
-    """By server: its host, or the reason why there is none."""
+    """The planned destination host of each server, or the reason why no host was found."""
 
     hosts: dict[str, str]
     reasons: dict[str, str]
 
 
 class MeasureCapacity(msgspec.Struct, frozen=True):
-    """How many servers like this fit beside those that are there? filters: as in `Simulate`."""
+    """A request to count how many more servers of this spec fit. filters: enabled or disabled for this request."""
 
     spec: RequestSpec
     filters: dict[str, bool] = {}
 
 
 class ComputeBoard(msgspec.Struct, frozen=True):
-    """Which hosts of these aggregates (None: the first ones) accept each request? filters: as in `Simulate`."""
+    """A request to compute which hosts of the given aggregates accept each subject (flavor, image or project).
+
+    aggregates: None selects the first aggregates. filters: the filters to enable or disable for this request only.
+    """
 
     subjects: tuple[Subject, ...]
     aggregates: list[str] | None = None
@@ -263,23 +278,23 @@ class ComputeBoard(msgspec.Struct, frozen=True):
 
 
 class ListFilters(msgspec.Struct, frozen=True):
-    """Which filters and request filters does the scheduler have?"""
+    """A request to list the scheduler's filters and request filters."""
 
 
 class FilterList(msgspec.Struct, frozen=True):
-    """The filters and request filters, as the scheduler is configured."""
+    """The scheduler's filters and request filters, as currently configured."""
 
     filters: tuple[FilterSwitch, ...]
 
 
 class HostsChanged(msgspec.Struct, frozen=True):
-    """Hosts whose compute node, service or aggregate rows changed; empty means all."""
+    """A notice to the scheduler that these hosts' compute node, service or aggregates changed; empty means all."""
 
     hosts: tuple[str, ...] = ()
 
 
 class ConsoleOutput(msgspec.Struct, frozen=True):
-    """The last `length` lines of a guest's console; None for all of it."""
+    """A request for the last `length` lines of a guest's console log; None requests the whole log."""
 
     host: str
     server: str
@@ -287,20 +302,20 @@ class ConsoleOutput(msgspec.Struct, frozen=True):
 
 
 class ConsoleText(msgspec.Struct, frozen=True):
-    """Console output."""
+    """The text of a guest's console log."""
 
     output: str
 
 
 class DiagnosticsOf(msgspec.Struct, frozen=True):
-    """What does the hypervisor measure of a guest?"""
+    """A request for a guest's diagnostics (CPU, memory, disk and NIC counters)."""
 
     host: str
     server: str
 
 
 class Quiesce(msgspec.Struct, frozen=True):
-    """Have a guest freeze its file systems, or thaw them."""
+    """A request to freeze (`on`) or thaw a guest's file systems."""
 
     host: str
     server: str
@@ -308,7 +323,7 @@ class Quiesce(msgspec.Struct, frozen=True):
 
 
 class NewPassword(msgspec.Struct, frozen=True):
-    """Have a guest change the password of its administrator."""
+    """A request to change the administrator password in a guest."""
 
     host: str
     server: str
@@ -316,16 +331,17 @@ class NewPassword(msgspec.Struct, frozen=True):
 
 
 class GuestList(msgspec.Struct, frozen=True):
-    """Which guests are on these hosts?"""
+    """A request to list the guests on the given hosts."""
 
     hosts: tuple[str, ...]
 
 
 class Guest(msgspec.Struct, frozen=True):
-    """A guest that a hypervisor has; power_state is a number of `core.states`. made: whether the agent has made it.
+    """A guest on a hypervisor. power_state: a `core.states` number. made: whether the agent created the guest.
 
     last_workflow: a number that changes with each workflow that sends the agent a command for the server. The agent
-    ignores an order to remove or stop the guest that has an older one: the server may have moved here since.
+    ignores a request to remove or stop the guest that carries an older number, because the server may have moved to
+    this host since.
     """
 
     server: str
@@ -336,30 +352,30 @@ class Guest(msgspec.Struct, frozen=True):
 
 
 class Guests(msgspec.Struct, frozen=True):
-    """Guests of some hosts: all that there are on `hosts`, which are those asked for that the agent serves."""
+    """The reply to `ListGuests`: all guests on `hosts`, which are the requested hosts that the agent serves."""
 
     guests: tuple[Guest, ...]
     hosts: tuple[str, ...] = ()
 
 
 class RemoveGuests(msgspec.Struct, frozen=True):
-    """Destroy these guests, which belong to no workflow: their servers are deleted or elsewhere."""
+    """A request to destroy guests outside any workflow, because their servers are deleted or on another host."""
 
     guests: tuple[Guest, ...]
 
 
 class StopGuests(msgspec.Struct, frozen=True):
-    """Switch these guests off without asking them: their servers are stopped or deleted."""
+    """A request to power off guests without a clean shutdown, because their servers are stopped or deleted."""
 
     guests: tuple[Guest, ...]
 
 
 class ListReconcilers(msgspec.Struct, frozen=True):
-    """Which reconcilers are there?"""
+    """A request to list the conductor's reconcilers."""
 
 
 class ReconcilerRow(msgspec.Struct, frozen=True):
-    """A reconciler. interval: seconds between its runs. purpose: what it looks for."""
+    """The description of a reconciler. interval: seconds between its runs. purpose: the problem that it detects."""
 
     name: str
     interval: float
@@ -367,16 +383,16 @@ class ReconcilerRow(msgspec.Struct, frozen=True):
 
 
 class ReconcilerRows(msgspec.Struct, frozen=True):
-    """All reconcilers."""
+    """The descriptions of all reconcilers."""
 
     rows: tuple[ReconcilerRow, ...]
 
 
 class Reconcile(msgspec.Struct, frozen=True):
-    """Run a reconciler now. dry_run: only say what it would do.
+    """A request to run a reconciler now. dry_run: only report the repairs that it would make.
 
-    apply: ids of findings to repair, and no others. apply_all: repair all that wait for an operator. no_limit: also if
-    that affects more servers than `[reconcilers] max_affected_servers`.
+    apply: repair only the findings with these ids. apply_all: repair all findings that await an operator. no_limit:
+    repair even if more servers are affected than `[reconcilers] max_affected_servers`.
     """
 
     name: str
@@ -387,10 +403,10 @@ class Reconcile(msgspec.Struct, frozen=True):
 
 
 class Left(msgspec.Struct, frozen=True):
-    """Something that a reconciler has found and not repaired, in a sentence.
+    """A problem that a reconciler found but did not repair.
 
-    seconds: until it may be repaired, if it is still so. repairable: Kilonova has a repair. id: for
-    `Reconcile.apply`. reason: why it waits for an operator; empty if it does not.
+    text: a one-sentence description. seconds: the time until it may be repaired, if it persists. repairable: whether
+    Kilonova can repair it. id: for `Reconcile.apply`. reason: why it awaits an operator; empty if it does not.
     """
 
     text: str
@@ -401,30 +417,30 @@ class Left(msgspec.Struct, frozen=True):
 
 
 class Reconciled(msgspec.Struct, frozen=True):
-    """What a reconciler has done, in sentences, and what it has left."""
+    """The result of a reconciler run: a sentence for each repair made, and the unrepaired findings."""
 
     done: tuple[str, ...]
     left: tuple[Left, ...]
 
 
 class CacheImages(msgspec.Struct, frozen=True):
-    """Load these images into the caches of these hosts, for guests that come later."""
+    """A request to pre-cache images on the given hosts."""
 
     hosts: tuple[str, ...]
     images: tuple[str, ...]
 
 
 class Refresh(msgspec.Struct, frozen=True):
-    """Report these hosts in full, now; empty means all."""
+    """A request that an agent send full reports for these hosts now; empty means all of its hosts."""
 
     hosts: tuple[str, ...] = ()
 
 
-# -- rows --------------------------------------------------------------------------------------------------------
+# -- RPC methods -------------------------------------------------------------------------------------------------
 
 wake_workflow: Call[Wake, None] = Call("wake_workflow", "conductor", Wake)
 deliver_events: Call[Events, None] = Call("deliver_events", "conductor", Events)
-# On the wire it has the name of release 0.1.0, so that processes one release apart understand each other.
+# The wire name is that of release 0.1.0, so that processes one release apart stay compatible.
 command_report: Call[CommandReport, None] = Call("verb_report", "conductor", CommandReport)
 host_reports = Call("host_reports", "conductor", HostReports, BeatReply, kind="call")
 guest_changed: Call[GuestChanged, None] = Call("guest_changed", "conductor", GuestChanged)
@@ -463,4 +479,4 @@ CALLS: dict[str, Call[Any, Any]] = {
     if isinstance(row, Call)
 }
 COMMANDS: dict[str, Call[Any, Any]] = {name: row for name, row in CALLS.items() if row.command}
-"""What workflows have agents do. Each needs a function in `agent.commands`."""
+"""The commands that workflows send to agents, by name. Each needs a function in `agent.commands`."""

@@ -1,7 +1,8 @@
-"""How a message looks on the wire: JSON by msgspec, with the request context beside it; and how errors cross.
+"""The wire format of RPC messages and errors: JSON (msgspec), with the request context next to the body.
 
-Both transports use this. An error travels as (kind, code, text, details) and is raised again as the class that declares
-the code, or as its kind where the receiving process does not know the code (a release apart, or another room).
+Both transports use it. An error is sent as (kind, code, text, details) and re-raised as the class that declares the
+code. If the receiver does not know the code (another release, or a module that it has not imported), the error's base
+kind is raised instead.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from kilonova.core.errors import KINDS, Invalid, KilonovaError, kind_of
 
 
 class Message(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One request: the row's name, `Context.to_message`, the request struct as raw JSON."""
+    """The envelope of an RPC request: method name, request struct as raw JSON, and `Context.to_message()`."""
 
     call: str
     body: msgspec.Raw
@@ -25,7 +26,7 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ErrorMessage(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An error as it crosses."""
+    """The wire form of an error."""
 
     kind: str
     code: str
@@ -34,14 +35,14 @@ class ErrorMessage(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One answer: a body, or a fault."""
+    """The envelope of an RPC reply: either a body or a fault."""
 
     body: msgspec.Raw = msgspec.Raw(b"null")
     fault: ErrorMessage | None = None
 
 
 class BadMessage(Invalid):
-    """A message that no row describes."""
+    """A message is malformed, names an unknown RPC method, or does not match the method's request type."""
 
     code, message = "bad_message", "The message {call} cannot be read: {reason}."
 
@@ -51,18 +52,18 @@ _MESSAGE = msgspec.json.Decoder(Message)
 _REPLY = msgspec.json.Decoder(Reply)
 
 
-_decoders: dict[object, msgspec.json.Decoder[Any]] = {}  # one a struct type of the table of calls
+_decoders: dict[object, msgspec.json.Decoder[Any]] = {}  # cache, by message struct type
 
 
 def _decoder(type_: Any) -> msgspec.json.Decoder[Any]:
-    found = _decoders.get(type_)
-    if found is None:
-        found = _decoders[type_] = msgspec.json.Decoder(type_)
-    return found
+    decoder = _decoders.get(type_)
+    if decoder is None:
+        decoder = _decoders[type_] = msgspec.json.Decoder(type_)
+    return decoder
 
 
 def encode_request(row: Call[Any, Any], request: msgspec.Struct, ctx: Context | None) -> bytes:
-    """Return a request as bytes. TypeError when it is not the row's request type."""
+    """Encode an RPC request with its context. Raises TypeError if it is not of the method's request type."""
     if type(request) is not row.request:
         raise TypeError(f"{row.name} takes {row.request.__name__}, not {type(request).__name__}")
     context = None if ctx is None else ctx.to_message()
@@ -70,7 +71,10 @@ def encode_request(row: Call[Any, Any], request: msgspec.Struct, ctx: Context | 
 
 
 def decode_request(data: bytes) -> tuple[Call[Any, Any], Any, dict[str, Any] | None]:
-    """(row, request, context as a message). BadMessage for an unknown row or a body that does not fit."""
+    """Decode an RPC request into (method, request, serialized context).
+
+    Raises MessageInvalid if the method is unknown or the body does not match its request type.
+    """
     try:
         message = _MESSAGE.decode(data)
     except msgspec.MsgspecError as error:
@@ -85,22 +89,22 @@ def decode_request(data: bytes) -> tuple[Call[Any, Any], Any, dict[str, Any] | N
 
 
 def encode_reply(row: Call[Any, Any], value: Any) -> bytes:
-    """Return an answer as bytes. TypeError when it is not the row's reply type."""
+    """Encode an RPC reply. Raises TypeError if the value is not of the method's reply type."""
     if not isinstance(value, row.reply or type(None)):
         raise TypeError(f"{row.name} answers {row.reply.__name__ if row.reply else None}, not {type(value).__name__}")
     return _ENCODER.encode(Reply(msgspec.Raw(_ENCODER.encode(value))))
 
 
 def encode_fault(error: Exception) -> bytes:
-    """Return an error as bytes.
+    """Encode an error as an RPC reply.
 
-    What is no domain error crosses as "internal", without its words: they are in the log.
+    An exception that is not a domain error is sent as "internal" without its message, which is only logged.
     """
     return _ENCODER.encode(Reply(fault=_fault(error)))
 
 
 def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
-    """Return the answer; raises the error that crossed."""
+    """Decode an RPC reply and return its value, or raise the error that it carries."""
     reply = _REPLY.decode(data)
     if reply.fault is not None:
         raise revive(reply.fault)
@@ -108,10 +112,10 @@ def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
 
 
 def revive(fault: ErrorMessage) -> KilonovaError:
-    """Return the error of the class that declares its code within its kind; else of its kind."""
+    """Rebuild an exception from its wire form, as the class that declares its code or else as its base kind."""
     kind = next((kind for kind in KINDS if kind.code == fault.kind), KilonovaError)
-    found = _declaring(kind, fault.code) or kind
-    error = found.__new__(found)  # not through its __init__, which may want other arguments
+    error_class = _declaring(kind, fault.code) or kind
+    error = error_class.__new__(error_class)  # not through its __init__, which may take other arguments
     KilonovaError.__init__(error, fault.text, **fault.details)
     return error
 
@@ -121,7 +125,7 @@ def _fault(error: Exception) -> ErrorMessage:
         return ErrorMessage(KilonovaError.code, KilonovaError.code, f"{KilonovaError.message} ({type(error).__name__})")
     try:
         details = msgspec.to_builtins(error.details, str_keys=True)
-    except (TypeError, ValueError):  # a detail that is no plain data must not hide the error itself
+    except (TypeError, ValueError):  # an unserializable detail must not hide the error itself
         details = {key: str(value) for key, value in error.details.items()}
     return ErrorMessage(kind_of(error).code, error.code, error.text, details)
 
@@ -132,6 +136,6 @@ def _declaring(kind: type[KilonovaError], code: str) -> type[KilonovaError] | No
     for child in kind.__subclasses__():
         if child in KINDS:
             continue
-        if found := _declaring(child, code):
-            return found
+        if error_class := _declaring(child, code):
+            return error_class
     return None

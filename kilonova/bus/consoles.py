@@ -1,4 +1,4 @@
-"""Where the consoles of guests are: asked by the API and the console proxy, answered by agents and drivers."""
+"""Messages that locate a guest's console. The API and the console proxy request it from agents and drivers."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final, Literal
 import msgspec
 
 ConsoleKind = Literal["vnc", "spice", "serial", "mks"]
-"""What a console speaks. The API calls it the protocol."""
+"""The protocol of a console (`protocol` in the API)."""
 
 
 CONSOLE_TYPES: Final[dict[str, ConsoleKind]] = {
@@ -17,11 +17,11 @@ CONSOLE_TYPES: Final[dict[str, ConsoleKind]] = {
     "serial": "serial",
     "webmks": "mks",
 }
-"""The types of consoles that the API offers, each with its kind."""
+"""The types of consoles that the API offers, each with its protocol."""
 
 
 class ConsoleOf(msgspec.Struct, frozen=True):
-    """Where is this console of a guest? type: a key of CONSOLE_TYPES."""
+    """A request for the address of a guest's console. type: a key of CONSOLE_TYPES."""
 
     host: str
     server: str
@@ -29,11 +29,11 @@ class ConsoleOf(msgspec.Struct, frozen=True):
 
 
 class ConsoleAddress(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Where a console listens.
+    """The address at which a guest's console listens.
 
-    host, port: for TCP. A host that begins with a slash is a unix socket, for proxies on the same machine.
-    tls_port: for TLS, if there is one. path: where guests share a port, a connection begins with an HTTP request
-    `CONNECT path`, which is answered 200.
+    host, port: the TCP address. A host that starts with a slash is a Unix socket, for proxies on the same machine.
+    tls_port: the TLS port, if any. path: if guests share a port, a connection starts with the HTTP request `CONNECT
+    path`, which gets a 200 response.
     """
 
     host: str
@@ -43,7 +43,7 @@ class ConsoleAddress(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ConsoleAccess(msgspec.Struct, frozen=True):
-    """A console, and the address of the proxy through which users reach it."""
+    """A console's address, and the URL of the proxy through which users reach it."""
 
     address: ConsoleAddress
     proxy_url: str

@@ -1,4 +1,4 @@
-"""The condition of a running guest, as its hypervisor measures it. None stands for what a hypervisor does not know."""
+"""Diagnostics of a running guest, as measured by its hypervisor. None means that a value is unknown."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from kilonova.bus.guest import DeviceAddress
 
 
 class Cpu(msgspec.Struct, frozen=True):
-    """A virtual CPU. time: nanoseconds that it has run. utilisation: percent."""
+    """The counters of a virtual CPU. time: nanoseconds that it has run. utilisation: percent."""
 
     id: int | None = None
     time: int | None = None
@@ -16,7 +16,7 @@ class Cpu(msgspec.Struct, frozen=True):
 
 
 class Nic(msgspec.Struct, frozen=True):
-    """A network interface since the guest's start. Rates are in octets per second."""
+    """The counters of a network interface since the guest started. Rates are in octets per second."""
 
     mac_address: str | None = None
     rx_octets: int | None = None
@@ -32,7 +32,7 @@ class Nic(msgspec.Struct, frozen=True):
 
 
 class DiskUse(msgspec.Struct, frozen=True):
-    """A disk since the guest's start. volume_id: of the volume that it is, if it is one."""
+    """The I/O counters of a disk since the guest started. volume_id: set if the disk is a volume."""
 
     read_bytes: int | None = None
     read_requests: int | None = None
@@ -50,7 +50,7 @@ class Memory(msgspec.Struct, frozen=True):
 
 
 class Diagnostics(msgspec.Struct, frozen=True):
-    """A guest. power_state: a number of `core.states`. uptime: seconds since its start.
+    """The state and counters of a guest. power_state: a `core.states` number. uptime: seconds since it started.
 
     driver: a name that clients of the Compute API accept: libvirt, ironic, vmwareapi, hyperv or xenapi.
     """

@@ -1,6 +1,6 @@
-"""A guest as a hypervisor needs to know it: its size, image, disks and network interfaces.
+"""The specification of a guest for its hypervisor: size, image, disks and network interfaces.
 
-The structs are parts of messages (`bus.calls`), so they grow by optional fields only.
+These structs are parts of RPC messages (`bus.calls`), so they may gain only optional fields.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ Version = Literal["original", "copy"]
 
 
 class Image(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An image of the image service. properties: as they were when the server was made. Without id: there is none."""
+    """A guest's image. id: empty if it has none. properties: as they were when the server was created."""
 
     id: str = ""
     properties: dict[str, Any] = {}
 
 
 class Disk(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A disk of a guest. size in GiB, of swap in MiB.
+    """A disk of a guest: a volume or a local disk.
 
-    source: "volume" for a volume, else "image" or "blank" for a disk on the host itself. device: the name that the
-    user sees, as /dev/vdb. format: of a blank disk, "swap" or a file system. connection: the volume service's
+    size: in GiB, or in MiB for swap. source: "volume", or "image" or "blank" for a local disk. device: the name that
+    the user sees, such as /dev/vdb. format: for a blank disk, "swap" or a file system. connection: the volume service's
     connection_info.
     """
 
@@ -43,18 +43,18 @@ class Disk(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def connection_type(self) -> str:
-        """How hosts reach the volume, as "iscsi"."""
+        """The protocol by which hosts connect to the volume, such as "iscsi"."""
         return str((self.connection or {}).get("driver_volume_type", ""))
 
     @property
     def connection_data(self) -> dict[str, Any]:
-        """The parameters of the connection. Cinder's attachments have them beside the type, and not under "data"."""
+        """The connection's parameters. Cinder attachments have them at the top level instead of under "data"."""
         connection = self.connection or {}
         return connection.get("data") or connection
 
 
 class FixedIp(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An address of an interface."""
+    """A fixed IP address of a network interface."""
 
     address: str
     subnet_id: str = ""
@@ -62,7 +62,7 @@ class FixedIp(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class VifNetwork(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The network behind an interface. mtu in bytes, None where the network service names none."""
+    """The network of an interface. mtu: in bytes; None if the network service reports none."""
 
     id: str = ""
     label: str = ""
@@ -70,10 +70,10 @@ class VifNetwork(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Vif(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A network interface of a guest; its id is the port's.
+    """A network interface of a guest. Its id is the port's id.
 
-    vnic_type, vif_type, details and profile are the port's `binding:` attributes: details say how it is plugged in
-    (bridge, OVS or not, VLAN), profile which device of the host it uses.
+    vnic_type, vif_type, details and profile are the port's `binding:` attributes. `details` describes how it is plugged
+    (bridge, OVS, VLAN), and `profile` names the host device that it uses.
     """
 
     id: str
@@ -88,10 +88,10 @@ class Vif(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Share(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A share that the host mounts, and the guest finds through virtiofs under its tag.
+    """A file share that the host mounts and exposes to the guest through virtiofs, under its tag.
 
-    protocol: NFS or CEPHFS. export: the address to mount, as the shared file system service names it. user, key: of
-    CEPHFS.
+    protocol: NFS or CEPHFS. export: the export location from the shared file system service. user, key: the credentials
+    for CEPHFS.
     """
 
     id: str
@@ -103,9 +103,10 @@ class Share(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class DeviceAddress(msgspec.Struct, frozen=True):
-    """Where a guest finds a device, for its metadata. device: the id of a port, or the `device` of a tagged disk.
+    """The bus address of a device inside a guest, for the guest's device metadata.
 
-    bus: pci, scsi, ide or usb. address: on the PCI bus, as 0000:00:05.0.
+    device: a port id, or the `device` of a tagged disk. bus: pci, scsi, ide or usb. address: the PCI address, such as
+    0000:00:05.0.
     """
 
     device: str
@@ -114,13 +115,15 @@ class DeviceAddress(msgspec.Struct, frozen=True):
 
 
 class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The whole guest. Memory and swap in MiB, disks in GiB.
+    """The complete specification of a guest. Memory and swap are in MiB, disks in GiB.
 
-    disks: each disk, also the root disk, ephemeral disks and swap, whose sizes the flavor limits.
-    numa_topology (a text of `core.numa.wire`) and pci_devices (addresses) are what the agent has claimed for it;
-    accelerators, what the accelerator service has bound to it, with its handles. shares: mounted before it starts.
-    existing: the guest has run before, so a missing root disk is an error and must not be created anew.
-    addresses: set by a driver that knows them when it asks for the config drive.
+    disks: all disks, including the root disk, ephemeral disks and swap, whose sizes the flavor limits. numa_topology
+    (serialized by `core.numa.wire`), pci_devices (addresses): the resources that the agent claimed for the guest.
+    accelerators: the devices that the accelerator service bound to it, with their handles. shares: mounted before it
+    starts.
+
+    existing: the guest has run before, so a missing root disk is an error and must not be recreated. addresses: set by
+    a driver that knows the device addresses when it requests the config drive.
     """
 
     uuid: str

@@ -1,6 +1,6 @@
-"""The commands of workflows to agents that concern a guest: their messages and rows of the table of calls.
+"""The commands that workflows send to agents to act on a guest: their messages and RPC methods.
 
-Each needs a function in `agent.commands`. Messages grow by optional fields only, as in `bus.calls`.
+Each needs a function in `agent.commands`. Messages may gain only optional fields, as in `bus.calls`.
 """
 
 from __future__ import annotations
@@ -14,10 +14,11 @@ from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
 
 
 class Ticket(msgspec.Struct, frozen=True):
-    """Which step of which workflow wants a command done. The command's id is (workflow, step, attempt).
+    """The identity of a command: the workflow, step and attempt that sent it, and the server and host it is for.
 
-    An agent refuses an epoch older than the newest it has seen for the workflow, and answers a repeated id from
-    what it did. overrides: workflows of the server that this one has ended; the agent carries out no more of theirs.
+    An agent rejects an epoch older than the newest that it has seen for the workflow, and responds to a repeated id
+    with the earlier result. overrides: the server's workflows that this one has cancelled; the agent runs no more of
+    their commands.
     """
 
     database: str
@@ -31,16 +32,16 @@ class Ticket(msgspec.Struct, frozen=True):
 
     @property
     def id(self) -> str:
-        """The command's id."""
+        """The command's id as a string: `workflow/step/attempt`."""
         return f"{self.workflow}/{self.step}/{self.attempt}"
 
 
 class Spawn(msgspec.Struct, frozen=True):
-    """Make a guest and start it; `paused` leaves it paused until `Power(state="running")`.
+    """A command to create and start a guest. With `paused` it stays paused until `Power(state="running")`.
 
-    limits: of the selection, which a claim of NUMA cells keeps to. devices_from: per request for PCI devices the
-    providers that were claimed in Placement, where they were. replace: a guest of the server that is on the host
-    already is a leftover, and is removed first.
+    limits: the scheduler's limits, which the claim of NUMA cells must respect. devices_from: for each PCI request, the
+    resource providers claimed in Placement, if any. replace: an existing guest of this server on the host is stale and
+    is removed first.
     """
 
     ticket: Ticket
@@ -52,18 +53,18 @@ class Spawn(msgspec.Struct, frozen=True):
 
 
 class Destroy(msgspec.Struct, frozen=True):
-    """Stop a guest, disconnect its disks, and remove those on the host itself; done already is done."""
+    """A command to stop a guest, disconnect its disks and delete its local disks. Idempotent."""
 
     ticket: Ticket
     disks: tuple[Disk, ...] = ()
 
 
 class Power(msgspec.Struct, frozen=True):
-    """Bring a guest to a power state. timeout: seconds that a guest has for a clean shutdown.
+    """A command to bring a guest to a power state. timeout: seconds allowed for a clean shutdown.
 
-    guest: with "running", a guest that is off is started from this. Release 0.1.0 sends none, and "reboot-hard" in the
-    place of `Reboot`. shares, disks: with "shutdown", those that are unmounted and disconnected when the guest is off.
-    if_there: a guest that does not exist is no error.
+    guest: with "running", the spec from which a stopped guest is started. Release 0.1.0 omits it, and sends
+    "reboot-hard" instead of `Reboot`. shares, disks: with "shutdown", these are unmounted and disconnected once the
+    guest is off. if_there: succeed even if the guest does not exist.
     """
 
     ticket: Ticket
@@ -76,9 +77,9 @@ class Power(msgspec.Struct, frozen=True):
 
 
 class Reboot(msgspec.Struct, frozen=True):
-    """Hard reboot: stop the guest without asking it, and start it anew with the connections of this spec.
+    """A command to hard-reboot a guest: power it off, and start it with the connections in `guest`.
 
-    disks: as they are connected until then.
+    disks: the disks as they are connected before the reboot.
     """
 
     ticket: Ticket
@@ -87,10 +88,10 @@ class Reboot(msgspec.Struct, frozen=True):
 
 
 class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Shut a guest down, and start it with a new root disk and the connections of this spec.
+    """A command to shut a guest down and start it with a new root disk and the connections in `guest`.
 
-    disks: as they are connected until then. keep_ephemeral: ephemeral disks and swap keep their content. paused: as in
-    `Spawn`. timeout: seconds that the guest has for a clean shutdown.
+    disks: the disks as they are connected before the rebuild. keep_ephemeral: preserve the contents of ephemeral disks
+    and swap. paused: leave the guest paused after it starts. timeout: seconds allowed for a clean shutdown.
     """
 
     ticket: Ticket
@@ -102,11 +103,11 @@ class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Rescue(msgspec.Struct, frozen=True):
-    """Start a guest from another image, with its own root disk as a further disk.
+    """A command to boot a guest from a rescue image, with its own root disk attached as an additional disk.
 
-    guest: the whole spec; its admin_password is the rescue system's. device ("disk", "cdrom" or "floppy") and bus
-    ("virtio", "usb" …): how the image is attached, as its properties hw_rescue_device and hw_rescue_bus say; with both
-    None the image takes the place of the root disk, which comes behind it.
+    guest: the full spec; its admin_password is for the rescue system. device ("disk", "cdrom" or "floppy") and bus
+    ("virtio", "usb" …): how the image is attached, from its properties hw_rescue_device and hw_rescue_bus. If both are
+    None, the image takes the root disk's position, and the root disk comes after it.
     """
 
     ticket: Ticket
@@ -117,16 +118,17 @@ class Rescue(msgspec.Struct, frozen=True):
 
 
 class Unrescue(msgspec.Struct, frozen=True):
-    """End a rescue: start the guest from its own disks again."""
+    """A command to end a rescue and boot the guest from its own disks again."""
 
     ticket: Ticket
     guest: GuestSpec
 
 
 class Snapshot(msgspec.Struct, frozen=True):
-    """Upload a guest's root disk. image: the id of a record of the image service that has no data yet.
+    """A command to upload a guest's root disk to the image service. image: the id of an image without data yet.
 
-    token: of the user, whose project's limits apply to the upload. Without one the agent's service user uploads.
+    token: the user's token, so that their project's limits apply to the upload. Without it, the agent's service user
+    uploads.
     """
 
     ticket: Ticket
@@ -138,7 +140,10 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 
 class Pack(msgspec.Struct, frozen=True):
-    """Shut a guest down, and make it the original of a migration. The result is what `Unpack` needs."""
+    """A command that starts a cold migration on the source: shut the guest down and keep it as the original.
+
+    Its result is the input of `FinishMigration`.
+    """
 
     ticket: Ticket
     migration: str
@@ -146,7 +151,11 @@ class Pack(msgspec.Struct, frozen=True):
 
 
 class Unpack(msgspec.Struct, frozen=True):
-    """Create the copy of a packed guest. start: paused; else it is off. limits, devices_from: as in `Spawn`."""
+    """A command to create a cold-migrated guest's copy on the destination.
+
+    packed: the result of `MigrateDiskAndPowerOff`. start: start the copy paused; otherwise it stays off. limits,
+    devices_from: as in `Spawn`.
+    """
 
     ticket: Ticket
     migration: str
@@ -158,9 +167,10 @@ class Unpack(msgspec.Struct, frozen=True):
 
 
 class Activate(msgspec.Struct, frozen=True):
-    """Make one version the guest of its server on this host, and start it from `guest`, if that is given.
+    """A command to make the original or the copy of a cold migration the server's active guest on this host.
 
-    if_packed: a guest that the migration has not reached is taken as it is.
+    guest: if given, the guest is started from this spec. if_packed: accept a guest that the migration has not touched
+    yet, as it is.
     """
 
     ticket: Ticket
@@ -172,7 +182,10 @@ class Activate(msgspec.Struct, frozen=True):
 
 
 class Discard(msgspec.Struct, frozen=True):
-    """Delete one version of a guest; done already is done. disks: those that it may still have connected."""
+    """A command to delete the original or the copy of a cold-migrated guest. Idempotent.
+
+    disks: the disks that it may still have connected.
+    """
 
     ticket: Ticket
     migration: str
@@ -181,15 +194,15 @@ class Discard(msgspec.Struct, frozen=True):
 
 
 class CrashDump(msgspec.Struct, frozen=True):
-    """Have a guest's kernel write a crash dump."""
+    """A command to make a guest's kernel write a crash dump."""
 
     ticket: Ticket
 
 
 class DeviceChange(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Attach or detach one disk or one interface of a guest that runs or is off.
+    """A command to attach or detach one disk or network interface of a running or stopped guest.
 
-    timeout: seconds that the guest has to let go of it.
+    timeout: seconds allowed for the guest to release the device.
     """
 
     ticket: Ticket
@@ -200,14 +213,14 @@ class DeviceChange(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class GrowDisk(msgspec.Struct, frozen=True):
-    """Tell a guest the new size of a disk that it has."""
+    """A command to notify a guest of the new size of an attached disk."""
 
     ticket: Ticket
     disk: Disk
 
 
 class SwapDisk(msgspec.Struct, frozen=True):
-    """Copy the data of a guest's disk to another one, which takes its place."""
+    """A command to copy a guest's disk to a new disk, which then replaces it."""
 
     ticket: Ticket
     old: Disk
@@ -215,9 +228,10 @@ class SwapDisk(msgspec.Struct, frozen=True):
 
 
 class VolumeSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Take a snapshot of a volume that is a file of a guest, or merge one (see `virt.driver.VolumeSnapshots`).
+    """A command to create or merge a snapshot of a file-based volume (see `virt.driver.VolumeSnapshots`).
 
-    take: the file that the guest writes to from then on. merge, into: the files to merge; both are None to take one.
+    take: the new file that the guest writes to after the snapshot. merge, into: the files to merge; both are None when
+    creating a snapshot.
     """
 
     ticket: Ticket
@@ -228,13 +242,13 @@ class VolumeSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Unmount(msgspec.Struct, frozen=True):
-    """Unmount shares of a guest that is off; not mounted is done."""
+    """A command to unmount the shares of a stopped guest. Idempotent."""
 
     ticket: Ticket
     shares: tuple[Share, ...]
 
 
-# -- rows --------------------------------------------------------------------------------------------------------
+# -- RPC methods -------------------------------------------------------------------------------------------------
 
 guest_spawn: Call[Spawn, None] = Call("guest_spawn", "agent", Spawn)
 guest_destroy: Call[Destroy, None] = Call("guest_destroy", "agent", Destroy, urgent=True)
@@ -249,7 +263,7 @@ guest_unpack: Call[Unpack, None] = Call("guest_unpack", "agent", Unpack)
 guest_activate: Call[Activate, None] = Call("guest_activate", "agent", Activate)
 guest_discard: Call[Discard, None] = Call("guest_discard", "agent", Discard)
 guest_crash_dump: Call[CrashDump, None] = Call("guest_crash_dump", "agent", CrashDump)
-# On the wire it has the name of release 0.1.0, which attached disks only.
+# The wire name is that of release 0.1.0, which attached only disks.
 guest_device: Call[DeviceChange, None] = Call("guest_disk", "agent", DeviceChange)
 guest_grow_disk: Call[GrowDisk, None] = Call("guest_grow_disk", "agent", GrowDisk)
 guest_swap_disk: Call[SwapDisk, None] = Call("guest_swap_disk", "agent", SwapDisk)

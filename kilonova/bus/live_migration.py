@@ -1,6 +1,6 @@
-"""The messages of a live migration, and their rows of the table of calls.
+"""The messages and RPC methods of a live migration.
 
-`migration` is always the uuid of the migration. Messages grow by optional fields only, as in `bus.calls`.
+`migration` is always the migration's UUID. Messages may gain only optional fields, as in `bus.calls`.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.bus.guest_commands import Ticket
 
 ABORTED: Final = "migration_aborted"
-"""The error_code of `guest_migrate` after an abort, by order or at the time limit."""
+"""The error_code of `guest_migrate` after an abort, either on request or on timeout."""
 POST_COPY: Final = "post-copy"
-"""The event, key = migration, by which the source says that the guest runs on the destination already."""
+"""The event (keyed by migration) by which the source reports that the guest already runs on the destination."""
 
 Phase = Literal["queued", "pre-copy", "post-copy", "left"]
 Steering = Literal["abort", "force_complete"]
@@ -25,7 +25,7 @@ DriverData = dict[str, Any]
 
 
 class Plan(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How a guest is to be migrated. Sizes in bytes; disks: of each local disk that is copied."""
+    """The parameters of a live migration. memory: in bytes. disks: the size in bytes of each local disk to copy."""
 
     migration: str
     memory: int
@@ -34,7 +34,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Amounts(msgspec.Struct, frozen=True):
-    """Bytes, under the names of a migration's record. Pages that are sent again count as processed again."""
+    """The byte counters of a live migration, named as in its database record. Resent pages are counted again."""
 
     memory_total: int
     memory_processed: int
@@ -45,13 +45,17 @@ class Amounts(msgspec.Struct, frozen=True):
 
     @property
     def percent(self) -> int:
-        """How much of memory and disks the destination has."""
-        total, left = self.memory_total + self.disk_total, self.memory_remaining + self.disk_remaining
-        return 100 * max(0, total - left) // max(1, total)
+        """The percentage of memory and disk data that the destination has received."""
+        total, remaining = self.memory_total + self.disk_total, self.memory_remaining + self.disk_remaining
+        return 100 * max(0, total - remaining) // max(1, total)
 
 
 class Progress(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How far a migration is. seconds: since it began. handover: for `Land`, when the guest has left."""
+    """The progress of a live migration.
+
+    seconds: the time since it began. handover: data for `PostLiveMigrationAtDestination`, set once the guest has left
+    the source.
+    """
 
     phase: Phase
     amounts: Amounts | None = None
@@ -60,13 +64,16 @@ class Progress(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Describe(msgspec.Struct, frozen=True):
-    """Have the source tell what a destination must know of its guest."""
+    """A command to the source host to describe its guest for the destination of a live migration."""
 
     ticket: Ticket
 
 
 class Offer(msgspec.Struct, frozen=True):
-    """Prepare the destination. guest: with its connections there. limits, devices_from: as in `Spawn`."""
+    """A command to prepare the destination host for a live migration.
+
+    guest: the spec with its connections on the destination. limits, devices_from: as in `Spawn`.
+    """
 
     ticket: Ticket
     migration: str
@@ -77,7 +84,10 @@ class Offer(msgspec.Struct, frozen=True):
 
 
 class Check(msgspec.Struct, frozen=True):
-    """Have the source compare its guest with an offer. block: whether to copy local disks; None: if necessary."""
+    """A command to the source host to check that its guest is compatible with the prepared destination.
+
+    offer: the result of `PreLiveMigration`. block: whether to copy local disks; None copies them if necessary.
+    """
 
     ticket: Ticket
     migration: str
@@ -86,9 +96,9 @@ class Check(msgspec.Struct, frozen=True):
 
 
 class Migrate(msgspec.Struct, frozen=True):
-    """Send the guest when its turn has come. The report says whether it has left the source.
+    """A command to queue and run the live migration. Its report says whether the guest has left the source.
 
-    steering: as ordered so far, so that an aborted migration never begins.
+    steering: any abort or force-complete requested so far, so that an aborted migration never starts.
     """
 
     ticket: Ticket
@@ -97,7 +107,7 @@ class Migrate(msgspec.Struct, frozen=True):
 
 
 class Land(msgspec.Struct, frozen=True):
-    """Make the guest that has arrived a guest of the destination."""
+    """A command to the destination host to take over the guest after it has arrived."""
 
     ticket: Ticket
     migration: str
@@ -105,7 +115,10 @@ class Land(msgspec.Struct, frozen=True):
 
 
 class Withdraw(msgspec.Struct, frozen=True):
-    """Clean up the host that does not have the guest. disks: as they are connected there."""
+    """A command to clean up the host that does not have the guest after a live migration ends.
+
+    disks: the disks as they are connected on that host.
+    """
 
     ticket: Ticket
     migration: str
@@ -113,7 +126,10 @@ class Withdraw(msgspec.Struct, frozen=True):
 
 
 class Steer(msgspec.Struct, frozen=True):
-    """Abort a migration or force it to complete. It waits for no command, and the report of `Migrate` answers it."""
+    """A request to abort a live migration or force it to complete.
+
+    It does not queue behind running commands. Its outcome appears in the report of `Migrate`.
+    """
 
     host: str
     migration: str
@@ -121,7 +137,7 @@ class Steer(msgspec.Struct, frozen=True):
 
 
 class ProgressReport(msgspec.Struct, frozen=True):
-    """The source tells how far a migration is."""
+    """The source host's report on the progress of a live migration."""
 
     migration: str
     progress: Progress

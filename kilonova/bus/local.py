@@ -1,8 +1,8 @@
-"""The bus inside one process: calls run in the caller's thread, casts in a small pool.
+"""The in-process RPC bus: calls run in the caller's thread, casts in a small thread pool.
 
-Everything is encoded and decoded as for a broker, so nothing works by sharing an object. It knows of no service and
-of no handler beyond their names. A call is refused while a write transaction is open on the thread: over a broker it
-would hold locks for as long as the other side likes.
+Every message is encoded and decoded as it would be for a broker, so no code can rely on sharing an object. The bus
+knows services and handlers only by name. A call is rejected while the thread has an open write transaction, because
+over a broker it would hold locks for as long as the remote side takes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class _Server:
 
 
 class LocalBus:
-    """See `bus.Bus`. Several servers of one topic take turns with what is sent to no address."""
+    """The in-process `Bus` implementation. Messages without an address go round-robin to a topic's servers."""
 
     def __init__(self, pool: Executor | None = None) -> None:
         self._pool: Executor = pool or Pool("bus")
@@ -39,10 +39,13 @@ class LocalBus:
         self._turn = itertools.count()
 
     def connect(self) -> None:
-        """There is nothing to connect to."""
+        """Do nothing: an in-process bus has no connections."""
 
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
-        """Run the handler here and now. Raises its domain error, NobodyServes, RuntimeError inside a transaction."""
+        """Run the RPC handler in the calling thread and return its reply.
+
+        Raises the handler's domain error, NoConsumer, or RuntimeError inside a write transaction.
+        """
         if row.kind != "call":
             raise TypeError(f"{row.name} is cast, not called")
         if in_transaction():
@@ -51,14 +54,17 @@ class LocalBus:
         return cast(Rep, codec.decode_reply(row, answer(row.topic, self._find(row, to), data)))
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
-        """Run the handler in the pool. NobodyServes when there is none."""
+        """Queue the RPC handler in the thread pool. Raises NoConsumer if no server handles the method."""
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
         data = codec.encode_request(row, request, ctx or current())
         self._pool.submit(answer, row.topic, self._find(row, to), data)
 
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
-        """Handle rows of a topic. ValueError for a name that is no row of it, or an address that is taken."""
+        """Register handlers for a topic's RPC methods. Returns a function that unregisters them.
+
+        Raises ValueError for an unknown method name or an address that is already in use.
+        """
         server = _Server(topic, address, checked(topic, handlers))
         with self._lock:
             if address and any(s.topic == topic and s.address == address for s in self._servers):
@@ -67,7 +73,7 @@ class LocalBus:
         return lambda: self._withdraw(server)
 
     def close(self) -> None:
-        """Let running and queued casts end, then stop."""
+        """Wait for running and queued casts to finish, then unregister all servers."""
         self._pool.close()
         with self._lock:
             self._servers = ()
@@ -77,11 +83,11 @@ class LocalBus:
             self._servers = tuple(other for other in self._servers if other is not server)
 
     def _find(self, row: Call[Any, Any], to: str) -> Mapping[str, Handler]:
-        able = [
+        candidates = [
             server.handlers
             for server in self._servers
             if server.topic == row.topic and row.name in server.handlers and (not to or server.address == to)
         ]
-        if not able:
+        if not candidates:
             raise NobodyServes(topic=row.topic, address=to or "its topic")
-        return able[next(self._turn) % len(able)]
+        return candidates[next(self._turn) % len(candidates)]

@@ -1,4 +1,4 @@
-"""Parts that the payloads of several kinds of notifications have."""
+"""The flavor payload that several kinds of notifications share."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 
 
 def flavor_fields(flavor: FlavorSpec) -> dict[str, Any]:
-    """Return the flavor's fields.
+    """Return a flavor's fields for a notification.
 
-    Its copies in servers and requests have no vcpu_weight and projects, so these are empty.
+    The flavor copies stored with servers and requests have no vcpu_weight and projects, so these are empty.
     """
     fields = msgspec.structs.asdict(flavor)
     del fields["id"]
@@ -21,5 +21,5 @@ def flavor_fields(flavor: FlavorSpec) -> dict[str, Any]:
 
 
 def flavor_payload(flavor: FlavorSpec) -> dict[str, Any]:
-    """Return the flavor in versioned payloads."""
+    """Return a flavor as the versioned notification object `FlavorPayload`."""
     return versioned("FlavorPayload", "1.4", flavor_fields(flavor))

@@ -9,8 +9,10 @@ from typing import Any, Protocol
 
 @dataclass(frozen=True, slots=True)
 class Notification:
-    """One of them. versioned: which of the two formats, and so which topics. context: who asked. error: whether its
-    priority is ERROR and not INFO.
+    """One notification to send.
+
+    versioned: whether it has the versioned or the legacy format, which also selects its topics. context: the request
+    context of the caller. error: whether its priority is ERROR instead of INFO.
     """
 
     event_type: str
@@ -22,7 +24,7 @@ class Notification:
 
 
 class Sender(Protocol):
-    """What brings them to others; `notifier` has the one of oslo.messaging."""
+    """The interface for delivering notifications to listeners. `Notifier` implements it with oslo.messaging."""
 
     def send(self, notification: Notification) -> None: ...
 

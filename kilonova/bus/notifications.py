@@ -1,7 +1,8 @@
-"""Notifications: what happened, told to whoever listens, in the formats and on the topics that Nova uses.
+"""Asynchronous sending of notifications, in the formats and on the topics that Nova uses.
 
-They wait for nobody and hold nobody up: a bounded queue, and a thread of its own that sends. What finds the queue full
-is dropped and counted. Without a driver nothing is made at all. It must not know what is told.
+Callers never block: notifications go into a bounded queue, and a background thread sends them. If the queue is full,
+they are dropped and counted. Without a configured driver, no payload is built at all. This module must not depend on
+the contents of payloads.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ Payload = Callable[[], Mapping[str, Any]]
 
 
 class _Nobody:
-    """The sender where no driver is configured."""
+    """The sender that discards notifications, used if no driver is configured."""
 
     def send(self, notification: Notification) -> None:
         return
@@ -29,9 +30,10 @@ class _Nobody:
 
 
 class Notifications:
-    """Takes notifications from any thread and sends them in its own, between `start` and `stop`.
+    """A queue that accepts notifications from any thread and sends them in the background once started.
 
-    formats: the formats that are wanted, True for versioned. sender: opened in that thread, when the first is sent.
+    formats: the enabled formats; True is versioned, False is legacy. sender: creates the sender in the background
+    thread, when the first notification is sent.
     """
 
     def __init__(
@@ -48,18 +50,18 @@ class Notifications:
             max_queued=queued,
             batch_size=1,
             on_stop=self._close,
-            drop_warning="%d notifications could not be sent: their broker is away or too slow",
+            drop_warning="%d notifications could not be sent: their broker is unreachable or too slow",
         )
         self.stop = self._aside.stop
 
     @property
     def dropped(self) -> int:
-        """How many found the queue full or could not be sent."""
+        """The number of notifications dropped because the queue was full or sending failed."""
         return self._aside.dropped
 
     @property
     def sent(self) -> int:
-        """How many were sent."""
+        """The number of notifications sent."""
         return self._aside.done
 
     def wants(self, *, versioned: bool) -> bool:
@@ -69,36 +71,34 @@ class Notifications:
     def send(
         self, event_type: str, payload: Payload, publisher: str, *, versioned: bool, ctx: Context | None = None
     ) -> None:
-        """Tell it, if the format is wanted and there is room. Never waits and never fails.
+        """Queue a notification if its format is enabled and the queue has room. Never blocks or raises.
 
-        payload: called in the thread that sends, so what it reads must not change. publisher: as `service:host`.
+        payload: called later in the sending thread, so the data that it reads must not change. publisher: in the form
+        `service:host`.
         """
         if self.wants(versioned=versioned):
             context = ctx.to_message() if ctx is not None else {}
             self.add(lambda: Notification(event_type, publisher, payload(), versioned, context))
 
-    def add(self, make: Callable[[], Notification]) -> None:
-        """Queue a notification of a wanted format, which the thread that sends makes. Does not block or raise."""
-        self._aside.add(make)
+    def add(self, build: Callable[[], Notification]) -> None:
+        """Queue a function that builds a notification, of an enabled format, in the sending thread. Never blocks."""
+        self._aside.add(build)
 
     def open(self) -> Sender:
-        """Return a sender for the caller's own thread, for notifications that must not be dropped.
-
-        The caller closes it.
-        """
+        """Create a synchronous sender for notifications that must not be dropped. The caller must close it."""
         return _Nobody() if self._open is None else self._open()
 
     def start(self) -> None:
-        """Begin to send, where there is something to send with."""
+        """Start the sending thread, if a notification driver is configured."""
         if self._open is not None:
             self._aside.start()
 
-    def _send(self, waiting: Sequence[Callable[[], Notification]]) -> int:
+    def _send(self, builders: Sequence[Callable[[], Notification]]) -> int:
         assert self._open is not None
         self._sender = self._sender or self._open()
-        for make in waiting:
-            self._sender.send(make())
-        return len(waiting)
+        for build in builders:
+            self._sender.send(build())
+        return len(builders)
 
     def _close(self) -> None:
         if self._sender is not None:
@@ -107,20 +107,23 @@ class Notifications:
 
 
 def from_conf(conf: Any) -> Notifications:
-    """As `[notifications]` and `[oslo_messaging_notifications]` say. ConfigError for what cannot be used."""
+    """Create the notification queue from `[notifications]` and `[oslo_messaging_notifications]`.
+
+    Raises ConfigError for an invalid option.
+    """
     if not set(conf.oslo_messaging_notifications.driver) - {"", "noop"}:
         return Notifications(None)
     from kilonova.bus import notifier
 
     options = notifier.notifier_options(conf)
     topics = tuple(conf.notifications.versioned_notifications_topics)
-    wanted = {"both": (True, False), "versioned": (True,), "unversioned": (False,)}
-    formats = frozenset(wanted[conf.notifications.notification_format])
+    formats_by_option = {"both": (True, False), "versioned": (True,), "unversioned": (False,)}
+    formats = frozenset(formats_by_option[conf.notifications.notification_format])
     return Notifications(lambda: notifier.Notifier(options, topics), formats)
 
 
 def versioned(name: str, version: str, data: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a payload, or a part of one, as versioned notifications have them."""
+    """Wrap data in the `nova_object` envelope of versioned notification payloads."""
     return {
         "nova_object.namespace": "nova",
         "nova_object.name": name,

@@ -1,5 +1,6 @@
-"""Notifications through oslo.messaging: to whatever the configured drivers reach. Only `notifications` imports it,
-and only where a driver is configured.
+"""The notification sender that uses oslo.messaging and its configured drivers.
+
+Only `notifications` imports this module, and only if a driver is configured.
 """
 
 from __future__ import annotations
@@ -16,14 +17,14 @@ from kilonova.conf.load import ConfigError
 from kilonova.core.context import from_message
 
 EXCHANGE: Final = "nova"
-"""Where Nova sends them and listeners look for them; `control_exchange` names another."""
+"""The exchange where Nova publishes notifications and listeners expect them; `control_exchange` overrides it."""
 _OVER_A_BROKER: Final = frozenset(("messaging", "messagingv2"))
 
 
 def notifier_options(conf: Any) -> cfg.ConfigOpts:
-    """Return the library's options for notifications: as the files have them, its own defaults otherwise.
+    """Build oslo.messaging's notification options from the configuration files and the library's defaults.
 
-    ConfigError.
+    Raises ConfigError if an option is invalid or a required transport URL is missing.
     """
     group = conf.oslo_messaging_notifications
     options, groups = library_options(conf)
@@ -42,7 +43,10 @@ def notifier_options(conf: Any) -> cfg.ConfigOpts:
 
 
 def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:
-    """Listeners declare the same queues, so these stay transient by default unless the broker refuses. ConfigError."""
+    """Switch to quorum queues if the broker rejects transient ones. Raises ConfigError if they are disabled.
+
+    Queues stay transient by default because listeners declare the same queues.
+    """
     rabbit, retry = options.oslo_messaging_rabbit, options.oslo_messaging_notifications.retry
     if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues or not transient_queues.are_refused(transport, retry):
         return
@@ -55,37 +59,37 @@ def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:
 
 
 class _Plain:
-    """The library's own serializer leaves the context out, by which listeners tell requests apart."""
+    """A serializer that keeps the request context, which oslo.messaging's own drops but listeners need."""
 
     def serialize_context(self, context: Any) -> dict[str, Any]:
-        """What the library lets through of it, as a map."""
+        """Return the context, as already filtered by oslo.messaging, as a dict."""
         return dict(context.to_dict())
 
     def serialize_entity(self, _context: Any, entity: Any) -> Any:
-        """As it is."""
+        """Return the payload unchanged."""
         return entity
 
 
 class Notifier:
-    """See `notifications.Sender`. Waits for a broker that is away, as long as `retry` says."""
+    """The `Sender` that uses oslo.messaging. It waits for an unreachable broker as the option `retry` allows."""
 
     def __init__(self, options: cfg.ConfigOpts, versioned_topics: tuple[str, ...]) -> None:
         self._transport = messaging.get_notification_transport(options)
         if _OVER_A_BROKER & set(options.oslo_messaging_notifications.driver):
             _choose_queue_type(options, self._transport)
-        plain = _Plain()
+        serializer = _Plain()
         self._by_format = {
-            True: messaging.Notifier(self._transport, topics=list(versioned_topics), serializer=plain),
-            False: messaging.Notifier(self._transport, serializer=plain),
+            True: messaging.Notifier(self._transport, topics=list(versioned_topics), serializer=serializer),
+            False: messaging.Notifier(self._transport, serializer=serializer),
         }
 
     def send(self, notification: Notification) -> None:
-        """Send one, of priority ERROR or INFO."""
+        """Send a notification with priority ERROR or INFO."""
         notifier = self._by_format[notification.versioned].prepare(publisher_id=notification.publisher)
         context = from_message(dict(notification.context), overwrite=False)
         send = notifier.error if notification.error else notifier.info
         send(context, notification.event_type, dict(notification.payload))
 
     def close(self) -> None:
-        """Close its connections."""
+        """Close the connections to the broker."""
         self._transport.cleanup()

@@ -1,4 +1,4 @@
-"""Queues that are not durable. RabbitMQ refuses them since 4.3, and oslo.messaging then tries again for ever."""
+"""Workarounds for transient (non-durable) queues: RabbitMQ 4.3 rejects them, and oslo.messaging retries forever."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _FEATURE: Final = "transient_nonexcl_queues"
 
 
 def are_refused(transport: Any, retry: int | None = None) -> bool:
-    """Return whether the broker refuses such a queue.
+    """Return whether the broker rejects transient queues, by declaring a probe queue.
 
-    retry: how often to try again to connect; None waits for the broker.
+    retry: the number of connection retries; None waits for the broker indefinitely.
     """
     connection = transport._driver._connection_pool.create("listen", retry=retry)  # not from the pool: it may break
     name = f"probe_{ids.new_hex()}"
@@ -33,9 +33,10 @@ def are_refused(transport: Any, retry: int | None = None) -> bool:
 
 
 def leave_out_fanout(transport: Any) -> None:
-    """Keep the servers of a transport from declaring fanout queues, which Kilonova does not use.
+    """Stop a transport's RPC servers from declaring fanout queues, which Kilonova does not use.
 
-    Their exchange is durable or not as the reply queues are, so processes that differ in this could not run together.
+    The fanout exchange has the same durability as the reply queues, so processes that differ in that setting could not
+    run together.
     """
     connect = transport._driver._get_connection
 
