@@ -140,7 +140,7 @@ _NOT_CHOSEN = CompiledOp()
 
 
 class Policy(Protocol):
-    """The part of a policy engine that the application uses (`http.policy` has the real one)."""
+    """The policy engine interface that request processing needs; `http.policy.Policy` implements it."""
 
     def allowed(self, rule: str, ctx: Context, target: dict[str, Any]) -> bool:
         """Return whether the rule lets the caller act on the target."""
@@ -152,7 +152,7 @@ class Policy(Protocol):
 
 
 class Service(Protocol):
-    """The attributes of `app.HttpService` that the processing of a request needs."""
+    """The interface of `app.HttpService` that request processing needs."""
 
     @property
     def name(self) -> str: ...
@@ -174,7 +174,7 @@ class Service(Protocol):
 
 
 class Application(Protocol):
-    """The parts of `app.App` that the processing of a request needs."""
+    """The interface of `app.App` that request processing needs."""
 
     negotiate: Callable[[Mapping[str, Any]], Negotiated]
 
