@@ -22,11 +22,11 @@ from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 from benchmarks import process, report
-from benchmarks.target import Api, Refused, Target, busy_cores, log_in, openrc, pids_in
+from benchmarks.target import Api, RequestFailed, Target, log_in, read_machine_cpu, read_openrc, read_pids
 
 Figures = dict[str, Any]
 T = TypeVar("T")
-PATIENCE = 300.0  # seconds for a batch of servers to become ACTIVE or be deleted
+TIMEOUT = 300.0  # seconds for a batch of servers to become ACTIVE or be deleted
 
 
 # -- measuring ------------------------------------------------------------------------------------------------------
@@ -39,28 +39,28 @@ class Metered(Protocol):
 
 
 @contextmanager
-def metered(target: Metered) -> Iterator[Figures]:
+def measure_usage(target: Metered) -> Iterator[Figures]:
     """Measure the block; the yielded dictionary is filled in when it ends.
 
     seconds: wall-clock time. cpu: the target's CPU seconds. foreign: cores busy with anything but the target and the
     benchmark.
     """
     figures: Figures = {}
-    before, cpu, ours = busy_cores()[0], target.cpu(), _our_cpu()
+    before, cpu, ours = read_machine_cpu()[0], target.cpu(), _get_own_cpu()
     started = time.perf_counter()
     yield figures
     figures["seconds"] = time.perf_counter() - started
     figures["cpu"] = target.cpu() - cpu
-    rest = busy_cores()[0] - before - figures["cpu"] - (_our_cpu() - ours)
+    rest = read_machine_cpu()[0] - before - figures["cpu"] - (_get_own_cpu() - ours)
     figures["foreign"] = round(max(0.0, rest) / figures["seconds"], 2)
 
 
-def _our_cpu() -> float:
+def _get_own_cpu() -> float:
     times = os.times()
     return float(sum(times[:4]))
 
 
-def together(clients: int, work: Callable[[int], list[T]]) -> list[T]:
+def run_concurrently(clients: int, work: Callable[[int], list[T]]) -> list[T]:
     """Run `work(number)` in `clients` concurrent processes, and return their concatenated results."""
     if clients == 1:
         return work(0)
@@ -102,12 +102,12 @@ def boot(api: Api, target: Target, name: str, count: int = 1, networks: Any = "n
     return str(api.call("POST", "/servers", {"server": server})["server"]["id"])
 
 
-def listed(api: Api, query: str) -> list[str]:
+def list_server_ids(api: Api, query: str) -> list[str]:
     """Return the ids of up to 1,000 servers that match a query string."""
     return [server["id"] for server in api.call("GET", f"/servers?limit=1000&{query}")["servers"]]
 
 
-def until(condition: Callable[[], bool], shortest: float = 0.005) -> float:
+def wait_until(condition: Callable[[], bool], shortest: float = 0.005) -> float:
     """Poll until a condition is true, and return the seconds that took. Raises TimeoutError after `TIMEOUT`.
 
     Each pause is nine times as long as the poll, within `shortest` and two seconds.
@@ -117,42 +117,42 @@ def until(condition: Callable[[], bool], shortest: float = 0.005) -> float:
         polled_at = time.perf_counter()
         if condition():
             return time.perf_counter() - started
-        if polled_at - started > PATIENCE:
+        if polled_at - started > TIMEOUT:
             raise TimeoutError("the servers are not as they should be")
         time.sleep(min(2.0, max(shortest, 9 * (time.perf_counter() - polled_at))))
 
 
-def until_active(api: Api, prefix: str, count: int) -> None:
+def wait_until_active(api: Api, prefix: str, count: int) -> None:
     """Wait until `count` servers with this name prefix are ACTIVE. Raises RuntimeError if any is in ERROR."""
 
     def condition() -> bool:
-        if len(listed(api, f"name={prefix}&status=ACTIVE")) >= count:
+        if len(list_server_ids(api, f"name={prefix}&status=ACTIVE")) >= count:
             return True
-        if listed(api, f"name={prefix}&status=ERROR"):
+        if list_server_ids(api, f"name={prefix}&status=ERROR"):
             raise RuntimeError(f"a server of {prefix} is in ERROR")
         return False
 
-    until(condition)
+    wait_until(condition)
 
 
-def _active(api: Api, server: str) -> bool:
+def _is_active(api: Api, server: str) -> bool:
     return bool(api.call("GET", f"/servers/{server}")["server"]["status"] == "ACTIVE")
 
 
-def _gone(api: Api, server: str) -> bool:
+def _is_deleted(api: Api, server: str) -> bool:
     return api.send("GET", f"/servers/{server}")[0] == 404
 
 
-def _none_of(api: Api, prefix: str, servers: frozenset[str]) -> bool:
-    return not servers & set(listed(api, f"name={prefix}"))
+def _are_all_deleted(api: Api, prefix: str, servers: frozenset[str]) -> bool:
+    return not servers & set(list_server_ids(api, f"name={prefix}"))
 
 
-def remove(target: Target, prefix: str, clients: int) -> Figures:
+def delete_servers(target: Target, prefix: str, clients: int) -> Figures:
     """Delete all servers with this name prefix from concurrent clients; return the rate and the CPU per delete."""
     api = target.compute()
     deleted = 0
     total: Figures = {"seconds": 0.0, "cpu": 0.0, "foreign": 0.0}
-    while found := listed(api, f"name={prefix}"):
+    while found := list_server_ids(api, f"name={prefix}"):
         deleted += len(found)
 
         def work(number: int, found: list[str] = found) -> list[float]:
@@ -161,13 +161,13 @@ def remove(target: Target, prefix: str, clients: int) -> Figures:
                 started = time.perf_counter()
                 status, _, body = client.send("DELETE", f"/servers/{server}")
                 if status not in (204, 404):
-                    raise Refused(f"DELETE {server}: {status} {body[:300]!r}")
+                    raise RequestFailed(f"DELETE {server}: {status} {body[:300]!r}")
                 durations.append(time.perf_counter() - started)
             return durations
 
-        with metered(target) as meter:
-            together(clients, work)
-            until(partial(_none_of, api, prefix, frozenset(found)))
+        with measure_usage(target) as meter:
+            run_concurrently(clients, work)
+            wait_until(partial(_are_all_deleted, api, prefix, frozenset(found)))
         total = {key: total[key] + meter[key] for key in ("seconds", "cpu")} | {"foreign": meter["foreign"]}
     if not deleted:
         return {}
@@ -181,15 +181,15 @@ def remove(target: Target, prefix: str, clients: int) -> Figures:
 # -- sections -------------------------------------------------------------------------------------------------------
 
 
-def idle(target: Target, seconds: float) -> Figures:
+def measure_idle(target: Target, seconds: float) -> Figures:
     """Measure the resident memory and CPU usage of an idle cloud."""
-    with metered(target) as meter:
+    with measure_usage(target) as meter:
         time.sleep(seconds)
     used = meter["cpu"] / meter["seconds"] * 100
     return {"idle_cpu_percent": round(used, 2), "rss_mb": round(target.rss()), "foreign": meter["foreign"]}
 
 
-def single(target: Target, count: int, networks: Any) -> Figures:
+def measure_single(target: Target, count: int, networks: Any) -> Figures:
     """Measure the latency of creating, activating and deleting servers one at a time from a single client."""
     api = target.compute()
     post: list[float] = []
@@ -199,10 +199,10 @@ def single(target: Target, count: int, networks: Any) -> Figures:
         started = time.perf_counter()
         server = boot(api, target, f"single-{number}", networks=networks)
         answered = time.perf_counter()
-        until(partial(_active, api, server))
+        wait_until(partial(_is_active, api, server))
         running = time.perf_counter()
         api.send("DELETE", f"/servers/{server}")
-        until(partial(_gone, api, server))
+        wait_until(partial(_is_deleted, api, server))
         if number >= 2:  # the first ones warm caches
             post.append(answered - started)
             active.append(running - started)
@@ -215,7 +215,7 @@ def single(target: Target, count: int, networks: Any) -> Figures:
     }
 
 
-def burst(target: Target, count: int, clients: int, networks: Any) -> Figures:
+def measure_burst(target: Target, count: int, clients: int, networks: Any) -> Figures:
     """Measure creating `count` servers from concurrent clients, one POST each, and then deleting them."""
     prefix = f"burst{clients}"
 
@@ -227,9 +227,9 @@ def burst(target: Target, count: int, clients: int, networks: Any) -> Figures:
             durations.append(time.perf_counter() - started)
         return durations
 
-    with metered(target) as meter:
-        post = together(clients, work)
-        until_active(target.compute(), prefix, count)
+    with measure_usage(target) as meter:
+        post = run_concurrently(clients, work)
+        wait_until_active(target.compute(), prefix, count)
     figures = {
         "per_s": round(count / meter["seconds"], 1),
         "cpu_ms": round(meter["cpu"] / count * 1000, 1),
@@ -237,17 +237,17 @@ def burst(target: Target, count: int, clients: int, networks: Any) -> Figures:
         "post_p99_ms": percentile(post, 99),
         "foreign": meter["foreign"],
     }
-    deleted = remove(target, prefix, clients)
+    deleted = delete_servers(target, prefix, clients)
     return deleted | figures
 
 
-def multi(target: Target, count: int, networks: Any) -> Figures:
+def measure_multi_create(target: Target, count: int, networks: Any) -> Figures:
     """Measure a single POST for `count` servers, until all are ACTIVE."""
     api = target.compute()
-    with metered(target) as meter:
+    with measure_usage(target) as meter:
         boot(api, target, "multi", count, networks)
-        until_active(api, "multi", count)
-    remove(target, "multi", 8)
+        wait_until_active(api, "multi", count)
+    delete_servers(target, "multi", 8)
     return {
         "active_s": round(meter["seconds"], 2),
         "cpu_ms": round(meter["cpu"] / count * 1000, 1),
@@ -255,14 +255,14 @@ def multi(target: Target, count: int, networks: Any) -> Figures:
     }
 
 
-def reading(target: Target, servers: int, seconds: float, networks: Any) -> Figures:
+def measure_reads(target: Target, servers: int, seconds: float, networks: Any) -> Figures:
     """Measure listing servers, showing a server and listing flavors, in a cloud with `servers` servers."""
     api = target.compute()
-    while (have := len(listed(api, "name=fill"))) < servers:
+    while (have := len(list_server_ids(api, "name=fill"))) < servers:
         batch, count = f"fill{have}-", min(20, servers - have)
         boot(api, target, batch, count, networks)
-        until_active(api, batch, count)
-    ids = listed(api, "name=fill")
+        wait_until_active(api, batch, count)
+    ids = list_server_ids(api, "name=fill")
     figures: Figures = {}
     for name, path in (
         ("detail", "/servers/detail?limit=1000"),
@@ -272,7 +272,7 @@ def reading(target: Target, servers: int, seconds: float, networks: Any) -> Figu
     ):
         api.call("GET", path)
         durations: list[float] = []
-        with metered(target) as meter:
+        with measure_usage(target) as meter:
             while sum(durations) < seconds:
                 started = time.perf_counter()
                 api.call("GET", path)
@@ -281,12 +281,12 @@ def reading(target: Target, servers: int, seconds: float, networks: Any) -> Figu
         figures[f"{name}_cpu_ms"] = round(meter["cpu"] / len(durations) * 1000, 1)
         figures["foreign"] = meter["foreign"]
     for name, paths in (("show8", [f"/servers/{server}" for server in ids]), ("flavors8", ["/flavors/detail"])):
-        figures[f"{name}_per_s"] = _answers_a_second(target, paths, 8, seconds)
-    remove(target, "fill", 8)
+        figures[f"{name}_per_s"] = _measure_request_rate(target, paths, 8, seconds)
+    delete_servers(target, "fill", 8)
     return figures
 
 
-def _answers_a_second(target: Target, paths: list[str], clients: int, seconds: float) -> float:
+def _measure_request_rate(target: Target, paths: list[str], clients: int, seconds: float) -> float:
     """Return the GET requests per second that concurrent clients achieve on these paths."""
 
     def work(number: int) -> list[float]:
@@ -299,33 +299,33 @@ def _answers_a_second(target: Target, paths: list[str], clients: int, seconds: f
         return durations
 
     started = time.perf_counter()
-    return round(len(together(clients, work)) / (time.perf_counter() - started), 1)
+    return round(len(run_concurrently(clients, work)) / (time.perf_counter() - started), 1)
 
 
 SECTIONS: dict[str, Callable[[Target, argparse.Namespace], Figures]] = {
-    "idle": lambda target, args: idle(target, args.idle),
-    "single": lambda target, args: single(target, args.singles, args.networks),
-    "burst1": lambda target, args: burst(target, args.burst // 2, 1, args.networks),
-    "burst8": lambda target, args: burst(target, args.burst, 8, args.networks),
-    "multi50": lambda target, args: multi(target, 50, args.networks),
-    "reading": lambda target, args: reading(target, args.servers, args.seconds, args.networks),
+    "idle": lambda target, args: measure_idle(target, args.idle),
+    "single": lambda target, args: measure_single(target, args.singles, args.networks),
+    "burst1": lambda target, args: measure_burst(target, args.burst // 2, 1, args.networks),
+    "burst8": lambda target, args: measure_burst(target, args.burst, 8, args.networks),
+    "multi50": lambda target, args: measure_multi_create(target, 50, args.networks),
+    "reading": lambda target, args: measure_reads(target, args.servers, args.seconds, args.networks),
 }
 
 
-def measured(target: Target, args: argparse.Namespace) -> Figures:
+def run_sections(target: Target, args: argparse.Namespace) -> Figures:
     """Run the selected benchmark sections against one cloud, and return the median figures of each."""
     figures: Figures = {}
     for name in args.sections:
-        _say(f"{target.name}: {name}")
+        _log(f"{target.name}: {name}")
         times = 1 if name in ("idle", "reading") else args.runs
         try:
             runs = [SECTIONS[name](target, args) for _ in range(times)]
-        except (OSError, RuntimeError, TimeoutError, Refused) as error:  # go on with the other sections
-            _say(f"  {target.name} failed: {error}")
-            remove(target, ".", 8)
+        except (OSError, RuntimeError, TimeoutError, RequestFailed) as error:  # go on with the other sections
+            _log(f"  {target.name} failed: {error}")
+            delete_servers(target, ".", 8)
             continue
         figures[name] = {key: round(statistics.median(run[key] for run in runs), 2) for key in runs[0]}
-        _say(f"  {figures[name]}")
+        _log(f"  {figures[name]}")
     figures["after"] = {"rss_mb": round(target.rss())}
     return figures
 
@@ -333,42 +333,42 @@ def measured(target: Target, args: argparse.Namespace) -> Figures:
 # -- Kilonova -------------------------------------------------------------------------------------------------------
 
 
-def kilonova(args: argparse.Namespace) -> Figures:
+def benchmark_kilonova(args: argparse.Namespace) -> Figures:
     """Start Kilonova and benchmark it, including its first start, a restart, and starts with many hosts."""
     figures: Figures = {}
     with tempfile.TemporaryDirectory() as directory:
-        with process.running(Path(directory), args.hosts) as cloud:
+        with process.run_cloud(Path(directory), args.hosts) as cloud:
             target = log_in("kilonova", cloud.login, [cloud.pid])
             api = target.compute()
             started = time.perf_counter()
             server = boot(api, target, "first")
-            until(partial(_active, api, server))
+            wait_until(partial(_is_active, api, server))
             first = time.perf_counter() - started
             figures["start"] = {"ready_s": cloud.ready_s, "first_active_s": round(cloud.ready_s + first, 2)}
-            remove(target, "first", 1)
-            figures |= measured(target, args)
-        with process.running(Path(directory), args.hosts) as cloud:
+            delete_servers(target, "first", 1)
+            figures |= run_sections(target, args)
+        with process.run_cloud(Path(directory), args.hosts) as cloud:
             figures["start"]["again_s"] = cloud.ready_s
-    _say(f"kilonova: start {figures['start']}")
+    _log(f"kilonova: start {figures['start']}")
     for hosts in args.many:
-        figures[f"hosts {hosts}"] = _many(hosts, args.idle)
-        _say(f"  {hosts} hosts: {figures[f'hosts {hosts}']}")
+        figures[f"hosts {hosts}"] = _measure_many_hosts(hosts, args.idle)
+        _log(f"  {hosts} hosts: {figures[f'hosts {hosts}']}")
     return figures
 
 
-def _many(hosts: int, seconds: float) -> Figures:
+def _measure_many_hosts(hosts: int, seconds: float) -> Figures:
     """Measure first start, restart and idle cost of a cloud with many hosts."""
     with tempfile.TemporaryDirectory() as directory:
-        with process.running(Path(directory), hosts) as cloud:
+        with process.run_cloud(Path(directory), hosts) as cloud:
             target = log_in("kilonova", cloud.login, [cloud.pid])
-            first = {"ready_s": cloud.ready_s, "known_s": round(cloud.ready_s + until_it_rests(target), 1)}
-        with process.running(Path(directory), hosts) as cloud:
+            first = {"ready_s": cloud.ready_s, "known_s": round(cloud.ready_s + wait_until_idle(target), 1)}
+        with process.run_cloud(Path(directory), hosts) as cloud:
             target = log_in("kilonova", cloud.login, [cloud.pid])
-            until_it_rests(target)
-            return first | {"again_s": cloud.ready_s} | idle(target, seconds)
+            wait_until_idle(target)
+            return first | {"again_s": cloud.ready_s} | measure_idle(target, seconds)
 
 
-def until_it_rests(target: Target) -> float:
+def wait_until_idle(target: Target) -> float:
     """Wait until the cloud uses under 10% of a core for two seconds; return the seconds until it became idle.
 
     A cloud that has just started is busy reporting its hosts.
@@ -381,12 +381,12 @@ def until_it_rests(target: Target) -> float:
     return time.perf_counter() - started - calm
 
 
-def there(name: str, login: Path, pids: Path | None, args: argparse.Namespace) -> Figures:
+def benchmark_running_cloud(name: str, login: Path, pids: Path | None, args: argparse.Namespace) -> Figures:
     """Benchmark a cloud that is already running, given its openrc file."""
-    return measured(log_in(name, openrc(login), pids_in(pids or login.parent / "run")), args)
+    return run_sections(log_in(name, read_openrc(login), read_pids(pids or login.parent / "run")), args)
 
 
-def _say(text: str) -> None:
+def _log(text: str) -> None:
     print(time.strftime("%T"), text, file=sys.stderr, flush=True)
 
 
@@ -409,12 +409,16 @@ def main() -> None:
     add("--networks", choices=("none", "auto"), default="none", help="networks of new servers (default %(default)s)")
     add("--json", type=Path, metavar="FILE", help="also write the results to this JSON file")
     args = parser.parse_args()
-    figures = {"kilonova": there("kilonova", args.openrc, None, args) if args.openrc else kilonova(args)}
+    figures = {
+        "kilonova": benchmark_running_cloud("kilonova", args.openrc, None, args)
+        if args.openrc
+        else benchmark_kilonova(args)
+    }
     if args.peer_openrc:
-        figures["peer"] = there("peer", args.peer_openrc, args.peer_pids, args)
+        figures["peer"] = benchmark_running_cloud("peer", args.peer_openrc, args.peer_pids, args)
     if args.json:
         args.json.write_text(json.dumps(figures, indent=1) + "\n")
-    print(report.table(figures))
+    print(report.format_table(figures))
 
 
 if __name__ == "__main__":

@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from benchmarks.cloud import boot, metered, percentile
-from benchmarks.process import running
+from benchmarks.cloud import boot, measure_usage, percentile
+from benchmarks.process import run_cloud
 from benchmarks.target import Target, log_in
 
 HERE = Path(__file__).resolve().parents[1]
@@ -34,13 +34,13 @@ class Client:
     sent: float = 0.0
     received: bytearray = field(default_factory=bytearray)
 
-    def ask(self) -> None:
+    def send_request(self) -> None:
         """Send the request."""
         self.received.clear()
         self.sent = time.perf_counter()
         self.connection.sendall(self.request)
 
-    def answered(self) -> bool:
+    def read_response(self) -> bool:
         """Read the available data, and return whether the response is complete.
 
         Raises RuntimeError unless it is 200.
@@ -55,7 +55,7 @@ class Client:
         return len(body) >= int(length)
 
 
-def ask_together(url: str, token: str, clients: int, seconds: float) -> list[float]:
+def run_clients(url: str, token: str, clients: int, seconds: float) -> list[float]:
     """Send GET requests from concurrent clients for `seconds`, and return the duration of each request."""
     place = urlsplit(url)
     request = f"GET {place.path} HTTP/1.1\r\nHost: {place.netloc}\r\nX-Auth-Token: {token}\r\n\r\n".encode()
@@ -64,14 +64,14 @@ def ask_together(url: str, token: str, clients: int, seconds: float) -> list[flo
         for _ in range(clients):
             client = Client(socket.create_connection((place.hostname or "", place.port or 80)), request)
             selector.register(client.connection, selectors.EVENT_READ, client)
-            client.ask()
+            client.send_request()
         until = time.perf_counter() + seconds
         while time.perf_counter() < until or not durations:
             for key, _ in selector.select(1):
                 client = key.data
-                if client.answered():
+                if client.read_response():
                     durations.append(time.perf_counter() - client.sent)
-                    client.ask()
+                    client.send_request()
         for key in list(selector.get_map().values()):
             key.data.connection.close()
     return durations
@@ -80,11 +80,11 @@ def ask_together(url: str, token: str, clients: int, seconds: float) -> list[flo
 def measure(target: Target, clients: list[int], seconds: float) -> dict[int, tuple[float, float, float]]:
     """Return (requests per second, p99 in ms, CPU ms per request) for each number of clients."""
     server = f"{target.compute_url}/servers/{boot(target.compute(), target, 'front')}"
-    ask_together(server, target.token, 1, 1.0)
+    run_clients(server, target.token, 1, 1.0)
     figures = {}
     for number in clients:
-        with metered(target) as meter:
-            durations = ask_together(server, target.token, number, seconds)
+        with measure_usage(target) as meter:
+            durations = run_clients(server, target.token, number, seconds)
         figures[number] = (
             len(durations) / meter["seconds"],
             percentile(durations, 99),
@@ -105,7 +105,7 @@ def main() -> None:
     results: dict[tuple[Path, int], list[tuple[float, float, float]]] = defaultdict(list)
     for _ in range(arguments.turns):
         for checkout in checkouts:
-            with tempfile.TemporaryDirectory() as directory, running(Path(directory) / "state", 1, checkout) as cloud:
+            with tempfile.TemporaryDirectory() as directory, run_cloud(Path(directory) / "state", 1, checkout) as cloud:
                 target = log_in(checkout.name, cloud.login, [cloud.pid])
                 for number, figures in measure(target, arguments.clients, arguments.seconds).items():
                     results[checkout, number].append(figures)

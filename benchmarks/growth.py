@@ -20,9 +20,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks import server_copies
-from benchmarks.cloud import until_it_rests
-from benchmarks.growth_requests import PROBE, READS, Subject, create, delete, path_of
-from benchmarks.process import running
+from benchmarks.cloud import wait_until_idle
+from benchmarks.growth_requests import PROBE, READS, RequestParameters, build_request, create, delete
+from benchmarks.process import run_cloud
 from benchmarks.target import Api, Target, log_in
 
 WORK = ("create → ACTIVE", "delete")
@@ -69,15 +69,15 @@ def make_template(directory: Path, living: int, deleted: int, hosts: int) -> Tem
     state = directory / "template"
     (directory / "kilonova.conf").write_text(_HOSTS)
     ranges = ("--private-cidr", server_copies.NETWORK, "--public-cidr", "127.64.0.0/16")
-    with _cloud(state, hosts, ranges) as target:
+    with _run_cloud(state, hosts, ranges) as target:
         network = Api(target.urls["network"], target.token)
         network.call("PUT", f"/v2.0/quotas/{target.project}", {"quota": {"port": -1}})
         gone = create(target, "gone-{:04d}", deleted, "grown") if deleted else []
         if gone:
             delete(target, gone)
-        before = server_copies.totals(state)
+        before = server_copies.read_totals(state)
         servers = create(target, server_copies.NAME, living, "grown")
-        until_it_rests(target)
+        wait_until_idle(target)
     return Template(state, servers, gone, before)
 
 
@@ -92,56 +92,56 @@ def fill(template: Template, size: Size, state: Path) -> None:
 
 
 @contextmanager
-def _cloud(state: Path, hosts: int, options: Sequence[str] = ()) -> Iterator[Target]:
+def _run_cloud(state: Path, hosts: int, options: Sequence[str] = ()) -> Iterator[Target]:
     options = ("--config-file", str(state.parent / "kilonova.conf"), *options)
-    with running(state, hosts, options=options) as cloud:
+    with run_cloud(state, hosts, options=options) as cloud:
         target = log_in(state.name, cloud.login, [cloud.pid])
-        until_it_rests(target)
+        wait_until_idle(target)
         yield target
 
 
-def _subject(target: Target, page: int) -> Subject:
+def _prepare_request_context(target: Target, page: int) -> RequestParameters:
     """Create the probe server, and collect the ids and addresses that the requests' paths need."""
     (server,) = create(target, PROBE, 1, PROBE)
     api = target.compute()
     detail = api.call("GET", f"/servers/{server}")["server"]
     oldest = api.call("GET", "/servers?sort_key=created_at&sort_dir=asc&limit=21")["servers"]
     address = detail["addresses"]["private"][0]["addr"]
-    return Subject(target, page, server, address, "sim-0001", oldest[-1]["id"])
+    return RequestParameters(target, page, server, address, "sim-0001", oldest[-1]["id"])
 
 
 # -- costs ----------------------------------------------------------------------------------------------------------
 
 
-def cpu_of(target: Target) -> float:
+def get_cpu_seconds(target: Target) -> float:
     """Return the CPU seconds that the cloud's single process has used, with microsecond precision."""
     (pid,) = target.roots
     return time.clock_gettime(~pid << 3 | 2)  # the id that clock_getcpuclockid(3) gives
 
 
-def _read(subject: Subject, name: str) -> list[float]:
+def _measure_read(subject: RequestParameters, name: str) -> list[float]:
     """Repeat a read request, and return the cloud's CPU milliseconds for each repetition."""
-    api, path = path_of(name, subject)
+    api, path = build_request(name, subject)
     api.call("GET", path)
     costs: list[float] = []
     started = time.perf_counter()
     while len(costs) < 3 or (time.perf_counter() - started < READING_S and len(costs) < 50):
-        before = cpu_of(subject.target)
+        before = get_cpu_seconds(subject.target)
         api.call("GET", path)
-        costs.append((cpu_of(subject.target) - before) * 1000)
+        costs.append((get_cpu_seconds(subject.target) - before) * 1000)
     return costs
 
 
-def _create_and_delete(target: Target) -> list[float]:
+def _measure_create_and_delete(target: Target) -> list[float]:
     """Return the cloud's CPU milliseconds for creating a server and for deleting a server."""
-    before = cpu_of(target)
+    before = get_cpu_seconds(target)
     servers = create(target, "burst-{}", BURST, "burst")
-    created = cpu_of(target)
+    created = get_cpu_seconds(target)
     delete(target, servers)
-    return [(created - before) / BURST * 1000, (cpu_of(target) - created) / BURST * 1000]
+    return [(created - before) / BURST * 1000, (get_cpu_seconds(target) - created) / BURST * 1000]
 
 
-def measure(subjects: Sequence[Subject], requests: Sequence[str], rounds: int) -> Costs:
+def measure(subjects: Sequence[RequestParameters], requests: Sequence[str], rounds: int) -> Costs:
     """Return the minimum CPU cost of each request in each cloud.
 
     The clouds are measured alternately, because a machine's speed varies. Background load and a cloud's periodic tasks
@@ -152,33 +152,33 @@ def measure(subjects: Sequence[Subject], requests: Sequence[str], rounds: int) -
         for name in requests:
             for number, subject in enumerate(subjects):
                 if name in READS:
-                    samples[name, number] += _read(subject, name)
+                    samples[name, number] += _measure_read(subject, name)
         for number, subject in enumerate(subjects):
             if set(WORK) & set(requests):
-                for name, cost in zip(WORK, _create_and_delete(subject.target), strict=True):
+                for name, cost in zip(WORK, _measure_create_and_delete(subject.target), strict=True):
                     samples[name, number].append(cost)
     return {name: [min(samples[name, number]) for number in range(len(subjects))] for name in requests}
 
 
-def too_expensive(costs: Costs, ceiling: float) -> list[str]:
+def find_too_expensive(costs: Costs, ceiling: float) -> list[str]:
     """Return the requests that cost more than `ceiling` times as much in some cloud as in the first cloud."""
     return [name for name, values in costs.items() if max(values) > ceiling * values[0]]
 
 
-def doubted(subjects: Sequence[Subject], costs: Costs, ceiling: float, rounds: int) -> Costs:
+def remeasure_outliers(subjects: Sequence[RequestParameters], costs: Costs, ceiling: float, rounds: int) -> Costs:
     """Measure the requests that exceed `ceiling` again, and return the costs with the minimum of all attempts."""
     best = dict(costs)
     for _ in range(REPETITIONS):
-        above = too_expensive(best, ceiling)
+        above = find_too_expensive(best, ceiling)
         if not above:
             break
-        _say(f"measuring again: {', '.join(above)}")
+        _log(f"measuring again: {', '.join(above)}")
         for name, values in measure(subjects, above, rounds).items():
             best[name] = [min(both) for both in zip(best[name], values, strict=True)]
     return best
 
 
-def costs_by_size(
+def measure_sizes(
     sizes: Sequence[Size], requests: Sequence[str], template: int, rounds: int, ceiling: float | None = None
 ) -> Costs:
     """Create a cloud of each size, measure the requests in each, and remove the clouds.
@@ -191,21 +191,21 @@ def costs_by_size(
         source = make_template(directory, template, min(template, most), min(size.hosts for size in sizes))
         subjects = []
         for number, size in enumerate(sizes):
-            _say(f"making {size}")
+            _log(f"making {size}")
             fill(source, size, directory / f"cloud{number}")
-            target = clouds.enter_context(_cloud(directory / f"cloud{number}", size.hosts))
-            subjects.append(_subject(target, min(1000, *(cloud_size.servers for cloud_size in sizes))))
-        _say("measuring")
+            target = clouds.enter_context(_run_cloud(directory / f"cloud{number}", size.hosts))
+            subjects.append(_prepare_request_context(target, min(1000, *(cloud_size.servers for cloud_size in sizes))))
+        _log("measuring")
         costs = measure(subjects, requests, rounds)
-        return doubted(subjects, costs, ceiling, rounds) if ceiling else costs
+        return remeasure_outliers(subjects, costs, ceiling, rounds) if ceiling else costs
 
 
 # -- the command ----------------------------------------------------------------------------------------------------
 
 
-def table(sizes: Sequence[Size], costs: Costs) -> str:
+def format_table(sizes: Sequence[Size], costs: Costs) -> str:
     """Format the costs as a Markdown table: CPU milliseconds, and the ratio to the first cloud."""
-    heads = [_title(sizes[0], sizes[0]), *(_title(size, sizes[0]) for size in sizes[1:])]
+    heads = [_format_title(sizes[0], sizes[0]), *(_format_title(size, sizes[0]) for size in sizes[1:])]
     lines = ["| request | " + " | ".join(heads) + " |", "| --- " * (len(sizes) + 1) + "|"]
     for name, values in costs.items():
         cells = [f"{values[0]:.3g}", *(f"{value:.3g} ({value / values[0]:.1f})" for value in values[1:])]
@@ -213,13 +213,13 @@ def table(sizes: Sequence[Size], costs: Costs) -> str:
     return "\n".join(lines)
 
 
-def _title(size: Size, first: Size) -> str:
+def _format_title(size: Size, first: Size) -> str:
     if size.deleted:
         return f"{size.deleted:,} deleted"
     return f"{size.hosts:,} hosts" if size.hosts != first.hosts else f"{size.servers:,} servers"
 
 
-def _say(text: str) -> None:
+def _log(text: str) -> None:
     print(time.strftime("%T"), text, file=sys.stderr, flush=True)
 
 
@@ -253,10 +253,10 @@ def main() -> None:
         *(Size(least, 0, more) for more in args.hosts[1:]),
     ]
     requests = [name for name in REQUESTS if re.search(args.requests, name)]
-    costs = costs_by_size(sizes, requests, min(500, least), args.rounds, args.ceiling)
-    print(table(sizes, costs))
+    costs = measure_sizes(sizes, requests, min(500, least), args.rounds, args.ceiling)
+    print(format_table(sizes, costs))
     if args.ceiling:
-        above = too_expensive(costs, args.ceiling)
+        above = find_too_expensive(costs, args.ceiling)
         sys.exit(f"too expensive in a larger cloud: {', '.join(above)}" if above else 0)
 
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from benchmarks.cloud import PATIENCE, together
-from benchmarks.target import Api, Refused, Target
+from benchmarks.cloud import TIMEOUT, run_concurrently
+from benchmarks.target import Api, RequestFailed, Target
 
 CLIENTS = 8
 PROBE = "probe"
@@ -17,7 +17,7 @@ PROBE = "probe"
 
 
 @dataclass(frozen=True, slots=True)
-class Subject:
+class RequestParameters:
     """A benchmark cloud, and the values that fill the placeholders in the paths of `READS`.
 
     page: the number of servers on a large page, which is the same in clouds of every size.
@@ -67,7 +67,7 @@ READS: dict[str, tuple[str, str]] = {
 }
 
 
-def path_of(name: str, subject: Subject) -> tuple[Api, str]:
+def build_request(name: str, subject: RequestParameters) -> tuple[Api, str]:
     """Return a connection to the service of the request `name` in READS, and its path with the values filled in."""
     service, path = READS[name]
     target = subject.target
@@ -90,10 +90,10 @@ def create(target: Target, name: str, count: int, tag: str) -> list[str]:
             server |= {"flavorRef": target.flavor, "imageRef": target.image}
             server_ids.append(str(api.call("POST", "/servers", {"server": server})["server"]["id"]))
         for server_id in server_ids:
-            _until(partial(_is_active, api, server_id))
+            _wait_until(partial(_is_active, api, server_id))
         return server_ids
 
-    return together(min(CLIENTS, count), work)
+    return run_concurrently(min(CLIENTS, count), work)
 
 
 def delete(target: Target, servers: list[str]) -> None:
@@ -104,16 +104,16 @@ def delete(target: Target, servers: list[str]) -> None:
         for server in share:
             api.call("DELETE", f"/servers/{server}")
         for server in share:
-            _until(partial(_is_gone, api, server))
+            _wait_until(partial(_is_gone, api, server))
         return share
 
-    together(min(CLIENTS, len(servers)), work)
+    run_concurrently(min(CLIENTS, len(servers)), work)
 
 
 def _is_active(api: Api, server: str) -> bool:
     detail = api.call("GET", f"/servers/{server}")["server"]
     if detail["status"] == "ERROR":
-        raise Refused(f"server {server} is in ERROR: {detail.get('fault')}")
+        raise RequestFailed(f"server {server} is in ERROR: {detail.get('fault')}")
     return bool(detail["status"] == "ACTIVE")
 
 
@@ -121,9 +121,9 @@ def _is_gone(api: Api, server: str) -> bool:
     return api.send("GET", f"/servers/{server}")[0] == 404
 
 
-def _until(condition: Callable[[], bool]) -> None:
+def _wait_until(condition: Callable[[], bool]) -> None:
     """Poll a condition every 50 ms, so that polling adds little load. Raises TimeoutError after five minutes."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while not condition():
         if time.monotonic() > end:
             raise TimeoutError("the servers are not as they should be")

@@ -13,24 +13,24 @@ from functools import partial
 from pathlib import Path
 
 import kilonova
-from benchmarks.process import cpu_seconds, running
+from benchmarks.process import cpu_seconds, run_cloud
 from kilonova.testing.lab import Lab
 from kilonova.testing.process import main_cloud
 
 
-def _held(pid: int) -> tuple[float, int, int]:
+def _read_usage(pid: int) -> tuple[float, int, int]:
     """Return a process's resident memory in MB, its number of threads and its number of open files."""
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
     threads, files = (len(os.listdir(f"/proc/{pid}/{name}")) for name in ("task", "fd"))
     return pages * os.sysconf("SC_PAGE_SIZE") / 1e6, threads, files
 
 
-def _growth(label: str, pid: int, before: tuple[float, int, int], count: int = 1) -> None:
-    memory, threads, files = ((now - then) / count for now, then in zip(_held(pid), before, strict=True))
+def _print_growth(label: str, pid: int, before: tuple[float, int, int], count: int = 1) -> None:
+    memory, threads, files = ((now - then) / count for now, then in zip(_read_usage(pid), before, strict=True))
     print(f"{label:<36}{memory:.2f} MB, {threads:.0f} threads, {files:.0f} open files")
 
 
-def _timed(label: str, pid: int, work: Callable[[], object], times: int, pause: float = 0.0) -> None:
+def _print_timing(label: str, pid: int, work: Callable[[], object], times: int, pause: float = 0.0) -> None:
     seconds, cpu = [], cpu_seconds(pid)
     for _ in range(times):
         began = time.perf_counter()
@@ -50,39 +50,39 @@ def _create_servers(lab: Lab, count: int) -> None:
             time.sleep(0.05)
 
 
-def state(main: Lab, pid: int) -> None:
+def measure_snapshots(main: Lab, pid: int) -> None:
     """Time snapshot save and restore of a cloud with ten servers, resets, and the creation of single lab clouds."""
     _create_servers(main, 10)
-    _timed("snapshot save", pid, partial(main.save, "ten"), 5)
-    _timed("snapshot restore", pid, partial(main.restore, "ten"), 5)
-    _timed("reset", pid, main.reset, 5)
-    _timed("create a lab cloud after a pause", pid, partial(main.call, "POST", "/clouds"), 10, pause=0.2)
+    _print_timing("snapshot save", pid, partial(main.save, "ten"), 5)
+    _print_timing("snapshot restore", pid, partial(main.restore, "ten"), 5)
+    _print_timing("reset", pid, main.reset, 5)
+    _print_timing("create a lab cloud after a pause", pid, partial(main.call, "POST", "/clouds"), 10, pause=0.2)
 
 
-def clouds(main: Lab, pid: int, count: int) -> None:
+def measure_many_clouds(main: Lab, pid: int, count: int) -> None:
     """Measure the time, memory and idle CPU of `count` lab clouds that exist at the same time."""
-    before = _held(pid)
-    _timed("create lab clouds without pauses", pid, partial(main.call, "POST", "/clouds"), count)
-    _growth("a new lab cloud holds", pid, before, count)
-    _timed(f"one second of {count} idle clouds", pid, partial(time.sleep, 1), 30)
-    created, unused = main.call("GET", "/clouds")["clouds"], _held(pid)
+    before = _read_usage(pid)
+    _print_timing("create lab clouds without pauses", pid, partial(main.call, "POST", "/clouds"), count)
+    _print_growth("a new lab cloud holds", pid, before, count)
+    _print_timing(f"one second of {count} idle clouds", pid, partial(time.sleep, 1), 30)
+    created, unused = main.call("GET", "/clouds")["clouds"], _read_usage(pid)
     for cloud in created[:10]:
         _create_servers(Lab(cloud["url"], cloud["credentials"]), 1)
-    _growth("its first server adds", pid, unused, len(created[:10]))
-    _timed("delete a lab cloud", pid, lambda: main.call("DELETE", f"/clouds/{created.pop()['id']}"), count)
+    _print_growth("its first server adds", pid, unused, len(created[:10]))
+    _print_timing("delete a lab cloud", pid, lambda: main.call("DELETE", f"/clouds/{created.pop()['id']}"), count)
 
 
-def turnover(main: Lab, pid: int, count: int) -> None:
+def measure_leaks(main: Lab, pid: int, count: int) -> None:
     """Measure the resources leaked by creating and deleting lab clouds in sequence, as tests do.
 
     The first round fills the caches of the process.
     """
     for label in ("first", "next"):
-        before = _held(pid)
+        before = _read_usage(pid)
         for _ in range(count):
             with main.new_cloud() as lab:
                 lab.call("GET", "/faults")
-        _growth(f"the {label} {count} deleted clouds leave", pid, before)
+        _print_growth(f"the {label} {count} deleted clouds leave", pid, before)
 
 
 def main() -> None:
@@ -93,11 +93,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         for label, measure in (
-            ("first start", state),
-            ("next start", partial(clouds, count=count)),
-            ("next start", partial(turnover, count=32)),
+            ("first start", measure_snapshots),
+            ("next start", partial(measure_many_clouds, count=count)),
+            ("next start", partial(measure_leaks, count=32)),
         ):
-            with running(directory, hosts=4) as process:
+            with run_cloud(directory, hosts=4) as process:
                 print(f"{label:<36}ready after {process.ready_s} s, CPU {cpu_seconds(process.pid):.2f} s")
                 lab = main_cloud(directory)
                 with lab.new_cloud() as first:

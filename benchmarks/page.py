@@ -44,8 +44,8 @@ def main() -> None:
             _measure_browser(page, cloud)
             page.screenshot(path=arguments.screenshot)
             page.keyboard.press("Escape")
-            print(f"CPU of the cloud with the tab: {_cpu_share(cloud):.1%}")
-        print(f"CPU of the cloud without it: {_cpu_share(cloud):.1%}")
+            print(f"CPU of the cloud with the tab: {_measure_cpu_share(cloud):.1%}")
+        print(f"CPU of the cloud without it: {_measure_cpu_share(cloud):.1%}")
 
 
 def _measure_browser(page: Page, cloud: Cloud) -> None:
@@ -71,7 +71,7 @@ def _measure_browser(page: Page, cloud: Cloud) -> None:
     page.wait_for_selector(".host.winner")
 
 
-def _cpu_share(cloud: Cloud) -> float:
+def _measure_cpu_share(cloud: Cloud) -> float:
     stat = Path(f"/proc/{json.loads((cloud.state_dir / 'process.json').read_text())['pid']}/stat")
 
     def seconds() -> float:

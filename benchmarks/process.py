@@ -14,7 +14,7 @@ from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class CloudProcess:
     """A running `kilonova up` process.
 
     ready_s: seconds from its start until it printed "ready". login: the administrator's OS_* variables.
@@ -26,9 +26,9 @@ class Running:
 
 
 @contextmanager
-def running(
+def run_cloud(
     state_dir: Path, hosts: int, checkout: Path | None = None, options: Sequence[str] = ()
-) -> Iterator[Running]:
+) -> Iterator[CloudProcess]:
     """Run `kilonova up` on a free port during the block, which starts once the cloud is ready.
 
     checkout: another checkout to run, with its own .venv. options: further options of the command.
@@ -40,8 +40,8 @@ def running(
         [*command, "--hosts", str(hosts), *options], stdout=subprocess.PIPE, text=True, cwd=checkout
     )
     try:
-        ready = _ready(child)
-        yield Running(child.pid, round(ready - started, 2), _login(state_dir))
+        ready = _wait_until_ready(child)
+        yield CloudProcess(child.pid, round(ready - started, 2), _read_credentials(state_dir))
     finally:
         child.terminate()
         child.wait(60)
@@ -53,7 +53,7 @@ def cpu_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def _ready(child: subprocess.Popen[str]) -> float:
+def _wait_until_ready(child: subprocess.Popen[str]) -> float:
     assert child.stdout is not None
     for line in child.stdout:
         if line.startswith("ready"):
@@ -61,7 +61,7 @@ def _ready(child: subprocess.Popen[str]) -> float:
     raise RuntimeError(f"kilonova up ended with {child.wait()} before it was ready")
 
 
-def _login(state_dir: Path) -> dict[str, str]:
+def _read_credentials(state_dir: Path) -> dict[str, str]:
     url = json.loads((state_dir / "process.json").read_text())["url"]
     secrets = json.loads((state_dir / "secrets.json").read_text())
     return {

@@ -31,7 +31,7 @@ export OS_USER_DOMAIN_ID=default OS_PROJECT_DOMAIN_ID=default
 """
 
 
-def gunicorn(deployment: Deployment, service: str, port: int, threads: int) -> Process:
+def build_gunicorn(deployment: Deployment, service: str, port: int, threads: int) -> Process:
     """Return a gunicorn process, not yet started, that serves a service with two workers on one port."""
     words = ["--bind", f"127.0.0.1:{port}", "--workers", "2", "--threads", str(threads), "--keep-alive", "60"]
     command = [sys.executable, "-m", "gunicorn"]
@@ -41,8 +41,8 @@ def gunicorn(deployment: Deployment, service: str, port: int, threads: int) -> P
 def start(deployment: Deployment, threads: int) -> list[Process]:
     """Start all services and agents, wait until they are ready, and return their processes."""
     served = [
-        gunicorn(deployment, "placement", deployment.ports.placement, threads),
-        gunicorn(deployment, "compute", deployment.ports.compute, threads),
+        build_gunicorn(deployment, "placement", deployment.ports.placement, threads),
+        build_gunicorn(deployment, "compute", deployment.ports.compute, threads),
     ]
     deployment.add("embedded", "embedded")
     for number in (1, 2):

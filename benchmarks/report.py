@@ -25,7 +25,7 @@ TARGETS: dict[str, str] = {
 """Performance targets by `section.figure`. Figures without a target are shown as well."""
 
 
-def table(figures: dict[str, dict[str, Any]]) -> str:
+def format_table(figures: dict[str, dict[str, Any]]) -> str:
     """Format the benchmark results of Kilonova and the peer as a Markdown table."""
     ours, peer = figures["kilonova"], figures.get("peer", {})
     rows = [("figure", "kilonova", "target", "peer", "times better"), ("---",) * 5]
@@ -33,12 +33,12 @@ def table(figures: dict[str, dict[str, Any]]) -> str:
         for name, value in values.items():
             other = peer.get(section, {}).get(name)
             key = f"{section}.{name}"
-            times = "" if name == "foreign" else better(name, value, other)
+            times = "" if name == "foreign" else format_ratio(name, value, other)
             rows.append((key, str(value), TARGETS.get(key, ""), "" if other is None else str(other), times))
     return "\n".join("| " + " | ".join(row) + " |" for row in rows)
 
 
-def better(name: str, ours: float, peer: float | None) -> str:
+def format_ratio(name: str, ours: float, peer: float | None) -> str:
     """Format how many times better Kilonova is than the peer: higher is better for rates, lower for the rest."""
     if not peer or not ours:
         return ""

@@ -48,13 +48,13 @@ class Table:
     references: dict[str, tuple[str, str]]
 
 
-def totals(state: Path) -> Totals:
+def read_totals(state: Path) -> Totals:
     """Read all integer columns that may be usage totals. Call it before the servers to copy are created."""
     result: Totals = {}
-    for path in _databases(state):
+    for path in _list_databases(state):
         with closing(sqlite3.connect(path)) as connection:
-            for table in _tables(connection):
-                result |= {(path.stem, table.name, key): values for key, _, values in _integers(connection, table)}
+            for table in _list_tables(connection):
+                result |= {(path.stem, table.name, key): values for key, _, values in _iter_integers(connection, table)}
     return result
 
 
@@ -64,7 +64,7 @@ def add_copies(state: Path, servers: Iterable[str], copies: int, before: Totals 
     before: the totals from before the servers were created; None if no total counts the servers, as for deleted
     servers.
     """
-    connections = {path.stem: sqlite3.connect(path) for path in _databases(state)}
+    connections = {path.stem: sqlite3.connect(path) for path in _list_databases(state)}
     for connection in connections.values():
         connection.execute("PRAGMA synchronous = OFF")
     ids = set(servers)
@@ -72,15 +72,15 @@ def add_copies(state: Path, servers: Iterable[str], copies: int, before: Totals 
     while len(ids) > known:  # rows of one database have ids that those of another refer to
         known = len(ids)
         for connection in connections.values():
-            ids |= _choose(connection, ids)
+            ids |= _select_rows(connection, ids)
     for name, connection in connections.items():
-        connection.create_function("renamed", 2, _renaming(ids), deterministic=True)
-        chosen = [table for table in _tables(connection) if _is_chosen(connection, table.name)]
-        steps = {table.name: _step(connection, table) for table in chosen if table.number}
+        connection.create_function("renamed", 2, _build_renamer(ids), deterministic=True)
+        chosen = [table for table in _list_tables(connection) if _has_selected_rows(connection, table.name)]
+        steps = {table.name: _build_id_offset(connection, table) for table in chosen if table.number}
         for table in chosen:
             _copy(connection, table, steps, copies)
         if before is not None:
-            _raise_totals(connection, name, chosen, before, copies)
+            _increase_totals(connection, name, chosen, before, copies)
         connection.commit()
         connection.close()
 
@@ -88,11 +88,11 @@ def add_copies(state: Path, servers: Iterable[str], copies: int, before: Totals 
 # -- the schema -----------------------------------------------------------------------------------------------------
 
 
-def _databases(state: Path) -> list[Path]:
+def _list_databases(state: Path) -> list[Path]:
     return sorted(state.rglob("*.db"))
 
 
-def _tables(connection: sqlite3.Connection) -> list[Table]:
+def _list_tables(connection: sqlite3.Connection) -> list[Table]:
     """Return all tables of a database; tables without foreign keys come first."""
     tables = []
     names = connection.execute("SELECT name FROM main.sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%'")
@@ -119,15 +119,15 @@ def _tables(connection: sqlite3.Connection) -> list[Table]:
 # -- rows that belong to servers ------------------------------------------------------------------------------------
 
 
-def _choose(connection: sqlite3.Connection, ids: set[str]) -> set[str]:
+def _select_rows(connection: sqlite3.Connection, ids: set[str]) -> set[str]:
     """Copy the rows that contain any of the ids into temporary tables `of <table>`; return those rows' own ids."""
     connection.execute("CREATE TEMP TABLE IF NOT EXISTS ids (id TEXT PRIMARY KEY)")
     connection.executemany("INSERT OR IGNORE INTO ids VALUES (?)", [(value_id,) for value_id in ids])
     row_ids = set()
-    for table in _tables(connection):
+    for table in _list_tables(connection):
         belongs = [f'substr("{column}", 1, 36) IN (SELECT id FROM ids)' for column in table.columns]
         for column, (target, key) in table.references.items():
-            if target != table.name and _is_chosen(connection, target):
+            if target != table.name and _has_selected_rows(connection, target):
                 belongs.append(f'"{column}" IN (SELECT "{key}" FROM "of {target}")')
         connection.execute(f'DROP TABLE IF EXISTS temp."of {table.name}"')
         connection.execute(
@@ -139,7 +139,7 @@ def _choose(connection: sqlite3.Connection, ids: set[str]) -> set[str]:
     return row_ids
 
 
-def _is_chosen(connection: sqlite3.Connection, table: str) -> bool:
+def _has_selected_rows(connection: sqlite3.Connection, table: str) -> bool:
     exists = connection.execute("SELECT 1 FROM temp.sqlite_master WHERE name = ?", (f"of {table}",)).fetchone()
     return bool(exists and connection.execute(f'SELECT 1 FROM "of {table}" LIMIT 1').fetchone())
 
@@ -147,7 +147,7 @@ def _is_chosen(connection: sqlite3.Connection, table: str) -> bool:
 # -- their copies ---------------------------------------------------------------------------------------------------
 
 
-def _step(connection: sqlite3.Connection, table: Table) -> str:
+def _build_id_offset(connection: sqlite3.Connection, table: Table) -> str:
     """Return an SQL expression for the offset that gives each copy's rows unused integer ids."""
     low, high = connection.execute(
         f'SELECT min("{table.number}"), max("{table.number}") FROM "of {table.name}"'
@@ -182,7 +182,7 @@ def _copy(connection: sqlite3.Connection, table: Table, steps: dict[str, str], c
     )
 
 
-def _renaming(ids: set[str]) -> Callable[[Any, int], Any]:
+def _build_renamer(ids: set[str]) -> Callable[[Any, int], Any]:
     """Return an SQL function that replaces the ids, names and addresses in a value by those of a given copy."""
 
     @cache
@@ -221,7 +221,7 @@ def _new_address(address: int, copy: int) -> int:
 # -- totals ---------------------------------------------------------------------------------------------------------
 
 
-def _integers(
+def _iter_integers(
     connection: sqlite3.Connection, table: Table
 ) -> Iterator[tuple[tuple[Any, ...], tuple[str, ...], dict[str, int]]]:
     """Yield for each row and unique key: the key's values, its columns, and the row's non-key integers."""
@@ -233,7 +233,7 @@ def _integers(
             yield row[: len(key)], key, dict(zip(table.integers, row[len(key) :], strict=True))
 
 
-def _raise_totals(
+def _increase_totals(
     connection: sqlite3.Connection, database: str, chosen: list[Table], before: Totals, copies: int
 ) -> None:
     """Increase the usage totals by the original servers' usage, once per copy.
@@ -242,10 +242,10 @@ def _raise_totals(
     do.
     """
     groups = {column for table in chosen for column in table.columns} - {"id"}
-    for table in _tables(connection):
+    for table in _list_tables(connection):
         if table in chosen:
             continue
-        for values, key, integers in _integers(connection, table):
+        for values, key, integers in _iter_integers(connection, table):
             named = set(key) - {"slot"}  # some totals are kept in several parts
             if not named or not named <= groups:
                 continue

@@ -21,7 +21,7 @@ _TICKS = os.sysconf("SC_CLK_TCK")
 _PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
-class Refused(Exception):
+class RequestFailed(Exception):
     """A request of the benchmark got an unexpected response."""
 
 
@@ -60,7 +60,7 @@ class Api:
         """Send a request and return the parsed JSON response. Raises RequestFailed if the status is 300 or above."""
         status, _, data = self.send(method, path, body)
         if status >= 300:
-            raise Refused(f"{method} {self.url}{path}: {status} {data[:300]!r}")
+            raise RequestFailed(f"{method} {self.url}{path}: {status} {data[:300]!r}")
         return json.loads(data) if data else None
 
 
@@ -86,11 +86,11 @@ class Target:
 
     def cpu(self) -> float:
         """Return the CPU seconds that the cloud's processes have used so far."""
-        return sum(process.cpu for process in family(self.roots))
+        return sum(process.cpu for process in list_process_tree(self.roots))
 
     def rss(self) -> float:
         """Return the resident memory of the cloud's processes in MB. Shared pages count once per process."""
-        return sum(process.rss for process in family(self.roots))
+        return sum(process.rss for process in list_process_tree(self.roots))
 
 
 def log_in(name: str, login: dict[str, str], roots: Iterable[int]) -> Target:
@@ -100,16 +100,16 @@ def log_in(name: str, login: dict[str, str], roots: Iterable[int]) -> Target:
     """
     auth_url = login["OS_AUTH_URL"].rstrip("/")
     token, details = issue_token(auth_url if auth_url.endswith("/v3") else f"{auth_url}/v3", login)
-    urls = _public_urls(details["catalog"], login.get("OS_REGION_NAME"))
+    urls = _get_public_urls(details["catalog"], login.get("OS_REGION_NAME"))
     compute, project = Api(urls["compute"], token), details["project"]["id"]
     quota = {"quota_set": {"instances": -1, "cores": -1, "ram": -1, "force": True}}
     compute.call("PUT", f"/os-quota-sets/{project}", quota)
     images = urls["image"].rstrip("/")
-    image = _image(Api(images if images.endswith("/v2") else f"{images}/v2", token))
-    return Target(name, token, urls["compute"], project, _flavor(compute), image, tuple(roots), urls)
+    image = _ensure_image(Api(images if images.endswith("/v2") else f"{images}/v2", token))
+    return Target(name, token, urls["compute"], project, _ensure_flavor(compute), image, tuple(roots), urls)
 
 
-def openrc(path: Path) -> dict[str, str]:
+def read_openrc(path: Path) -> dict[str, str]:
     """Return the OS_* variables that a shell file exports."""
     variables = {}
     for line in path.read_text().splitlines():
@@ -138,11 +138,11 @@ def issue_token(url: str, login: dict[str, str]) -> tuple[str, dict[str, Any]]:
     }
     status, headers, body = Api(url).send("POST", "/auth/tokens", {"auth": auth})
     if status != 201:
-        raise Refused(f"{url} gives no token: {status} {body[:300]!r}")
+        raise RequestFailed(f"{url} gives no token: {status} {body[:300]!r}")
     return str(headers["X-Subject-Token"]), json.loads(body)["token"]
 
 
-def _public_urls(catalog: list[dict[str, Any]], region: str | None) -> dict[str, str]:
+def _get_public_urls(catalog: list[dict[str, Any]], region: str | None) -> dict[str, str]:
     return {
         service["type"]: endpoint["url"]
         for service in catalog
@@ -151,7 +151,7 @@ def _public_urls(catalog: list[dict[str, Any]], region: str | None) -> dict[str,
     }
 
 
-def _flavor(compute: Api) -> str:
+def _ensure_flavor(compute: Api) -> str:
     for flavor in compute.call("GET", "/flavors")["flavors"]:
         if flavor["name"] == FLAVOR:
             return str(flavor["id"])
@@ -159,7 +159,7 @@ def _flavor(compute: Api) -> str:
     return str(compute.call("POST", "/flavors", {"flavor": fields})["flavor"]["id"])
 
 
-def _image(images: Api) -> str:
+def _ensure_image(images: Api) -> str:
     for image in images.call("GET", f"/images?name={IMAGE}")["images"]:
         if image["status"] == "active":
             return str(image["id"])
@@ -167,7 +167,7 @@ def _image(images: Api) -> str:
     image_id = str(images.call("POST", "/images", fields)["id"])
     status, _, body = images.send("PUT", f"/images/{image_id}/file", bytes(1024), "application/octet-stream")
     if status != 204:
-        raise Refused(f"the image cannot be uploaded: {status} {body[:300]!r}")
+        raise RequestFailed(f"the image cannot be uploaded: {status} {body[:300]!r}")
     return image_id
 
 
@@ -185,9 +185,9 @@ class Process:
     rss: float
 
 
-def family(roots: Iterable[int]) -> list[Process]:
+def list_process_tree(roots: Iterable[int]) -> list[Process]:
     """Return the given processes, their descendants, and all processes in the sessions that they lead."""
-    processes = {process.pid: process for process in _processes()}
+    processes = {process.pid: process for process in _iter_processes()}
     root_pids = set(roots)
     selected = {pid for pid, process in processes.items() if pid in root_pids or process.session in root_pids}
     grown = True
@@ -198,19 +198,19 @@ def family(roots: Iterable[int]) -> list[Process]:
     return [processes[pid] for pid in selected]
 
 
-def pids_in(directory: Path) -> list[int]:
+def read_pids(directory: Path) -> list[int]:
     """Read the process ids from the *.pid files in a directory."""
     words = [path.read_text().split()[:1] for path in sorted(directory.glob("*.pid"))]
     return [int(first) for word in words for first in word if first.isdigit()]
 
 
-def busy_cores() -> tuple[float, float]:
+def read_machine_cpu() -> tuple[float, float]:
     """Return the CPU seconds used on the whole machine since boot, and the number of cores."""
     numbers = [int(word) for word in Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:9]]
     return (sum(numbers) - numbers[3] - numbers[4]) / _TICKS, float(os.cpu_count() or 1)
 
 
-def _processes() -> Iterable[Process]:
+def _iter_processes() -> Iterable[Process]:
     for entry in os.listdir("/proc"):
         if not entry.isdigit():
             continue

@@ -16,7 +16,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from tools.sbom import bill_of_materials
+from tools.sbom import build_sbom
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 
@@ -33,14 +33,14 @@ def run(folder: Path, *command: str | Path, **variables: str) -> str:
     return result.stdout.strip()
 
 
-def tracked(root: Path) -> list[str]:
+def list_tracked(root: Path) -> list[str]:
     """List the files that git tracks in a working tree, as relative paths."""
     return [name for name in run(root, "git", "ls-files", "-z").split("\0") if (root / name).is_file()]
 
 
 def copy_tracked(root: Path, target: Path) -> None:
     """Copy the files that git tracks to `target`, including uncommitted changes."""
-    for name in tracked(root):
+    for name in list_tracked(root):
         (target / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(root / name, target / name)
 
@@ -54,11 +54,11 @@ def build(root: Path, target: Path) -> list[Path]:
     with tempfile.TemporaryDirectory() as folder:
         source, unpacked, built = (Path(folder, name) for name in ("source", "unpacked", "built"))
         copy_tracked(root, source)
-        archive = _setuptools("build_sdist", source, built, committed_at)
+        archive = _call_build_hook("build_sdist", source, built, committed_at)
         name = archive.name.removesuffix(".tar.gz")
         shutil.unpack_archive(archive, unpacked)  # build the wheel from it, as pip would
-        _setuptools("build_wheel", unpacked / name, built, committed_at)
-        bill = bill_of_materials(source, name.partition("-")[2], int(committed_at))
+        _call_build_hook("build_wheel", unpacked / name, built, committed_at)
+        bill = build_sbom(source, name.partition("-")[2], int(committed_at))
         (built / f"{name}.cdx.json").write_text(json.dumps(bill, indent=2) + "\n")
         sums = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in sorted(built.iterdir())]
         (built / "SHA256SUMS").write_text("".join(sums))
@@ -66,7 +66,7 @@ def build(root: Path, target: Path) -> list[Path]:
         return [Path(shutil.copy(file, target)) for file in sorted(built.iterdir())]
 
 
-def _setuptools(hook: str, source: Path, target: Path, timestamp: str) -> Path:
+def _call_build_hook(hook: str, source: Path, target: Path, timestamp: str) -> Path:
     """Call a build hook (PEP 517) of the locked setuptools. A fixed timestamp makes the wheel reproducible."""
     program = f"from setuptools import build_meta; print(build_meta.{hook}({str(target)!r}))"
     return target / run(source, sys.executable, "-c", program, SOURCE_DATE_EPOCH=timestamp).splitlines()[-1]

@@ -25,8 +25,8 @@ from kilonova.core.aliases import ALIASES
 from kilonova.core.metrics import Metric
 from kilonova.core.public_api import AREAS
 from kilonova.http.op import AnyOp
-from kilonova.http.policy import RELOAD_SECONDS, Rule, compute_rules
-from kilonova.http.versions import ALWAYS, Since, Versions, show
+from kilonova.http.policy import RELOAD_SECONDS, Rule, load_compute_rules
+from kilonova.http.versions import ALWAYS, Since, Versions, format_version
 from kilonova.lab.faults.kinds import KINDS, Parameter
 from kilonova.placement.app import OPS
 from kilonova.placement.policy import build_rules as placement_rules
@@ -55,20 +55,20 @@ SERVICES = (
 Row = Iterable[object]
 
 
-def pages() -> dict[str, str]:
+def render_pages() -> dict[str, str]:
     """Render all reference pages, and return their text by file name."""
     renderers: dict[str, Callable[[], Iterator[str]]] = {
-        "operations.md": operations,
-        "microversions.md": microversions,
-        "states.md": server_states,
-        "workflows.md": workflows,
-        "configuration.md": configuration,
-        "policies.md": policies,
-        "calls.md": messages,
-        "metrics.md": numbers,
-        "faults.md": fault_kinds,
-        "guest-hardware.md": guest_hardware,
-        "python-api.md": python_api,
+        "operations.md": render_operations,
+        "microversions.md": render_microversions,
+        "states.md": render_states,
+        "workflows.md": render_workflows,
+        "configuration.md": render_configuration,
+        "policies.md": render_policies,
+        "calls.md": render_calls,
+        "metrics.md": render_metrics,
+        "faults.md": render_faults,
+        "guest-hardware.md": render_guest_hardware,
+        "python-api.md": render_python_api,
     }
     return {name: "\n".join((NOTICE, "", *render())).rstrip() + "\n" for name, render in renderers.items()}
 
@@ -76,14 +76,14 @@ def pages() -> dict[str, str]:
 def main() -> None:
     """Write all reference pages to docs/reference/."""
     FOLDER.mkdir(parents=True, exist_ok=True)
-    for name, text in pages().items():
+    for name, text in render_pages().items():
         (FOLDER / name).write_text(text, encoding="utf-8")
 
 
 # -- operations ------------------------------------------------------------------------------------------------------
 
 
-def operations() -> Iterator[str]:
+def render_operations() -> Iterator[str]:
     """Yield the lines of operations.md: the supported and unsupported operations of each service."""
     yield "# Operations"
     yield ""
@@ -92,8 +92,8 @@ def operations() -> Iterator[str]:
     for title, prefix, module in SERVICES:
         rows = sorted(rows_of(module), key=lambda op: (op.path, op.action or "", _METHODS.index(op.method)))
         yield from ("", f"## {title}", "", f"Under `{prefix}`; {len(rows)} operations.", "")
-        yield from table(("Operation", "Versions", "Success", "Errors", "Rule"), map(_operation, rows))
-        left_out = not_served(module)
+        yield from render_table(("Operation", "Versions", "Success", "Errors", "Rule"), map(_format_operation, rows))
+        left_out = list_not_served(module)
         yield from ("", "Not served:", "", *(f"- `{what}`: {why}." for what, why in left_out)) if left_out else ()
 
 
@@ -105,32 +105,34 @@ def rows_of(module: str) -> list[AnyOp]:
     return [op for op in importlib.import_module(module).OPS if op.path and "{_project}" not in op.path]
 
 
-def not_served(module: str) -> list[tuple[str, str]]:
+def list_not_served(module: str) -> list[tuple[str, str]]:
     """Return the paths and actions that a service does not support, each with the reason."""
     loaded = importlib.import_module(module)
     rows = (*getattr(loaded, "NOT_SERVED", ()), *getattr(loaded, "NOT_SERVED_ACTIONS", ()))
     return [(row.path, f"{row.why}; its list is empty" if row.key else row.why) for row in rows]
 
 
-def _operation(op: AnyOp) -> Row:
+def _format_operation(op: AnyOp) -> Row:
     return (
-        *_name_and_versions(op),
-        changing(op.ok, str),
-        changing(op.errors, lambda errors: ", ".join(map(str, errors))),
+        *_format_name_and_versions(op),
+        format_versioned(op.ok, str),
+        format_versioned(op.errors, lambda errors: ", ".join(map(str, errors))),
         f"`{op.policy}`" if op.policy else ("" if op.auth else "open to everybody"),
     )
 
 
-def _name_and_versions(op: AnyOp) -> tuple[str, str]:
+def _format_name_and_versions(op: AnyOp) -> tuple[str, str]:
     action = f" `{op.action}`" if op.action else ""
     return f"`{op.method} {op.path}`{action}", "" if op.range == ALWAYS else str(op.range)
 
 
-def changing(value: Any, text: Callable[[Any], str]) -> str:
+def format_versioned(value: Any, text: Callable[[Any], str]) -> str:
     """Format a value that may depend on the microversion, like `200; from 2.45 202`."""
     if not isinstance(value, Since):
         return text(value)
-    return "; ".join((text(value.default), *(f"from {show(version)} {text(new)}" for version, new in value.changes)))
+    return "; ".join(
+        (text(value.default), *(f"from {format_version(version)} {text(new)}" for version, new in value.changes))
+    )
 
 
 # -- versions --------------------------------------------------------------------------------------------------------
@@ -144,23 +146,23 @@ VERSIONED = (
 """Title, and the module that has the service's versions in VERSIONS."""
 
 
-def microversions() -> Iterator[str]:
+def render_microversions() -> Iterator[str]:
     """Yield the lines of microversions.md: the microversions of each service."""
     yield "# Microversions"
     yield ""
     yield "A request chooses one with the header `OpenStack-API-Version: <service> <version>`; `latest` is the newest."
     for title, module in VERSIONED:
         versions: Versions = importlib.import_module(module).VERSIONS
-        yield from ("", f"## {title}, {show(versions.minimum)}–{show(versions.maximum)}", "")
+        yield from ("", f"## {title}, {format_version(versions.minimum)}–{format_version(versions.maximum)}", "")
         yield f"The service's name in the header is `{versions.service}`."
         yield ""
-        yield from table(("Version", "Change"), versions.lines.items())
+        yield from render_table(("Version", "Change"), versions.lines.items())
 
 
 # -- states ----------------------------------------------------------------------------------------------------------
 
 
-def server_states() -> Iterator[str]:
+def render_states() -> Iterator[str]:
     """Yield the lines of states.md: server statuses, and the actions allowed in each state."""
     yield "# States of a server"
     yield ""
@@ -168,26 +170,26 @@ def server_states() -> Iterator[str]:
     yield ""
     yield "What the API shows, by vm_state, and by task_state where it makes a difference."
     yield ""
-    yield from table(
+    yield from render_table(
         ("vm_state", "Status", "With a task_state"),
         (
-            (f"`{name}`", status, "; ".join(f"{shown}: {', '.join(tasks)}" for shown, tasks in grouped(more).items()))
+            (f"`{name}`", status, "; ".join(f"{shown}: {', '.join(tasks)}" for shown, tasks in invert(more).items()))
             for name, (status, more) in states.STATUS.items()
         ),
     )
     names = list(states.STATUS)
     yield from ("", "## Actions", "", "● allowed in that vm_state.", "")
     allowed = {row.name: names if row.vm_states == ANY else row.vm_states for row in ACTIONS}
-    yield from table(
+    yield from render_table(
         ("Action", *names),
         ((f"`{action}`", *("●" if name in places else "" for name in names)) for action, places in allowed.items()),
     )
     yield from ("", "## What an action asks and does", "")
     head = ("Action", "task_state before", "Also asked", "task_state set", "Then", "Instance action", "Notification")
-    yield from table(head, map(_action, ACTIONS))
+    yield from render_table(head, map(_format_action, ACTIONS))
 
 
-def _action(row: Action) -> Row:
+def _format_action(row: Action) -> Row:
     conditions = {
         "has been active once": row.launched,
         "not locked": row.lock,
@@ -204,7 +206,7 @@ def _action(row: Action) -> Row:
     return f"`{row.name}`", before, also, task, then, f"`{row.action}`", notification
 
 
-def grouped(mapping: dict[str, str]) -> dict[str, list[str]]:
+def invert(mapping: dict[str, str]) -> dict[str, list[str]]:
     """Invert a mapping: return the list of keys for each value."""
     keys: dict[str, list[str]] = {}
     for key, value in mapping.items():
@@ -215,7 +217,7 @@ def grouped(mapping: dict[str, str]) -> dict[str, list[str]]:
 # -- workflows -------------------------------------------------------------------------------------------------------
 
 
-def workflows() -> Iterator[str]:
+def render_workflows() -> Iterator[str]:
     """Yield the lines of workflows.md: each workflow with its steps and their reasons."""
     yield "# Workflows"
     yield ""
@@ -228,10 +230,10 @@ def workflows() -> Iterator[str]:
             yield from ("", f"Actions: {', '.join(orders)}.")
         yield ""
         head = ("Step", "Undone", "task_state", "Why")
-        yield from table(head, (_step(step) for step in flatten(workflow).steps))
+        yield from render_table(head, (_format_step(step) for step in flatten(workflow).steps))
 
 
-def _step(step: Step[Any, Any]) -> Row:
+def _format_step(step: Step[Any, Any]) -> Row:
     undo = "" if step.undo is NOTHING else "yes"
     return f"`{step.name}`", undo, f"`{step.task_state}`" if step.task_state else "", step.why
 
@@ -239,7 +241,7 @@ def _step(step: Step[Any, Any]) -> Row:
 # -- configuration, policies, calls ----------------------------------------------------------------------------------
 
 
-def configuration() -> Iterator[str]:
+def render_configuration() -> Iterator[str]:
     """Yield the lines of configuration.md: all configuration options."""
     yield "# Configuration"
     yield ""
@@ -250,10 +252,10 @@ def configuration() -> Iterator[str]:
         yield from ("", f"## {application.capitalize()}")
         for group, options in groups.items():
             yield from ("", f"### [{group}]", "")
-            yield from table(("Option", "Type", "Default", "Meaning"), map(_option, options))
+            yield from render_table(("Option", "Type", "Default", "Meaning"), map(_format_option, options))
 
 
-def _option(option: Any) -> Row:
+def _format_option(option: Any) -> Row:
     default = option.sample_default if option.sample_default is not None else option.default
     default = "" if default is None or default == [] else f"`{default}`" if default != "" else "empty"
     kind = str(option.type).split(" object")[0].strip("<").split("(")[0]
@@ -264,20 +266,20 @@ def _option(option: Any) -> Row:
     return f"`{option.name}`", kind.lower(), default, meaning
 
 
-def policies() -> Iterator[str]:
+def render_policies() -> Iterator[str]:
     """Yield the lines of policies.md: all policy rules with their defaults."""
     yield "# Policies"
     yield ""
     yield "Rules and their defaults; a `policy.yaml` overrides them (`[oslo_policy]policy_file`). Changes of the file"
     yield f"take effect within {RELOAD_SECONDS:.0f} seconds, without a restart."
     by_service: dict[str, tuple[Rule, ...]] = {
-        "Compute": compute_rules(),
+        "Compute": load_compute_rules(),
         "Placement": placement_rules(OPS),
-        "Scheduler": scheduler_policy.rules(scheduler_api.OPS),
+        "Scheduler": scheduler_policy.build_rules(scheduler_api.OPS),
     }
     for service, rules in by_service.items():
         yield from ("", f"## {service}", "")
-        yield from table(
+        yield from render_table(
             ("Rule", "Default", "Scopes", "Operations"),
             (
                 (
@@ -291,7 +293,7 @@ def policies() -> Iterator[str]:
         )
 
 
-def messages() -> Iterator[str]:
+def render_calls() -> Iterator[str]:
     """Yield the lines of calls.md: all RPC calls with the fields of their messages."""
     yield "# Calls"
     yield ""
@@ -299,7 +301,7 @@ def messages() -> Iterator[str]:
     yield "default may be missing: messages grow only by such fields."
     rows = calls.CALLS
     yield ""
-    yield from table(
+    yield from render_table(
         ("Call", "Served by", "Kind", "Time-out", "Request", "Reply"),
         (
             (
@@ -315,10 +317,12 @@ def messages() -> Iterator[str]:
     )
     for struct in {kind: None for row in rows.values() for kind in (row.request, row.reply) if kind}:
         yield from ("", f"## {struct.__name__}", "", " ".join((struct.__doc__ or "").split()), "")
-        yield from table(("Field", "Type", "Default"), (_field(field) for field in msgspec.structs.fields(struct)))
+        yield from render_table(
+            ("Field", "Type", "Default"), (_format_field(field) for field in msgspec.structs.fields(struct))
+        )
 
 
-def _field(field: msgspec.structs.FieldInfo) -> Row:
+def _format_field(field: msgspec.structs.FieldInfo) -> Row:
     default = "" if field.required else f"`{field.default!r}`"
     if not field.required and field.default is msgspec.NODEFAULT:
         default = f"`{field.default_factory()!r}`" if callable(field.default_factory) else ""
@@ -328,21 +332,21 @@ def _field(field: msgspec.structs.FieldInfo) -> Row:
     return f"`{field.name}`", f"`{re.sub(r'typing[.]|kilonova[.][a-z_.]+[.]', '', kind)}`", default
 
 
-def numbers() -> Iterator[str]:
+def render_metrics() -> Iterator[str]:
     """Yield the lines of metrics.md: all Prometheus metrics."""
     yield "# Metrics"
     yield ""
     yield "What `/metrics` tells, in Prometheus' format. [What to watch](../admin/monitoring.md)."
     for title, rows in TABLES.items():
         yield from ("", f"## {title}", "")
-        yield from table(("Metric", "Kind", "Labels", "Meaning"), map(_metric, rows))
+        yield from render_table(("Metric", "Kind", "Labels", "Meaning"), map(_format_metric, rows))
 
 
-def _metric(row: Metric) -> Row:
+def _format_metric(row: Metric) -> Row:
     return f"`{row.name}`", row.kind, ", ".join(f"`{label}`" for label in row.labels), row.help
 
 
-def fault_kinds() -> Iterator[str]:
+def render_faults() -> Iterator[str]:
     """Yield the lines of faults.md: the kinds of faults that the lab can inject."""
     yield "# Kinds of faults"
     yield ""
@@ -350,16 +354,18 @@ def fault_kinds() -> Iterator[str]:
     yield "[How to use faults](../testing/fault-injection.md)."
     for kind in KINDS.values():
         yield from ("", f"## {kind.name}", "", kind.summary, "")
-        yield from table(("Parameter", "Values", "Default", "Meaning"), map(_fault_parameter, kind.parameters))
+        yield from render_table(
+            ("Parameter", "Values", "Default", "Meaning"), map(_format_fault_parameter, kind.parameters)
+        )
 
 
-def _fault_parameter(row: Parameter) -> Row:
+def _format_fault_parameter(row: Parameter) -> Row:
     values = "text" if row.type == "string" else f"{row.bounds[0]} to {row.bounds[1]}"
     default = "required" if row.required else "" if row.default is None else f"`{row.default}`"
     return f"`{row.name}`", ", ".join(f"`{choice}`" for choice in row.choices or ()) or values, default, row.help
 
 
-def guest_hardware() -> Iterator[str]:
+def render_guest_hardware() -> Iterator[str]:
     """Yield the lines of guest-hardware.md: the extra specs and image properties that the libvirt driver reads."""
     yield "# Hardware of guests"
     yield ""
@@ -374,15 +380,15 @@ def guest_hardware() -> Iterator[str]:
     ):
         yield from ("", f"## {title}", "")
         head = ("Name", "Values", "Default", "Meaning", "In the domain")
-        yield from table(head, (_guest_property(row, below) for row in rows))
+        yield from render_table(head, (_format_guest_property(row, below) for row in rows))
 
 
-def _guest_property(row: properties.Property, below: str) -> Row:
+def _format_guest_property(row: properties.Property, below: str) -> Row:
     names = ", ".join(f"`{name}`" for name in row.names.split())
     return names, row.values.description, row.default or "", row.meaning, f"`{below}{row.becomes}`"
 
 
-def python_api() -> Iterator[str]:
+def render_python_api() -> Iterator[str]:
     """Yield the lines of python-api.md: the public Python names and their former names."""
     yield "# Public Python API"
     yield ""
@@ -391,23 +397,27 @@ def python_api() -> Iterator[str]:
     for area in AREAS:
         yield from ("", f"## {area.title}", "", f"[Manual](../{area.manual}).")
         if area.entry_point_groups:
-            yield f"Entry-point groups: {_quoted(area.entry_point_groups)}."
+            yield f"Entry-point groups: {_format_names(area.entry_point_groups)}."
         yield ""
         names = {name: public_names(importlib.import_module(name), only) for name, only in area.modules.items()}
-        yield from table(("Module", "Names"), ((f"`{name}`", _quoted(found)) for name, found in names.items()))
+        yield from render_table(
+            ("Module", "Names"), ((f"`{name}`", _format_names(found)) for name, found in names.items())
+        )
     yield from ("", "## Former names", "", "These still work. Use the names above in new code.", "")
-    yield from table(("Module", "Former names"), ((f"`{name}`", _former(found)) for name, found in ALIASES.items()))
+    yield from render_table(
+        ("Module", "Former names"), ((f"`{name}`", _format_aliases(found)) for name, found in ALIASES.items())
+    )
 
 
-def _quoted(names: Iterable[str]) -> str:
+def _format_names(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names)
 
 
-def _former(aliases: Mapping[str, str]) -> str:
+def _format_aliases(aliases: Mapping[str, str]) -> str:
     return ", ".join(f"`{name}`" if ":" in now else f"`{name}` (now `{now}`)" for name, now in sorted(aliases.items()))
 
 
-def table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:
+def render_table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:
     """Yield the lines of a Markdown table, escaping `|` in cells."""
     names = tuple(head)
     yield "| " + " | ".join(names) + " |"

@@ -22,7 +22,7 @@ _ASSIGNMENT: Final = re.compile(r'__version__ = "(.+)"')
 
 def release(root: Path, version: str) -> list[Path]:
     """Release the current commit of a repository, and return the built files. Raises Failure if a step fails."""
-    _check(root, version)
+    _check_releasable(root, version)
     message = f"Release {version}"
     with tempfile.TemporaryDirectory() as folder:
         clone = Path(folder)
@@ -40,10 +40,10 @@ def release(root: Path, version: str) -> list[Path]:
     return files
 
 
-def _check(root: Path, version: str) -> None:
+def _check_releasable(root: Path, version: str) -> None:
     (current,) = _ASSIGNMENT.findall((root / "kilonova/__init__.py").read_text())
     changelog = (root / "CHANGELOG.md").read_text(encoding="utf-8")
-    if _numbers(version) < _numbers(current):
+    if _parse_version(version) < _parse_version(current):
         raise Failure(f"{version} is older than the current version, {current}.")
     if f"\n## {version} " in changelog or run(root, "git", "tag", "--list", f"v{version}"):
         raise Failure(f"{version} is released already.")
@@ -53,7 +53,7 @@ def _check(root: Path, version: str) -> None:
         raise Failure(f'CHANGELOG.md lists no changes below "{_NOT_RELEASED.strip()}".')
 
 
-def _numbers(version: str) -> tuple[int, ...]:
+def _parse_version(version: str) -> tuple[int, ...]:
     match = re.fullmatch(rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}", version)
     if match is None:
         raise Failure("Name a version of three numbers: make release VERSION=1.2.0")

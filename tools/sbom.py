@@ -21,7 +21,7 @@ _LOCKED: Final = re.compile(r"^([\w-]+)==(\S+)(?: ; (.+))? \\$", re.MULTILINE)
 _VENDORED: Final = re.compile(r"^\| \[.+?\]\(\S+/package/(\S+)\) \| (\S+) \| (.+?) \|", re.MULTILINE)
 
 
-def bill_of_materials(root: Path, version: str, timestamp: int) -> dict[str, Any]:
+def build_sbom(root: Path, version: str, timestamp: int) -> dict[str, Any]:
     """Build the CycloneDX bill of materials for a source tree. timestamp: seconds since 1970."""
     project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
     product = {
@@ -36,29 +36,29 @@ def bill_of_materials(root: Path, version: str, timestamp: int) -> dict[str, Any
         "specVersion": "1.6",
         "version": 1,
         "metadata": {"timestamp": datetime.fromtimestamp(timestamp, UTC).isoformat(), "component": product},
-        "components": [*_python_packages(root), *_browser_libraries(root)],
+        "components": [*_list_python_packages(root), *_list_browser_libraries(root)],
     }
 
 
-def _python_packages(root: Path) -> Iterator[Component]:
+def _list_python_packages(root: Path) -> Iterator[Component]:
     for name, version, marker in _LOCKED.findall((root / "requirements/runtime.lock").read_text()):
         condition = {"properties": [{"name": "kilonova:environment-marker", "value": marker}]} if marker else {}
-        yield _library("pypi", name, version, _declared_licences(name, version)) | condition
+        yield _build_component("pypi", name, version, _read_licences(name, version)) | condition
 
 
-def _browser_libraries(root: Path) -> Iterator[Component]:
+def _list_browser_libraries(root: Path) -> Iterator[Component]:
     page = (root / "docs/contributing/decisions/dependencies.md").read_text(encoding="utf-8")
     section = page.split("\n## Programs for browsers\n")[1].partition("\n## ")[0]
     for name, version, licence in _VENDORED.findall(section):
-        yield _library("npm", name, version, [{"expression": licence}])
+        yield _build_component("npm", name, version, [{"expression": licence}])
 
 
-def _library(registry: str, name: str, version: str, licences: list[dict[str, Any]]) -> Component:
+def _build_component(registry: str, name: str, version: str, licences: list[dict[str, Any]]) -> Component:
     purl = f"pkg:{registry}/{quote(name)}@{version}"
     return {"type": "library", "bom-ref": purl, "name": name, "version": version, "purl": purl, "licenses": licences}
 
 
-def _declared_licences(name: str, version: str) -> list[dict[str, Any]]:
+def _read_licences(name: str, version: str) -> list[dict[str, Any]]:
     """Return the licences in a package's metadata; none if only another Python version installs the package."""
     fields = next((found.metadata for found in metadata.distributions(name=name) if found.version == version), None)
     if fields is None:

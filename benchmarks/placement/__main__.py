@@ -21,12 +21,12 @@ from pathlib import Path
 
 from benchmarks.cloud import Figures
 from benchmarks.placement import measures, queries, services
-from benchmarks.placement.filling import fill_ours, fill_peer
-from benchmarks.placement.inside import inside
+from benchmarks.placement.filling import fill_kilonova, fill_peer
+from benchmarks.placement.inside import measure_internals
 from benchmarks.placement.services import Service
-from benchmarks.placement.table import table
-from benchmarks.placement.worlds import SHAPES, World
-from benchmarks.target import Refused
+from benchmarks.placement.table import format_table
+from benchmarks.placement.worlds import SHAPES, Dataset
+from benchmarks.target import RequestFailed
 from tests.deploy.servers import databases
 
 DATABASES = ("sqlite", "postgresql", "mariadb")
@@ -37,36 +37,39 @@ Case = dict[str, dict[str, Figures]]
 """Results by service and by measurement name."""
 
 
-def measures_of(world: World, args: argparse.Namespace) -> Iterator[tuple[str, Measure]]:
+def list_measurements(world: Dataset, args: argparse.Namespace) -> Iterator[tuple[str, Measure]]:
     """Yield the name and function of each measurement for a data set: first the reads, then the writes."""
     seconds: float = args.seconds
-    candidate_queries = queries.candidates(world)
+    candidate_queries = queries.build_candidate_queries(world)
     for name, path in candidate_queries.items():
         least = 1 if world.shape == "wide" else 3
-        yield f"candidates: {name}", partial(measures.get, paths=[path], seconds=seconds, least=least)
+        yield f"candidates: {name}", partial(measures.measure_get, paths=[path], seconds=seconds, min_requests=least)
     if world.shape == "wide":
         return
     sample = random.Random(1).sample(range(world.hosts), min(50, world.hosts))
-    read = queries.reads(world, sample)
+    read = queries.build_read_queries(world, sample)
     for name, paths in read.items():
-        yield f"get: {name}", partial(measures.get, paths=paths, seconds=seconds, least=3)
+        yield f"get: {name}", partial(measures.measure_get, paths=paths, seconds=seconds, min_requests=3)
     for name, paths in (
         ("provider", read["provider"]),
         ("candidates, limit 10", [candidate_queries["simple, limit 10"]]),
     ):
-        yield f"8 clients: {name}", partial(measures.rate, paths=paths, clients=CLIENTS, seconds=seconds)
-    claims = partial(measures.claims, world=world, seconds=seconds)
+        yield f"8 clients: {name}", partial(measures.measure_throughput, paths=paths, clients=CLIENTS, seconds=seconds)
+    claims = partial(measures.measure_claims, dataset=world, seconds=seconds)
     yield "claims: 1 client", partial(claims, clients=1)
     yield "claims: 8 clients", partial(claims, clients=CLIENTS)
     yield "claims: 8 clients, 10 hosts", partial(claims, clients=CLIENTS, hot=10)
-    yield "claims: until 10 hosts are full", partial(measures.fill_up, world=world, clients=CLIENTS)
+    yield "claims: until 10 hosts are full", partial(measures.check_overcommit, dataset=world, clients=CLIENTS)
     beside = partial(
-        measures.reading_beside_writes, world=world, path=candidate_queries["simple, limit 1000"], seconds=seconds
+        measures.measure_reads_during_writes,
+        dataset=world,
+        path=candidate_queries["simple, limit 1000"],
+        seconds=seconds,
     )
     yield "candidates beside inventories that change", beside
 
 
-def measured(world: World, kind: str, args: argparse.Namespace) -> Case:
+def run_case(world: Dataset, kind: str, args: argparse.Namespace) -> Case:
     """Run all measurements for one data set on one kind of database."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -75,57 +78,59 @@ def measured(world: World, kind: str, args: argparse.Namespace) -> Case:
         else:
             get_url = stack.enter_context(databases(kind, ("ours", "peer")))
             urls = {name: get_url(name) for name in ("ours", "peer")}
-        count = fill_ours(urls["ours"], world)
+        count = fill_kilonova(urls["ours"], world)
         figures: Case = {"kilonova": {}, "peer": {}, "inside": {}}
         if args.inside:
             figures["inside"] = {
-                name: result for name, result in inside(urls["ours"], world).items() if _wanted(f"inside: {name}", args)
+                name: result
+                for name, result in measure_internals(urls["ours"], world).items()
+                if _is_selected(f"inside: {name}", args)
             }
-        both = [stack.enter_context(services.ours(directory / "kilonova", urls["ours"], args.workers))]
+        both = [stack.enter_context(services.run_kilonova(directory / "kilonova", urls["ours"], args.workers))]
         if (args.peer / "bin").exists() and count <= args.peer_most:
             fill = partial(fill_peer, urls["peer"], world)
-            both.append(stack.enter_context(services.peer(args.peer, directory / "peer", urls["peer"], fill)))
+            both.append(stack.enter_context(services.run_peer(args.peer, directory / "peer", urls["peer"], fill)))
         for service in both:
-            figures[service.name]["memory"] = _memory(service, world, count)
-        for name, measure in measures_of(world, args):
-            if _wanted(name, args):
+            figures[service.name]["memory"] = _measure_memory(service, world, count)
+        for name, measure in list_measurements(world, args):
+            if _is_selected(name, args):
                 for service in both:
-                    figures[service.name][name] = _figures(service, name, measure)
+                    figures[service.name][name] = _run_measurement(service, name, measure)
         for service in both:
             figures[service.name]["memory after"] = {"rss_mb": round(service.rss())}
         return figures
 
 
-def _wanted(name: str, args: argparse.Namespace) -> bool:
+def _is_selected(name: str, args: argparse.Namespace) -> bool:
     return not args.only or re.search(args.only, name) is not None
 
 
-def _figures(service: Service, name: str, measure: Measure) -> Figures:
+def _run_measurement(service: Service, name: str, measure: Measure) -> Figures:
     try:
         figures = measure(service)
-    except (OSError, RuntimeError, Refused) as error:  # go on with the other measurements
+    except (OSError, RuntimeError, RequestFailed) as error:  # go on with the other measurements
         figures = {"failed": str(error)[:200]}
-    _say(f"  {service.name:9} {name}: {figures}")
+    _log(f"  {service.name:9} {name}: {figures}")
     return figures
 
 
-def _memory(service: Service, world: World, count: int) -> Figures:
+def _measure_memory(service: Service, world: Dataset, count: int) -> Figures:
     """Measure resident memory after the first allocation candidates query, and its growth per provider."""
     api = service.api()
     api.call("GET", "/resource_providers?name=none")
     before = service.rss()
-    path = next(path for name, path in queries.candidates(world).items() if "limit 1" not in name)
+    path = next(path for name, path in queries.build_candidate_queries(world).items() if "limit 1" not in name)
     if world.shape != "wide":
         api.call("GET", path)
     after = service.rss()
     return {"rss_mb": round(after), "kb_per_provider": round((after - before) * 1024 / count, 2)}
 
 
-def _say(text: str) -> None:
+def _log(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def options(arguments: list[str] | None = None) -> argparse.Namespace:
+def parse_arguments(arguments: list[str] | None = None) -> argparse.Namespace:
     """Parse the command line."""
     parser = argparse.ArgumentParser(
         prog="python -m benchmarks.placement", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -150,15 +155,15 @@ def options(arguments: list[str] | None = None) -> argparse.Namespace:
 
 def main() -> None:
     """Measure every case and print a table of each."""
-    args = options()
+    args = parse_arguments()
     figures: dict[str, Case] = {}
     for shape in args.shape:
         for hosts in args.providers if shape != "wide" else [1]:
             for kind in args.database:
                 case = f"{shape} {hosts} {kind}"
-                _say(case)
-                figures[case] = measured(World(shape, hosts), kind, args)
-                print(f"\n{case}\n\n{table(case, figures[case])}", flush=True)
+                _log(case)
+                figures[case] = run_case(Dataset(shape, hosts), kind, args)
+                print(f"\n{case}\n\n{format_table(case, figures[case])}", flush=True)
     if args.json:
         args.json.write_text(json.dumps(figures, indent=1) + "\n")
 

@@ -10,18 +10,18 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from benchmarks.placement.worlds import CUSTOM_TRAITS, NETS, WIDE_CLASS, Provider, World
+from benchmarks.placement.worlds import CUSTOM_TRAITS, NETS, WIDE_CLASS, Dataset, Provider
 from kilonova.core import clock
 from kilonova.placement.store import schema
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 
-_TREES = 500  # provider trees inserted per batch
+_BATCH_SIZE = 500  # provider trees inserted per batch
 
 Rows = dict[str, list[dict[str, Any]]]
 
 
-def fill_ours(url: str, dataset: World) -> int:
+def fill_kilonova(url: str, dataset: Dataset) -> int:
     """Create Kilonova's Placement tables and insert the data set. Return the number of providers."""
     database = Database(url)
     prepare(database)
@@ -31,21 +31,21 @@ def fill_ours(url: str, dataset: World) -> int:
     with database.write() as connection:
         connection.execute(sa.insert(schema.resource_classes), [{"name": WIDE_CLASS, **stamps}])
         connection.execute(sa.insert(schema.traits), [{"name": name, **stamps} for name in (*CUSTOM_TRAITS, *NETS)])
-        classes, traits = _ids(connection, schema.resource_classes), _ids(connection, schema.traits)
+        classes, traits = _read_ids(connection, schema.resource_classes), _read_ids(connection, schema.traits)
         count = 0
-        for trees in _batches(dataset):
+        for trees in _iter_batches(dataset):
             rows: Rows = {
                 name: [] for name in ("resource_providers", "inventories", "provider_traits", "provider_aggregates")
             }
             for tree in trees:
-                count = _our_rows(rows, tree, count, classes, traits, stamps)
+                count = _add_kilonova_rows(rows, tree, count, classes, traits, stamps)
             _write(connection, tables, rows)
-    _finish(database.url, tables, ("resource_providers",))
+    _analyze(database.url, tables, ("resource_providers",))
     database.dispose()
     return count
 
 
-def _our_rows(
+def _add_kilonova_rows(
     rows: Rows,
     tree: list[Provider],
     count: int,
@@ -76,7 +76,7 @@ def _our_rows(
                 "total": stock.total,
                 "reserved": stock.reserved,
                 "min_unit": 1,
-                "max_unit": stock.most,
+                "max_unit": stock.max_unit,
                 "step_size": 1,
                 "allocation_ratio": stock.ratio,
                 "capacity": stock.capacity,
@@ -90,7 +90,7 @@ def _our_rows(
     return count
 
 
-def fill_peer(url: str, dataset: World) -> int:
+def fill_peer(url: str, dataset: Dataset) -> int:
     """Insert the data set into OpenStack Placement's database. Return the number of providers.
 
     Its tables, resource classes and traits must exist already (see `services.run_peer`).
@@ -106,9 +106,13 @@ def fill_peer(url: str, dataset: World) -> int:
             sa.insert(peer_tables["placement_aggregates"]),
             [{"id": n, "uuid": name, **stamps} for name, n in aggregates.items()],
         )
-        ids = _ids(connection, peer_tables["resource_classes"]), _ids(connection, peer_tables["traits"]), aggregates
+        ids = (
+            _read_ids(connection, peer_tables["resource_classes"]),
+            _read_ids(connection, peer_tables["traits"]),
+            aggregates,
+        )
         count = 0
-        for trees in _batches(dataset):
+        for trees in _iter_batches(dataset):
             rows: Rows = {
                 name: []
                 for name in (
@@ -119,14 +123,14 @@ def fill_peer(url: str, dataset: World) -> int:
                 )
             }
             for tree in trees:
-                count = _peer_rows(rows, tree, count, *ids, stamps)
+                count = _add_peer_rows(rows, tree, count, *ids, stamps)
             _write(connection, peer_tables, rows)
-    _finish(engine.url, peer_tables, ("resource_providers", "placement_aggregates"))
+    _analyze(engine.url, peer_tables, ("resource_providers", "placement_aggregates"))
     engine.dispose()
     return count
 
 
-def _peer_rows(
+def _add_peer_rows(
     rows: Rows,
     tree: list[Provider],
     count: int,
@@ -157,7 +161,7 @@ def _peer_rows(
                 "total": stock.total,
                 "reserved": stock.reserved,
                 "min_unit": 1,
-                "max_unit": stock.most,
+                "max_unit": stock.max_unit,
                 "step_size": 1,
                 "allocation_ratio": stock.ratio,
                 **stamps,
@@ -172,18 +176,18 @@ def _peer_rows(
     return count
 
 
-def _batches(dataset: World) -> Iterator[list[list[Provider]]]:
+def _iter_batches(dataset: Dataset) -> Iterator[list[list[Provider]]]:
     batch: list[list[Provider]] = []
-    for tree in dataset.trees():
+    for tree in dataset.iter_trees():
         batch.append(tree)
-        if len(batch) == _TREES:
+        if len(batch) == _BATCH_SIZE:
             yield batch
             batch = []
     if batch:
         yield batch
 
 
-def _ids(connection: Any, table: sa.Table) -> dict[str, int]:
+def _read_ids(connection: Any, table: sa.Table) -> dict[str, int]:
     return {row.name: row.id for row in connection.execute(sa.select(table.c.name, table.c.id))}
 
 
@@ -193,7 +197,7 @@ def _write(connection: Any, tables: Any, rows: Rows) -> None:
             connection.execute(sa.insert(tables[name]), table_rows)
 
 
-def _finish(url: sa.URL, tables: Iterable[str], numbered: tuple[str, ...]) -> None:
+def _analyze(url: sa.URL, tables: Iterable[str], numbered: tuple[str, ...]) -> None:
     """Update the database's statistics, and advance PostgreSQL's id sequences past the inserted ids."""
     engine = sa.create_engine(url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:

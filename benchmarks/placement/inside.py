@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl
 
 from benchmarks.cloud import Figures
 from benchmarks.placement import queries
-from benchmarks.placement.worlds import World
+from benchmarks.placement.worlds import Dataset
 from kilonova.core import ids
 from kilonova.http.op import Request, compile_op
 from kilonova.placement.api import candidate_query, candidate_view
@@ -31,27 +31,30 @@ from kilonova.placement.versions import VERSIONS
 from kilonova.sql.engine import Database
 
 
-def inside(url: str, dataset: World) -> dict[str, Figures]:
+def measure_internals(url: str, dataset: Dataset) -> dict[str, Figures]:
     """Run the in-process benchmarks, and return their results by name. Times are in milliseconds."""
     database = Database(url, pool_size=2)
     try:
-        figures = {"start": _start(database)}
+        figures = {"start": _measure_start(database)}
         snapshots = SnapshotCache(Writer(database))
         view = snapshots.get_current()
         if dataset.shape != "wide":
-            figures["refresh"] = _refresh(view.snapshot) | _refresh_with_store(database, dataset)
+            figures["refresh"] = _measure_refresh(view.snapshot) | _measure_refresh_after_claim(database, dataset)
         view = snapshots.get_current()
-        return figures | {f"query: {name}": _query(view, path) for name, path in queries.candidates(dataset).items()}
+        return figures | {
+            f"query: {name}": _measure_query(view, path)
+            for name, path in queries.build_candidate_queries(dataset).items()
+        }
     finally:
         database.dispose()
 
 
-def _start(database: Database) -> Figures:
+def _measure_start(database: Database) -> Figures:
     """Measure the time and memory needed to load all providers and build the snapshot."""
-    before = _resident()
+    before = _read_rss()
     with database.read() as connection:
-        read, facts = _timed(lambda: snapshot_queries.read_all_providers(connection))
-    built, snapshot = _timed(partial(snapshot_update.build, facts))
+        read, facts = _time_call(lambda: snapshot_queries.read_all_providers(connection))
+    built, snapshot = _time_call(partial(snapshot_update.build, facts))
     del facts
     count = max(1, snapshot.live)
     return {
@@ -59,18 +62,18 @@ def _start(database: Database) -> Figures:
         "arrange": built,
         "providers": snapshot.live,
         "bytes_of_numpy_per_provider": round(compute_memory_size(snapshot) / count),
-        "bytes_resident_per_provider": round((_resident() - before) / count),
+        "bytes_resident_per_provider": round((_read_rss() - before) / count),
     }
 
 
-def _refresh(snapshot: ProviderSnapshot) -> Figures:
+def _measure_refresh(snapshot: ProviderSnapshot) -> Figures:
     """Measure updating one provider's usage in the in-memory snapshot."""
     provider = next(provider for provider in snapshot.info if provider is not None and provider.classes)
     usage = {provider.id: (7, dict.fromkeys(provider.classes, 3))}
-    return {"with_usage": _least(lambda: snapshot_update.update_usage(snapshot, usage), 200)}
+    return {"with_usage": _time_best_of(lambda: snapshot_update.update_usage(snapshot, usage), 200)}
 
 
-def _refresh_with_store(database: Database, dataset: World) -> Figures:
+def _measure_refresh_after_claim(database: Database, dataset: Dataset) -> Figures:
     """Measure refreshing the snapshot after a claim, in the cache of the writer and in an independent cache."""
     writer, other = Writer(database), SnapshotCache(Writer(database))
     snapshots = SnapshotCache(writer)
@@ -79,11 +82,11 @@ def _refresh_with_store(database: Database, dataset: World) -> Figures:
     own: list[float] = []
     others: list[float] = []
     for n in range(50):
-        claim = Claim(ids.new_uuid(), dataset.claim(n % dataset.hosts), "p", "u", "INSTANCE", True, None)
+        claim = Claim(ids.new_uuid(), dataset.build_claim(n % dataset.hosts), "p", "u", "INSTANCE", True, None)
         claims.write(writer, names, [claim], known={}, incomplete=IncompleteConsumer())
-        own.append(_timed(snapshots.get_current)[0])
-        others.append(_timed(other.get_current)[0])
-    idle = _least(snapshots.get_current, 200)
+        own.append(_time_call(snapshots.get_current)[0])
+        others.append(_time_call(other.get_current)[0])
+    idle = _time_best_of(snapshots.get_current, 200)
     return {
         "own_claim": sorted(own)[len(own) // 2],
         "claim_of_another": sorted(others)[len(others) // 2],
@@ -91,49 +94,49 @@ def _refresh_with_store(database: Database, dataset: World) -> Figures:
     }
 
 
-def _query(view: PlacementView, path: str) -> Figures:
+def _measure_query(view: PlacementView, path: str) -> Figures:
     """Measure the search and the encoding of a candidates query; encoding with a cold and a warm summary cache."""
-    query = _read(path, view)
+    query = _parse_query(path, view)
     sharing = view.names.trait_ids.get(SHARING_TRAIT)
     candidates = search.find(view.snapshot, query, sharing=sharing)
-    first, body = _timed(lambda: candidate_view.encode(candidates, view.snapshot, view.names))
+    first, body = _time_call(lambda: candidate_view.encode(candidates, view.snapshot, view.names))
     return {
-        "search": _least(lambda: search.find(view.snapshot, query, sharing=sharing), 10),
-        "encode": _least(lambda: candidate_view.encode(candidates, view.snapshot, view.names), 10),
+        "search": _time_best_of(lambda: search.find(view.snapshot, query, sharing=sharing), 10),
+        "encode": _time_best_of(lambda: candidate_view.encode(candidates, view.snapshot, view.names), 10),
         "encode_first": first,
         "answers": len(candidates.rows),
         "bytes": len(body),
     }
 
 
-def _read(path: str, view: PlacementView) -> Query:
+def _parse_query(path: str, view: PlacementView) -> Query:
     """Parse the query string of an allocation candidates request, as the service does."""
     values: dict[str, list[str]] = {}
     for name, value in parse_qsl(path.partition("?")[2]):
         values.setdefault(name, []).append(value)
-    request: PlacementRequest = Request(_NoApp(), {}, None)  # type: ignore[arg-type]
+    request: PlacementRequest = Request(_StubApp(), {}, None)  # type: ignore[arg-type]
     request.version, request.compiled = VERSIONS.maximum, compile_op(OPS[0], VERSIONS.maximum)
     assert request.compiled.query is not None
     request.query = request.compiled.query.read(values)
     return candidate_query.parse(request, view.names)
 
 
-class _NoApp:
+class _StubApp:
     """A stub application with only the attributes that the constructor of `Request` reads."""
 
     class service:
         api, relaxed = None, False
 
 
-def _resident() -> int:
+def _read_rss() -> int:
     return int(Path("/proc/self/statm").read_text().split()[1]) * 4096
 
 
-def _timed(work: Callable[[], Any]) -> tuple[float, Any]:
+def _time_call(work: Callable[[], Any]) -> tuple[float, Any]:
     started = time.perf_counter()
     result = work()
     return round((time.perf_counter() - started) * 1000, 3), result
 
 
-def _least(work: Callable[[], Any], times: int) -> float:
-    return min(_timed(work)[0] for _ in range(times))
+def _time_best_of(work: Callable[[], Any], times: int) -> float:
+    return min(_time_call(work)[0] for _ in range(times))

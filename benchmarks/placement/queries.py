@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-from benchmarks.placement.worlds import NETS, PROJECTS, WIDE_CLASS, World
+from benchmarks.placement.worlds import NETS, PROJECTS, WIDE_CLASS, Dataset
 
 _SMALL = "resources=VCPU:2,MEMORY_MB:2048,DISK_GB:20"
 _PARTS = "resources=DISK_GB:20&resources_C=VCPU:2,MEMORY_MB:2048"
 
 
-def candidates(dataset: World) -> dict[str, str]:
+def build_candidate_queries(dataset: Dataset) -> dict[str, str]:
     """Return the paths of the allocation candidates queries for a data set, by name."""
     queries = (
-        _wide() if dataset.shape == "wide" else _of_hosts(dataset) | (_flat() if dataset.shape == "flat" else _nested())
+        _build_wide_queries()
+        if dataset.shape == "wide"
+        else _build_host_queries(dataset)
+        | (_build_flat_queries() if dataset.shape == "flat" else _build_nested_queries())
     )
     return {name: f"/allocation_candidates?{query}" for name, query in queries.items()}
 
 
-def _of_hosts(dataset: World) -> dict[str, str]:
+def _build_host_queries(dataset: Dataset) -> dict[str, str]:
     zones = dataset.zones
     mixed = "required=in:CUSTOM_BENCH_T03,CUSTOM_BENCH_T04&required=HW_CPU_X86_AVX2,!COMPUTE_STATUS_DISABLED"
     members = f"member_of=in:{zones[0]},{zones[1]}&member_of=!{dataset.groups[3]}"
@@ -30,7 +33,7 @@ def _of_hosts(dataset: World) -> dict[str, str]:
     }
 
 
-def _flat() -> dict[str, str]:
+def _build_flat_queries() -> dict[str, str]:
     return {
         "2 groups, policy none": "resources_C=VCPU:2,MEMORY_MB:2048&required_C=HW_CPU_X86_AVX2"
         "&resources_D=DISK_GB:20&group_policy=none&limit=1000",
@@ -39,7 +42,7 @@ def _flat() -> dict[str, str]:
     }
 
 
-def _nested() -> dict[str, str]:
+def _build_nested_queries() -> dict[str, str]:
     functions = "".join(f"&resources_N{n}=SRIOV_NET_VF:1&required_N{n}={net}" for n, net in enumerate(NETS))
     placed = f"{_PARTS}&required_NUMA=HW_NUMA_ROOT&resources_N=SRIOV_NET_VF:1&group_policy=none&same_subtree=_NUMA,_N"
     any_two = "&resources_N1=SRIOV_NET_VF:1&resources_N2=SRIOV_NET_VF:1"
@@ -52,7 +55,7 @@ def _nested() -> dict[str, str]:
     }
 
 
-def _wide() -> dict[str, str]:
+def _build_wide_queries() -> dict[str, str]:
     def groups(count: int) -> str:
         return "&".join(f"resources{n}={WIDE_CLASS}:1" for n in range(1, count + 1)) + "&group_policy=isolate"
 
@@ -63,7 +66,7 @@ def _wide() -> dict[str, str]:
     }
 
 
-def reads(dataset: World, sample: list[int]) -> dict[str, list[str]]:
+def build_read_queries(dataset: Dataset, sample: list[int]) -> dict[str, list[str]]:
     """Return the paths of the read requests for a data set, by name. sample: the numbers of the hosts to read."""
     roots = [dataset.uuid("root", n) for n in sample]
     resources = "VCPU:2,MEMORY_MB:2048,DISK_GB:20" if dataset.shape == "flat" else "DISK_GB:20"

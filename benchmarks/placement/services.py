@@ -19,7 +19,7 @@ from pathlib import Path
 import sqlalchemy as sa
 
 from benchmarks.placement.worlds import CUSTOM_TRAITS, NETS, WIDE_CLASS
-from benchmarks.target import Api, family, issue_token
+from benchmarks.target import Api, issue_token, list_process_tree
 from tests.deploy.processes import ROOT, Process, end
 
 VERSION = "placement 1.39"
@@ -80,25 +80,25 @@ class Service:
 
     def cpu(self) -> float:
         """Return the CPU seconds used so far by the service, its database and its identity service."""
-        return sum(process.cpu for process in family((*self.own, *self.database, *self.beside)))
+        return sum(process.cpu for process in list_process_tree((*self.own, *self.database, *self.beside)))
 
     def database_cpu(self) -> float:
         """Return the CPU seconds used so far by the database server."""
-        return sum(process.cpu for process in family(self.database))
+        return sum(process.cpu for process in list_process_tree(self.database))
 
     def rss(self) -> float:
         """Return the resident memory of the service's own processes, in MB."""
-        return sum(process.rss for process in family(self.own))
+        return sum(process.rss for process in list_process_tree(self.own))
 
 
 @contextmanager
-def ours(directory: Path, database: str, workers: int) -> Iterator[Service]:
+def run_kilonova(directory: Path, database: str, workers: int) -> Iterator[Service]:
     """Run Kilonova's Placement on a filled database, with an embedded identity service, during the block.
 
     workers: number of gunicorn workers; 0 runs `kilonova placement`.
     """
     directory.mkdir()
-    first, second = _free_port(), _free_port()
+    first, second = _find_free_port(), _find_free_port()
     identity = f"http://127.0.0.1:{first}/identity"
     file = directory / "kilonova.conf"
     words = {"directory": directory, "database": database, "identity": identity}
@@ -138,19 +138,19 @@ def ours(directory: Path, database: str, workers: int) -> Iterator[Service]:
         }
         token, _ = issue_token(f"{identity}/v3", login)
         url = f"http://127.0.0.1:{second}"
-        yield Service("kilonova", url, token, (placement.pid,), database_processes(database), (embedded.pid,))
+        yield Service("kilonova", url, token, (placement.pid,), find_database_pids(database), (embedded.pid,))
     finally:
         end([embedded, placement])
 
 
 @contextmanager
-def peer(environment: Path, directory: Path, database: str, fill: Callable[[], object]) -> Iterator[Service]:
+def run_peer(environment: Path, directory: Path, database: str, fill: Callable[[], object]) -> Iterator[Service]:
     """Run OpenStack's Placement on an empty database during the block.
 
     fill: called to insert the data once the tables, resource classes and traits exist.
     """
     directory.mkdir()
-    port = _free_port()
+    port = _find_free_port()
     file = directory / "placement.conf"
     # with psycopg 3 the peer fails every claim with 500
     file.write_text(_PEER.format(directory=directory, database=database.replace("+psycopg:", "+psycopg2:")))
@@ -179,7 +179,7 @@ def peer(environment: Path, directory: Path, database: str, fill: Callable[[], o
         served.start(OS_PLACEMENT_CONFIG_DIR=str(directory))
         served.says("Booting worker")
         url = f"http://127.0.0.1:{port}"
-        service = Service("peer", url, "admin", (served.pid,), database_processes(database))
+        service = Service("peer", url, "admin", (served.pid,), find_database_pids(database))
         api = service.api()  # the peer creates the standard names itself at start-up
         for path in (f"/resource_classes/{WIDE_CLASS}", *(f"/traits/{name}" for name in (*CUSTOM_TRAITS, *NETS))):
             api.call("PUT", path)
@@ -189,7 +189,7 @@ def peer(environment: Path, directory: Path, database: str, fill: Callable[[], o
         end([served])
 
 
-def database_processes(url: str) -> tuple[int, ...]:
+def find_database_pids(url: str) -> tuple[int, ...]:
     """Return the id of the database server's main process, which must be local; empty for SQLite."""
     engine = sa.create_engine(url)
     with engine.connect() as connection:
@@ -204,7 +204,7 @@ def database_processes(url: str) -> tuple[int, ...]:
     return (int(pid),)
 
 
-def _free_port() -> int:
+def _find_free_port() -> int:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         return int(listener.getsockname()[1])

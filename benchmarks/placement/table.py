@@ -22,7 +22,7 @@ TARGETS: tuple[tuple[str, str, str], ...] = (
 _HEAD = ("figure", "kilonova", "peer", "times, wall", "times, CPU", "wanted")
 
 
-def table(case: str, figures: dict[str, dict[str, Figures]]) -> str:
+def format_table(case: str, figures: dict[str, dict[str, Figures]]) -> str:
     """Format the results of one case as a Markdown table.
 
     Each cell has p50 / p99 in ms, [CPU ms, the database's part of it], the rate per second, and any errors.
@@ -31,14 +31,16 @@ def table(case: str, figures: dict[str, dict[str, Figures]]) -> str:
     peer = figures["peer"]
     for name, own in figures["kilonova"].items():
         other = peer.get(name, {})
-        rows.append((name, _cell(own), _cell(other), *_times(own, other), target(case, name)))
+        rows.append((name, _format_cell(own), _format_cell(other), *_format_ratios(own, other), get_target(case, name)))
     for name, own in figures["inside"].items():
         name = f"inside: {name}"
-        rows.append((name, ", ".join(f"{key} {value}" for key, value in own.items()), "", "", "", target(case, name)))
+        rows.append(
+            (name, ", ".join(f"{key} {value}" for key, value in own.items()), "", "", "", get_target(case, name))
+        )
     return "\n".join("| " + " | ".join(row) + " |" for row in rows)
 
 
-def target(case: str, name: str) -> str:
+def get_target(case: str, name: str) -> str:
     """Return the performance target of a measurement; an empty string if it has none."""
     return next(
         (
@@ -50,7 +52,7 @@ def target(case: str, name: str) -> str:
     )
 
 
-def _cell(figures: Figures) -> str:
+def _format_cell(figures: Figures) -> str:
     words: list[str] = []
     if "p50" in figures:
         database = f", {figures['database']}" if "database" in figures else ""
@@ -63,7 +65,7 @@ _ELSEWHERE = ("p50", "p99", "cpu", "n", "database", "foreign", "bytes")
 _UNITS = {"per_s": "/s", "writes_per_s": "writes/s", "rss_mb": "MB", "kb_per_provider": "kB a provider"}
 
 
-def _times(own: dict[str, Any], other: dict[str, Any]) -> tuple[str, str]:
+def _format_ratios(own: dict[str, Any], other: dict[str, Any]) -> tuple[str, str]:
     """Return how many times better Kilonova is than the peer: by rate, median or memory, and by CPU."""
 
     def ratio(large: float | None, small: float | None) -> str:

@@ -25,7 +25,7 @@ _SPACE = uuid.UUID("0f4ad1f0-6b5c-5c52-9b55-5b8a3f0c1f6e")
 
 
 @dataclass(frozen=True, slots=True)
-class Stock:
+class InventorySpec:
     """An inventory whose `max_unit` is all of its unreserved amount."""
 
     total: int
@@ -33,14 +33,14 @@ class Stock:
     ratio: float = 1.0
 
     @property
-    def most(self) -> int:
+    def max_unit(self) -> int:
         """The largest allowed allocation (`max_unit`)."""
         return self.total - self.reserved
 
     @property
     def capacity(self) -> int:
         """The maximum sum of all allocations, including over-commitment."""
-        return int(self.most * self.ratio)
+        return int(self.max_unit * self.ratio)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,13 +50,13 @@ class Provider:
     uuid: str
     name: str
     parent: str | None
-    stock: dict[str, Stock]
+    stock: dict[str, InventorySpec]
     traits: tuple[str, ...] = ()
     aggregates: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class Dataset:
     """A benchmark data set: `hosts` provider trees of one shape, with deterministic UUIDs."""
 
     shape: str
@@ -81,54 +81,62 @@ class World:
         """The UUIDs of the aggregates with 20 hosts each."""
         return [self.uuid("rack", n) for n in range(max(1, self.hosts // 20))]
 
-    def trees(self) -> Iterator[list[Provider]]:
+    def iter_trees(self) -> Iterator[list[Provider]]:
         """Yield each provider tree as a list, parents before children."""
         if self.shape == "wide":
-            yield self._wide()
+            yield self._build_wide()
             return
         zones, racks, groups = self.zones, self.racks, self.groups
         for n in range(self.hosts):
             aggregates = (zones[n % 3], racks[n % len(racks)], groups[n // 3 % 10])
-            yield [self._flat(n, aggregates)] if self.shape == "flat" else self._nested(n, aggregates)
+            yield [self._build_flat(n, aggregates)] if self.shape == "flat" else self._build_nested(n, aggregates)
 
-    def claim(self, n: int, vcpus: int = 1) -> dict[str, dict[str, int]]:
+    def build_claim(self, n: int, vcpus: int = 1) -> dict[str, dict[str, int]]:
         """Return the allocations of a small server on host `n`, by provider UUID and resource class."""
         if self.shape == "flat":
             return {self.uuid("root", n): {"VCPU": vcpus, "MEMORY_MB": 512, "DISK_GB": 5}}
-        return {self.uuid("root", n): {"DISK_GB": 5}, self.processor(n): {"VCPU": vcpus, "MEMORY_MB": 512}}
+        return {self.uuid("root", n): {"DISK_GB": 5}, self.get_vcpu_provider(n): {"VCPU": vcpus, "MEMORY_MB": 512}}
 
-    def processor(self, n: int) -> str:
+    def get_vcpu_provider(self, n: int) -> str:
         """Return the UUID of the provider on host `n` from which `build_claim` allocates VCPU."""
         return self.uuid("root", n) if self.shape == "flat" else self.uuid("numa", n, n % 2)
 
     @property
-    def processors(self) -> Stock:
+    def vcpu_inventory(self) -> InventorySpec:
         """The VCPU inventory of each provider that has VCPU."""
-        return Stock(64, ratio=4.0) if self.shape == "flat" else Stock(32, ratio=4.0)
+        return InventorySpec(64, ratio=4.0) if self.shape == "flat" else InventorySpec(32, ratio=4.0)
 
-    def _flat(self, n: int, aggregates: tuple[str, ...]) -> Provider:
-        stock = {"VCPU": self.processors, "MEMORY_MB": Stock(262144, 4096), "DISK_GB": Stock(4000, 100)}
-        return Provider(self.uuid("root", n), f"flat-{n:06}", None, stock, _traits(n), aggregates)
+    def _build_flat(self, n: int, aggregates: tuple[str, ...]) -> Provider:
+        stock = {
+            "VCPU": self.vcpu_inventory,
+            "MEMORY_MB": InventorySpec(262144, 4096),
+            "DISK_GB": InventorySpec(4000, 100),
+        }
+        return Provider(self.uuid("root", n), f"flat-{n:06}", None, stock, _choose_traits(n), aggregates)
 
-    def _nested(self, n: int, aggregates: tuple[str, ...]) -> list[Provider]:
+    def _build_nested(self, n: int, aggregates: tuple[str, ...]) -> list[Provider]:
         """Build a host's tree: a root with the disk, two NUMA nodes, and an SR-IOV PF under each node."""
         root = self.uuid("root", n)
-        tree = [Provider(root, f"nested-{n:06}", None, {"DISK_GB": Stock(4000, 100)}, _traits(n), aggregates)]
+        tree = [
+            Provider(root, f"nested-{n:06}", None, {"DISK_GB": InventorySpec(4000, 100)}, _choose_traits(n), aggregates)
+        ]
         for side, net in enumerate(NETS):
             numa, name = self.uuid("numa", n, side), f"nested-{n:06}-{side}"
-            stock = {"VCPU": self.processors, "MEMORY_MB": Stock(131072, 2048)}
+            stock = {"VCPU": self.vcpu_inventory, "MEMORY_MB": InventorySpec(131072, 2048)}
             tree.append(Provider(numa, name, root, stock, ("HW_NUMA_ROOT",)))
-            functions = {"SRIOV_NET_VF": Stock(16)}
+            functions = {"SRIOV_NET_VF": InventorySpec(16)}
             tree.append(Provider(self.uuid("pf", n, side), f"{name}-pf", numa, functions, ("HW_NIC_SRIOV", net)))
         return tree
 
-    def _wide(self) -> list[Provider]:
+    def _build_wide(self) -> list[Provider]:
         root = self.uuid("root", 0)
-        children = [Provider(self.uuid("child", n), f"wide-{n}", root, {WIDE_CLASS: Stock(1)}) for n in range(WIDTH)]
+        children = [
+            Provider(self.uuid("child", n), f"wide-{n}", root, {WIDE_CLASS: InventorySpec(1)}) for n in range(WIDTH)
+        ]
         return [Provider(root, "wide", None, {}), *children]
 
 
-def _traits(n: int) -> tuple[str, ...]:
+def _choose_traits(n: int) -> tuple[str, ...]:
     """Return ten pseudo-random traits for host `n`. Nine in ten hosts have `_COMMON` among them."""
     rng = random.Random(n)
     standard = rng.sample(_TRAITS[1:], 4)

@@ -18,7 +18,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from benchmarks.scheduler.world import Kind, Region, kinds, region
+from benchmarks.scheduler.world import Region, RequestKind, build_request_kinds, create_region
 from kilonova.bus.calls import SelectDestinations
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -34,7 +34,7 @@ TARGETS = {1000: "≤ 10 ms", 10000: "≤ 25 ms"}
 COLUMNS = ("hosts", "kind", "p50 ms", "p95 ms", "CPU ms", "target", "batch /s", "batch CPU /s", "stages of one (ms)")
 
 
-def measure(env: Region, kind: Kind, decisions: int) -> dict[str, Any]:
+def measure(env: Region, kind: RequestKind, decisions: int) -> dict[str, Any]:
     """Measure scheduling decisions for one kind of request, after a first request that loads all hosts.
 
     Claims are not released, as in a real cloud.
@@ -70,7 +70,7 @@ def measure(env: Region, kind: Kind, decisions: int) -> dict[str, Any]:
     return result
 
 
-def bytes_per_host(env: Region, hosts: int) -> int:
+def measure_bytes_per_host(env: Region, hosts: int) -> int:
     """Return the memory per host, in bytes, of the scheduler's snapshot of all hosts."""
     store = HostCache(env.cloud)
     gc.collect()
@@ -88,21 +88,25 @@ def main() -> None:
     """Run the benchmark and print the results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=int, nargs="+", default=[1000, 10000])
-    parser.add_argument("--kinds", choices=tuple(kinds()), nargs="+", default=tuple(kinds()))
+    parser.add_argument(
+        "--kinds", choices=tuple(build_request_kinds()), nargs="+", default=tuple(build_request_kinds())
+    )
     parser.add_argument("--decisions", type=int, default=50)
     parser.add_argument("--json", action="store_true")
     args = parser.parse_args()
     figures: dict[str, Any] = {}
     for hosts in args.hosts:
         with tempfile.TemporaryDirectory() as directory:
-            env = region(Path(directory), hosts)
-            figures[str(hosts)] = {name: measure(env, kinds()[name], args.decisions) for name in args.kinds}
-            figures[str(hosts)]["bytes_per_host"] = bytes_per_host(env, hosts)
+            env = create_region(Path(directory), hosts)
+            figures[str(hosts)] = {
+                name: measure(env, build_request_kinds()[name], args.decisions) for name in args.kinds
+            }
+            figures[str(hosts)]["bytes_per_host"] = measure_bytes_per_host(env, hosts)
             env.close()
-    sys.stdout.write((json.dumps(figures) if args.json else table(figures)) + "\n")
+    sys.stdout.write((json.dumps(figures) if args.json else format_table(figures)) + "\n")
 
 
-def table(figures: dict[str, Any]) -> str:
+def format_table(figures: dict[str, Any]) -> str:
     """Format the scheduler benchmark's results as a Markdown table."""
     rows: list[tuple[str, ...]] = [COLUMNS, ("---",) * len(COLUMNS)]
     for hosts, by_kind in figures.items():

@@ -48,24 +48,26 @@ CONFINED = FlavorSpec(
 
 
 @dataclass(frozen=True)
-class Kind:
+class RequestKind:
     """A kind of scheduling request to benchmark. spec: returns the next request spec. options: scheduler settings."""
 
     spec: Callable[[], RequestSpec]
     options: Mapping[str, Any] = field(default_factory=dict)
 
 
-def kinds() -> dict[str, Kind]:
+def build_request_kinds() -> dict[str, RequestKind]:
     """Return the kinds of request by name: mixed flavors, zones with aggregate filters, server groups, and a trait."""
     flavors, zones = cycle(FLAVORS), cycle(range(ZONES))
     aggregates = (*DEFAULT_FILTERS, "AggregateInstanceExtraSpecsFilter", "NectarAggregateMultiTenancyIsolation")
     return {
-        "plain": Kind(lambda: spec_of(next(flavors))),
-        "aggregates": Kind(
+        "plain": RequestKind(lambda: spec_of(next(flavors))),
+        "aggregates": RequestKind(
             lambda: spec_of(CONFINED, availability_zone=f"zone-{next(zones)}"), {"enabled_filters": aggregates}
         ),
-        "groups": Kind(lambda: spec_of(next(flavors), group=GroupSpec(uuid=ids.new_uuid(), policy="anti-affinity"))),
-        "traits": Kind(lambda: spec_of(WITH_TRAIT)),
+        "groups": RequestKind(
+            lambda: spec_of(next(flavors), group=GroupSpec(uuid=ids.new_uuid(), policy="anti-affinity"))
+        ),
+        "traits": RequestKind(lambda: spec_of(WITH_TRAIT)),
     }
 
 
@@ -83,7 +85,7 @@ class Region:
         self.database.dispose()
 
 
-def region(directory: Path, hosts: int) -> Region:
+def create_region(directory: Path, hosts: int) -> Region:
     """Create a region with `hosts` hosts, each in one of ten zones. Every second host has `TRAIT`."""
     database = Database(f"sqlite:///{directory}/placement.db")
     prepare(database)
@@ -94,14 +96,16 @@ def region(directory: Path, hosts: int) -> Region:
     providers = list(cloud.placement.providers.values())
     for zone in range(ZONES):
         metadata = {"availability_zone": f"zone-{zone}", "ssd": "true", "cpu_weight_multiplier": "1.5"}
-        _aggregate(cloud, f"zone-{zone}", names[zone::ZONES], providers[zone::ZONES], metadata)
+        _add_aggregate(cloud, f"zone-{zone}", names[zone::ZONES], providers[zone::ZONES], metadata)
     for provider in providers[::2]:
         provider.traits.add(TRAIT)
-    _fill(database, providers)
-    return Region(cloud, _client(database), database)
+    _insert_providers(database, providers)
+    return Region(cloud, _build_placement_client(database), database)
 
 
-def _aggregate(cloud: Cloud, name: str, hosts: list[str], providers: list[Provider], metadata: dict[str, str]) -> None:
+def _add_aggregate(
+    cloud: Cloud, name: str, hosts: list[str], providers: list[Provider], metadata: dict[str, str]
+) -> None:
     uuid = cloud.add_aggregate(name, (), **metadata)
     table = api_schema.aggregates.c
     with cloud.api.write() as connection:
@@ -113,7 +117,7 @@ def _aggregate(cloud: Cloud, name: str, hosts: list[str], providers: list[Provid
         provider.aggregates.add(uuid)
 
 
-def _fill(database: Database, providers: list[Provider]) -> None:
+def _insert_providers(database: Database, providers: list[Provider]) -> None:
     """Insert the providers directly into Placement's tables; through the API 100,000 would take minutes."""
     now = clock.utcnow()
     stamps = {"created_at": now, "updated_at": now}
@@ -168,7 +172,7 @@ def _fill(database: Database, providers: list[Provider]) -> None:
             )
 
 
-def _client(database: Database) -> HttpPlacement:
+def _build_placement_client(database: Database) -> HttpPlacement:
     app = make_app(database)
 
     def as_admin(environ: dict[str, Any], start_response: Any) -> Any:

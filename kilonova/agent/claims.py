@@ -18,14 +18,14 @@ from kilonova.agent.memory_claims import MemoryClaims
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.errors import KilonovaError
-from kilonova.core.numa.fit import used_by
-from kilonova.core.numa.guest_topology import guest_topology
+from kilonova.core.numa.fit import add_all_usage
+from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.numa.topology import HostTopology, Limits
-from kilonova.core.numa.wire import guest_text, host_text, read_guest
+from kilonova.core.numa.wire import dump_guest, dump_host, load_guest
 from kilonova.core.pci import pools as pci
-from kilonova.core.pci.devices import Offered
-from kilonova.core.pci.placement import addresses_of
-from kilonova.core.scheduling.host_fit import Fitted, HardwareRequest, Room, fit
+from kilonova.core.pci.devices import AssignableDevice
+from kilonova.core.pci.placement import to_addresses
+from kilonova.core.scheduling.host_fit import Fitted, FreeHardware, HardwareRequest, fit
 from kilonova.virt.driver import Driver, Inventory, Pinning, need
 from kilonova.virt.host import DedicatedResources
 
@@ -41,7 +41,7 @@ class _Hardware:
     """The NUMA topology and PCI devices that a host offers when it has no guests."""
 
     topology: HostTopology | None
-    devices: tuple[Offered, ...]
+    devices: tuple[AssignableDevice, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,11 +126,11 @@ class Claims:
         ratios = Limits(**limits) if limits else None
         pack = self._settings.packing_host_numa_cells_allocation_strategy
         available = self._compute_free_hardware(offered_hardware, others)
-        cards = addresses_of(self._inventory.identity(host).uuid, providers, available.pools) if providers else None
+        cards = to_addresses(self._inventory.identity(host).uuid, providers, available.pools) if providers else None
         fitted = fit(available, request, ratios, providers=cards, pack=pack)
         if not isinstance(fitted, Fitted):
             raise ClaimRefused(host=host, reason=str(fitted))
-        topology = "" if fitted.topology is None else guest_text(fitted.topology)
+        topology = "" if fitted.topology is None else dump_guest(fitted.topology)
         return DedicatedResources(server, topology, self._choose_devices(offered_hardware.devices, fitted, others))
 
     def _get_hardware(self, host: str) -> _Hardware:
@@ -145,35 +145,37 @@ class Claims:
             self._hardware_cache[kind] = offered_hardware
         return offered_hardware
 
-    def _compute_free_hardware(self, offered_hardware: _Hardware, held: Sequence[DedicatedResources]) -> Room:
+    def _compute_free_hardware(self, offered_hardware: _Hardware, held: Sequence[DedicatedResources]) -> FreeHardware:
         topology = offered_hardware.topology
         if topology is not None:
-            topology = used_by(topology, (read_guest(row.numa_topology) for row in held if row.numa_topology))
+            topology = add_all_usage(topology, (load_guest(row.numa_topology) for row in held if row.numa_topology))
         providers = self._settings.report_in_placement
-        return Room(topology, pci.pools_of(offered_hardware.devices, _list_used_addresses(held), providers=providers))
+        return FreeHardware(
+            topology, pci.build_pools(offered_hardware.devices, _list_used_addresses(held), providers=providers)
+        )
 
     def _serialize_free(self, offered_hardware: _Hardware, held: Sequence[DedicatedResources]) -> FreeResources:
         available = self._compute_free_hardware(offered_hardware, held)
-        topology = None if available.topology is None else host_text(available.topology)
-        return FreeResources(topology, pci.to_text(available.pools) if offered_hardware.devices else None)
+        topology = None if available.topology is None else dump_host(available.topology)
+        return FreeResources(topology, pci.to_json(available.pools) if offered_hardware.devices else None)
 
     def _choose_devices(
-        self, devices: Sequence[Offered], fitted: Fitted, others: Sequence[DedicatedResources]
+        self, devices: Sequence[AssignableDevice], fitted: Fitted, others: Sequence[DedicatedResources]
     ) -> tuple[str, ...]:
         """Choose the addresses of free devices from the selected PCI pools, lowest first."""
-        families, providers = pci.families_of(devices), self._settings.report_in_placement
+        families, providers = pci.find_families(devices), self._settings.report_in_placement
         chosen: list[str] = []
         for picks in fitted.devices:
             for kind, count in picks:
-                free = pci.free(devices, [*_list_used_addresses(others), *chosen])
-                matching = [row for row in free if pci.kind_of(row, families, providers=providers) == kind]
+                free = pci.list_free(devices, [*_list_used_addresses(others), *chosen])
+                matching = [row for row in free if pci.get_pool_key(row, families, providers=providers) == kind]
                 chosen += [row.device.address for row in matching[:count]]
         return tuple(chosen)
 
 
 def _build_request(guest: GuestSpec) -> HardwareRequest:
     extra_specs = guest.flavor.get("extra_specs") or {}
-    topology = guest_topology(guest.vcpus, guest.memory_mb, extra_specs, guest.image.properties)
+    topology = build_guest_topology(guest.vcpus, guest.memory_mb, extra_specs, guest.image.properties)
     return HardwareRequest(topology, guest.pci_requests)
 
 

@@ -16,7 +16,7 @@ import msgspec
 from kilonova.agent.claims import Claims
 from kilonova.bus import guest_commands
 from kilonova.bus.call import Call
-from kilonova.bus.calls import DISK_KEPT, ConsoleOutput, ConsoleText, Guest, GuestList, Guests
+from kilonova.bus.calls import DISK_KEPT, ConsoleText, GetConsoleOutput, Guest, Guests, ListGuests
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import context
 from kilonova.core.errors import KilonovaError, TryAgain
@@ -184,7 +184,7 @@ def unrescue(driver: Driver, claims: Claims, request: guest_commands.Unrescue) -
         return _build_state_result(need(driver, Rescue).unrescue(request.ticket.host, guest))
 
 
-def snapshot(driver: Driver, _claims: Claims, request: guest_commands.Snapshot) -> Result:
+def snapshot(driver: Driver, _claims: Claims, request: guest_commands.UploadSnapshot) -> Result:
     """Upload a guest's root disk to an image, with the requesting user's token."""
     with context.preserved():  # `AgentSources.upload` finds the token in the thread's context
         (context.current() or context.Context()).with_token(request.token).update_store()
@@ -192,14 +192,14 @@ def snapshot(driver: Driver, _claims: Claims, request: guest_commands.Snapshot) 
     return {}
 
 
-def pack(driver: Driver, claims: Claims, request: guest_commands.Pack) -> Result:
+def pack(driver: Driver, claims: Claims, request: guest_commands.MigrateDiskAndPowerOff) -> Result:
     """Shut a guest down for a resize, and return the data that the destination needs to copy it."""
     migrator = need(driver, ColdMigration)
     power(driver, claims, request.shutdown)
     return dict(migrator.pack(request.ticket.host, request.ticket.server, request.migration))
 
 
-def unpack(driver: Driver, claims: Claims, request: guest_commands.Unpack) -> Result:
+def unpack(driver: Driver, claims: Claims, request: guest_commands.FinishMigration) -> Result:
     """Create the resized copy of a guest on the destination, and return the same fields as `spawn`.
 
     The copy claims its own CPUs and devices, even on the same host as the original.
@@ -216,7 +216,7 @@ def unpack(driver: Driver, claims: Claims, request: guest_commands.Unpack) -> Re
     return _build_spawn_result(lifecycle.guest(host, guest.uuid), guest)
 
 
-def activate(driver: Driver, claims: Claims, request: guest_commands.Activate) -> Result:
+def activate(driver: Driver, claims: Claims, request: guest_commands.ActivateGuestVersion) -> Result:
     """Make a resized guest's original or copy the current version, and optionally start it.
 
     Raises GuestNotFound.
@@ -234,7 +234,7 @@ def activate(driver: Driver, claims: Claims, request: guest_commands.Activate) -
     return {}
 
 
-def discard(driver: Driver, _claims: Claims, request: guest_commands.Discard) -> Result:
+def discard(driver: Driver, _claims: Claims, request: guest_commands.DiscardGuestVersion) -> Result:
     """Delete a resized guest's original or copy."""
     if offers(driver, ColdMigration):  # else the host has no version
         need(driver, ColdMigration).discard(
@@ -334,7 +334,7 @@ def check_complete(rows: Iterable[str], commands: Iterable[Command]) -> None:
 # -- synchronous calls -----------------------------------------------------------------------------------------------
 
 
-def get_console_output(driver: Driver, request: ConsoleOutput) -> ConsoleText:
+def get_console_output(driver: Driver, request: GetConsoleOutput) -> ConsoleText:
     """Return the last lines of a guest's console. The text after the last line break counts as a line, as in Nova.
 
     Raises GuestNotFound, HostUnknown and NotInDriver.
@@ -345,7 +345,7 @@ def get_console_output(driver: Driver, request: ConsoleOutput) -> ConsoleText:
     return ConsoleText("\n".join(text.split("\n")[-request.length :]) if request.length else "")
 
 
-def list_guests(driver: Driver, request: GuestList, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
+def list_guests(driver: Driver, request: ListGuests, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
     """List the guests on those of the requested hosts that this agent serves and can reach.
 
     handled: maps each of the given servers that has had a command to the number of its last workflow.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAccess, ConsoleOf
+from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAccess, GetConsoleAddress
 from kilonova.virt.driver import ConsoleUnavailable, Driver, RemoteConsoles, need
 
 
@@ -21,7 +21,7 @@ def get_proxy_urls(conf: Any) -> dict[str, str]:
     return {name: url for name, (enabled, url) in types.items() if enabled}
 
 
-def open_console(driver: Driver, proxies: Mapping[str, str], request: ConsoleOf) -> ConsoleAccess:
+def open_console(driver: Driver, proxies: Mapping[str, str], request: GetConsoleAddress) -> ConsoleAccess:
     """Return the address of a guest's console and the URL of its proxy.
 
     proxies: the proxy URL of each enabled console type. Raises ConsoleUnavailable and the driver's errors.

@@ -26,7 +26,7 @@ from kilonova.agent.state import AgentState
 from kilonova.bus import calls
 from kilonova.bus.bus import Bus
 from kilonova.bus.calls import CommandReport
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 from kilonova.core import phases
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context
@@ -81,7 +81,7 @@ class Dispatcher:
     ) -> None:
         self._bus, self._driver, self._claims, self._state, self._on_usage_changed = bus, driver, claims, state, moved
         self._lock = threading.Lock()
-        self._in_flight: dict[str, Ticket] = {}
+        self._in_flight: dict[str, CommandId] = {}
         self._queues: dict[str, _ServerQueue] = {}
         self._removals: dict[tuple[str, str], _Job] = {}  # by server and host: the last one that overtook a command
         self._pools: dict[str, Pool] = {}
@@ -122,7 +122,7 @@ class Dispatcher:
             pool.close(_STOP_SECONDS)
 
     def _receive(self, job: _Job) -> None:
-        ticket: Ticket = job.asked.ticket
+        ticket: CommandId = job.asked.ticket
         if self._stopping:
             return
         try:
@@ -154,7 +154,7 @@ class Dispatcher:
 
         Usually it is a late duplicate, but a workflow in a restored database waits for this report.
         """
-        ticket: Ticket = job.asked.ticket
+        ticket: CommandId = job.asked.ticket
         LOG.warning("Command %s for server %s belongs to an overridden workflow", ticket.id, ticket.server)
         text = "The host has already carried out a later action on this server. The database may have been restored."
         report = CommandReport(ticket, False, error_code=calls.WORKFLOW_OVERRIDDEN, error=text, retriable=False)
@@ -260,7 +260,7 @@ class Dispatcher:
         return None
 
     def _execute(self, job: _Job) -> CommandReport:
-        ticket: Ticket = job.asked.ticket
+        ticket: CommandId = job.asked.ticket
         spent: phases.Phases = {}
         try:
             with phases.collected(spent):

@@ -8,7 +8,7 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.cpus import parse
 from kilonova.core.numa.topology import HostCell, HostTopology, Pages
-from kilonova.core.pci.devices import Offered, offered
+from kilonova.core.pci.devices import AssignableDevice, list_assignable
 from kilonova.virt.host import CellFacts, HostState
 
 
@@ -28,9 +28,9 @@ def get_cpu_sets(state: HostState, settings: AgentSettings) -> tuple[int, int]:
         all_cpus |= cell.cpus
     if not all_cpus:
         return (1 << state.vcpus) - 1, 0
-    dedicated = parse(settings.cpu_dedicated_set, every=all_cpus) if settings.cpu_dedicated_set else 0
+    dedicated = parse(settings.cpu_dedicated_set, all_cpus=all_cpus) if settings.cpu_dedicated_set else 0
     shared = (
-        parse(settings.cpu_shared_set, every=all_cpus) if settings.cpu_shared_set else (0 if dedicated else all_cpus)
+        parse(settings.cpu_shared_set, all_cpus=all_cpus) if settings.cpu_shared_set else (0 if dedicated else all_cpus)
     )
     if shared & dedicated:
         raise CpuSetsInvalid(why="they have CPUs in common")
@@ -49,9 +49,9 @@ def build_topology(state: HostState, settings: AgentSettings) -> HostTopology | 
     )
 
 
-def list_assignable_devices(state: HostState, settings: AgentSettings) -> tuple[Offered, ...]:
+def list_assignable_devices(state: HostState, settings: AgentSettings) -> tuple[AssignableDevice, ...]:
     """Return the host's PCI devices that match `[pci]device_spec`, and so may be assigned to guests."""
-    return offered(state.devices, settings.device_spec) if settings.device_spec else ()
+    return list_assignable(state.devices, settings.device_spec) if settings.device_spec else ()
 
 
 def _build_cell(cell: CellFacts, shared: int, dedicated: int, reserved: Sequence[Mapping[str, str]]) -> HostCell:

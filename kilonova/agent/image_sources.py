@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from kilonova.bus import calls
 from kilonova.bus.bus import Bus
-from kilonova.bus.calls import ConfigDriveOf
+from kilonova.bus.calls import GetConfigDrive
 from kilonova.bus.guest import GuestSpec
 from kilonova.clients.images import Images
 from kilonova.core import context, phases
@@ -42,7 +42,7 @@ class AgentSources:
 
     def config_drive(self, guest: GuestSpec) -> Mapping[str, bytes]:
         """Fetch the files of a guest's config drive from a conductor, which has the server's data."""
-        request = ConfigDriveOf(guest.uuid, guest.admin_password, guest.addresses)
+        request = GetConfigDrive(guest.uuid, guest.admin_password, guest.addresses)
         return self._bus.call(calls.config_drive, request).files
 
 

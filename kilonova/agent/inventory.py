@@ -16,9 +16,9 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.bus.calls import HostReport
 from kilonova.core import json
 from kilonova.core.errors import Invalid
-from kilonova.core.pci.devices import Offered
-from kilonova.core.pci.placement import provider_uuid, resource_class
-from kilonova.core.pci.placement import traits as traits_of
+from kilonova.core.pci.devices import AssignableDevice
+from kilonova.core.pci.placement import get_resource_class, provider_uuid
+from kilonova.core.pci.placement import parse_traits as traits_of
 from kilonova.virt.host import HostIdentity, HostState, Usage
 
 DISABLED: Final = "COMPUTE_STATUS_DISABLED"
@@ -95,16 +95,16 @@ def build_card_providers(identity: HostIdentity, state: HostState, settings: Age
 
     Raises CardSpecInvalid if a card is offered both whole and as virtual functions.
     """
-    cards: dict[str, list[Offered]] = {}
+    cards: dict[str, list[AssignableDevice]] = {}
     for item in hardware.list_assignable_devices(state, settings):
         cards.setdefault(item.device.parent or item.device.address, []).append(item)
     return tuple(_build_card_provider(identity, address, card_devices) for address, card_devices in cards.items())
 
 
-def _build_card_provider(identity: HostIdentity, address: str, card_devices: Sequence[Offered]) -> Provider:
+def _build_card_provider(identity: HostIdentity, address: str, card_devices: Sequence[AssignableDevice]) -> Provider:
     if len({item.device.dev_type for item in card_devices}) > 1:
         raise CardSpecInvalid(host=identity.host, address=address)
-    names = [resource_class(item.tags, item.device.vendor_id, item.device.product_id) for item in card_devices]
+    names = [get_resource_class(item.tags, item.device.vendor_id, item.device.product_id) for item in card_devices]
     inventory = {name: _build_inventory(names.count(name), 0, 1.0) for name in names}
     traits = frozenset({"OWNER_NOVA", "COMPUTE_MANAGED_PCI_DEVICE"}).union(
         *(traits_of(item.tags) for item in card_devices)

@@ -65,7 +65,7 @@ class LiveMigrations:
             Command(live.guest_withdraw, _withdraw, moves_usage=True),
         )
 
-    def steer(self, _ctx: Context, request: live.Steer) -> None:
+    def steer(self, _ctx: Context, request: live.ControlLiveMigration) -> None:
         """Handle a request to abort or force-complete a live migration.
 
         A request for an unknown migration is dropped, because its sender repeats it.
@@ -154,7 +154,7 @@ def _describe(driver: Driver, _claims: Claims, request: live.Describe) -> Result
     return need(driver, LiveMigration).describe(request.ticket.host, request.ticket.server)
 
 
-def _offer(driver: Driver, claims: Claims, request: live.Offer) -> Result:
+def _offer(driver: Driver, claims: Claims, request: live.PreLiveMigration) -> Result:
     """Claim resources and prepare the destination. Return its `offer`, `numa_topology` and `pci_devices`."""
     with claims.claim(request.ticket.host, request.guest, request.limits, request.devices_from) as guest:
         offer = need(driver, LiveMigration).offer(request.ticket.host, request.migration, guest, request.description)
@@ -170,7 +170,7 @@ def _check(driver: Driver, _claims: Claims, request: live.Check) -> Result:
     return dict(msgspec.to_builtins(plan))
 
 
-def _land(driver: Driver, _claims: Claims, request: live.Land) -> Result:
+def _land(driver: Driver, _claims: Claims, request: live.PostLiveMigrationAtDestination) -> Result:
     """Complete the migration on the destination, and return the guest's `power_state`."""
     guest = need(driver, LiveMigration).land(
         request.ticket.host, request.ticket.server, request.migration, request.handover
@@ -178,7 +178,7 @@ def _land(driver: Driver, _claims: Claims, request: live.Land) -> Result:
     return {"power_state": guest.power_state}
 
 
-def _withdraw(driver: Driver, _claims: Claims, request: live.Withdraw) -> Result:
+def _withdraw(driver: Driver, _claims: Claims, request: live.CleanupLiveMigration) -> Result:
     """Clean up a migration on this host. Return `withdrawn`, which is false if the guest runs here."""
     ticket = request.ticket
     if not offers(driver, LiveMigration):  # its offer has failed for the same reason

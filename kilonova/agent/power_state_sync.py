@@ -56,7 +56,7 @@ class PowerStateReporter:
         return _RETRY_INTERVAL if waiting else None
 
     def _report(self, host: str, server: str, reason: str) -> bool:
-        def report(version: int | None) -> calls.Followed:
+        def report(version: int | None) -> calls.GuestChangedReply:
             now = need(self._driver, Lifecycle).guest(host, server).power_state
             return self._bus.call(calls.follow_guest, GuestChanged(server, host, now, reason, version))
 

@@ -17,9 +17,9 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.bus import calls
 from kilonova.bus.bus import Bus
-from kilonova.bus.calls import AgentBeat, BeatReply, HostReport, HostReports
+from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply, HostReport, HostReports
 from kilonova.core import clock
-from kilonova.core.clock_skew import ClockSkew
+from kilonova.core.clock_skew import ClockSkewMonitor
 from kilonova.core.liveness import SERVICE_VERSION
 from kilonova.virt.driver import Driver, Health, Inventory, need, offers, silent_hosts
 from kilonova.virt.host import HostState, Usage
@@ -64,9 +64,9 @@ class Reporter:
         self._changed: set[str] = set()
         self._refused: set[str] = set()
         self._muted = self._full = frozenset[str]()
-        self._skew = ClockSkew("this host", "the control plane's")
+        self._skew = ClockSkewMonitor("this host", "the control plane's")
 
-    def send_heartbeat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> BeatReply:
+    def send_heartbeat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> HeartbeatReply:
         """Send a heartbeat to the conductor, and return its reply.
 
         in_hand: the ids of unfinished commands. ask: request the list of disabled hosts. first: ask whether the
@@ -77,12 +77,12 @@ class Reporter:
         ask = ask or bool(unreachable or self._unreachable)
         reported = tuple(sorted(unreachable)) if ask and offers(self._driver, Health) else None
         sent, before = clock.utcnow(), clock.monotonic()
-        beat = AgentBeat(self._agent, self._epoch, serving, in_hand, ask, first, reported)
+        beat = AgentHeartbeat(self._agent, self._epoch, serving, in_hand, ask, first, reported)
         reply = self._bus.call(calls.agent_beat, beat)
         self._unreachable = unreachable
         elapsed = clock.monotonic() - before
         if reply.time is not None and elapsed < _MAX_LATENCY:
-            self._skew.seen(sent + timedelta(seconds=elapsed / 2) - reply.time)
+            self._skew.record(sent + timedelta(seconds=elapsed / 2) - reply.time)
         return reply
 
     def reset_fingerprints(self) -> None:

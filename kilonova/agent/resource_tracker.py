@@ -97,7 +97,7 @@ class ResourceTracker:
                 if host not in self._queued and self._differs(host):
                     self._queue.append(host)
                     self._queued.add(host)
-            worker_count = min(1 if run_token.enabled() or seeds.in_use() else _WORKERS, len(self._queue))
+            worker_count = min(1 if run_token.is_enabled() or seeds.is_seeded() else _WORKERS, len(self._queue))
             while not self._stopping.is_set() and len(self._threads) < worker_count:
                 self._threads.add(threads.start("agent-tracker", self._work))
 
@@ -122,7 +122,7 @@ class ResourceTracker:
         before, self._full = self._full, frozenset(hosts)
         changed, deadline = before ^ self._full, clock.monotonic() + timeout
         self.update(sorted(changed))
-        with run_token.interrupted():
+        with run_token.release():
             while not changed.isdisjoint(self._queued) and clock.monotonic() < deadline:
                 clock.sleep(0.005)
 
@@ -187,7 +187,7 @@ class ResourceTracker:
             if host is None:
                 return
             try:
-                with run_token.turn():
+                with run_token.hold():
                     self._sync(host)
                 failures = 0
             except (Conflict, Invalid) as error:  # affects only this host

@@ -40,19 +40,19 @@ from kilonova.bus.bus import Bus, Handler
 from kilonova.bus.calls import (
     CacheImages,
     Connector,
-    ConnectorOf,
-    ConsoleOutput,
     ConsoleText,
-    DiagnosticsOf,
+    GetConnector,
+    GetConsoleOutput,
+    GetDiagnostics,
     Guest,
-    GuestList,
     Guests,
-    NewPassword,
-    Refresh,
+    ListGuests,
+    RefreshHosts,
     RemoveGuests,
+    SetAdminPassword,
     StopGuests,
 )
-from kilonova.bus.consoles import ConsoleAccess, ConsoleOf
+from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.live_migration import steer_migration
 from kilonova.core import clock, seeds
@@ -222,26 +222,26 @@ class Agent:
             raise CommandUnfinished
         return command.run(driver, claims, request)
 
-    def _get_console_output(self, _ctx: Context, request: ConsoleOutput) -> ConsoleText:
+    def _get_console_output(self, _ctx: Context, request: GetConsoleOutput) -> ConsoleText:
         return get_console_output(self._driver, request)
 
-    def _get_console_address(self, _ctx: Context, request: ConsoleOf) -> ConsoleAccess:
+    def _get_console_address(self, _ctx: Context, request: GetConsoleAddress) -> ConsoleAccess:
         return open_console(self._driver, self._settings.console_proxies, request)
 
-    def _get_diagnostics(self, _ctx: Context, request: DiagnosticsOf) -> Diagnostics:
+    def _get_diagnostics(self, _ctx: Context, request: GetDiagnostics) -> Diagnostics:
         return need(self._driver, GuestDiagnostics).diagnostics(request.host, request.server)
 
     def _quiesce(self, _ctx: Context, request: calls.Quiesce) -> None:
         need(self._driver, Quiescing).quiesce(request.host, request.server, request.on)
 
-    def _set_password(self, _ctx: Context, request: NewPassword) -> None:
+    def _set_password(self, _ctx: Context, request: SetAdminPassword) -> None:
         need(self._driver, Passwords).set_password(request.host, request.server, request.password)
 
-    def _get_connector(self, _ctx: Context, request: ConnectorOf) -> Connector:
+    def _get_connector(self, _ctx: Context, request: GetConnector) -> Connector:
         connector = need(self._driver, Inventory).connector(request.host)
         return Connector(dict(connector), self._settings.my_shared_fs_storage_ip)
 
-    def _list_guests(self, _ctx: Context, request: GuestList) -> Guests:
+    def _list_guests(self, _ctx: Context, request: ListGuests) -> Guests:
         return list_guests(self._driver, request, self._state.get_last_workflows)
 
     def _remove_guests(self, _ctx: Context, request: RemoveGuests) -> None:
@@ -273,7 +273,7 @@ class Agent:
     def _cache_images(self, _ctx: Context, request: CacheImages) -> None:
         self._image_caching.load(request)
 
-    def _refresh_hosts(self, _ctx: Context, request: Refresh) -> None:
+    def _refresh_hosts(self, _ctx: Context, request: RefreshHosts) -> None:
         with self._lock:
             self._refresh.update(request.hosts or self._hosts)
         self._periodic.run_soon("refresh")
@@ -285,7 +285,7 @@ class Agent:
         a random seed it is always sent at once, so that heartbeat timing cannot affect scheduling.
         """
         self._reporter.mark_changed(host)
-        if self._registered.is_set() and (self._claims.has_dedicated_hardware(host) or seeds.in_use()):
+        if self._registered.is_set() and (self._claims.has_dedicated_hardware(host) or seeds.is_seeded()):
             try:
                 self._tracker.update([host])  # each guest adds to `HostState.overhead_mb`
                 self._apply_results(self._reporter.report_changed())

@@ -15,7 +15,7 @@ from typing import Literal
 import msgspec
 
 from kilonova.bus.calls import CommandReport
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 from kilonova.core import clock, ids
 from kilonova.sql.local_store import LocalStore
 
@@ -78,7 +78,7 @@ class AgentState:
 
     # -- fencing and finished commands
 
-    def admit(self, ticket: Ticket) -> bool:
+    def admit(self, ticket: CommandId) -> bool:
         """Return whether a command's epoch is at least the newest seen for its server and workflow.
 
         A newer epoch is stored, and the workflows that this workflow overrides are then fenced off.
@@ -91,12 +91,12 @@ class AgentState:
                 db.executemany(_FENCE, [*over, (ticket.server, ticket.workflow, ticket.epoch)])
         return ticket.epoch >= newest
 
-    def is_stale(self, ticket: Ticket) -> bool:
+    def is_stale(self, ticket: CommandId) -> bool:
         """Return whether a newer epoch of the command's workflow has been seen since it was admitted."""
         with self._file.connection() as db:
             return ticket.epoch < _get_newest_epoch(db, ticket)
 
-    def is_overridden(self, ticket: Ticket) -> bool:
+    def is_overridden(self, ticket: CommandId) -> bool:
         """Return whether a later workflow has overridden the command's workflow, which fences off all its epochs."""
         with self._file.connection() as db:
             return _get_newest_epoch(db, ticket) == _OVERRIDDEN_EPOCH
@@ -151,7 +151,7 @@ class AgentState:
         self._file.close()
 
 
-def _get_newest_epoch(db: sqlite3.Connection, ticket: Ticket) -> int:
+def _get_newest_epoch(db: sqlite3.Connection, ticket: CommandId) -> int:
     # epochs belong to workflows: a server's next workflow begins low again, so both are the key
     sql = "SELECT epoch FROM fences WHERE server = ? AND workflow = ?"
     row = db.execute(sql, (ticket.server, ticket.workflow)).fetchone()

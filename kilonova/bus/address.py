@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-Place = tuple[frozenset[str], str]
+BrokerLocation = tuple[frozenset[str], str]
 
 
-def place(url: str) -> Place:
+def parse_location(url: str) -> BrokerLocation:
     """Return the brokers and the virtual host of a transport URL, ignoring credentials and broker order."""
     rest = url.partition("://")[2].partition("?")[0]
     hosts, _, virtual_host = rest.partition("/")

@@ -24,8 +24,8 @@ from kombu.exceptions import KombuError
 from oslo_config import cfg
 
 from kilonova.bus import codec, transient_queues
-from kilonova.bus.answer import answer, checked
-from kilonova.bus.bus import BrokerAway, Handler, NoAnswer, NobodyServes, NoBroker
+from kilonova.bus.answer import check_handlers, handle_message
+from kilonova.bus.bus import BrokerUnavailable, BrokerUnreachable, Handler, NoConsumer, RpcTimeout
 from kilonova.bus.call import Call, Rep, Req
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock
@@ -53,27 +53,27 @@ RABBIT_DEFAULTS: Mapping[str, Any] = {
 """Kilonova's defaults for `[oslo_messaging_rabbit]`; the operator's settings take precedence."""
 
 _METHOD = "message"  # the only endpoint method; the RPC method's name is inside the message
-_SOME_SERVER = "any"  # the library requires a name for servers without an address; it is never a target
-_NOBODY = "nobody"
-_HANDLERS_END_WITHIN = 30.0  # seconds
-_CONNECTIONS_END_WITHIN = 5.0  # closing a connection blocks while the broker is unreachable
+_DEFAULT_SERVER_NAME = "any"  # the library requires a name for servers without an address; it is never a target
+_PROBE_TOPIC = "nobody"
+_HANDLER_STOP_TIMEOUT = 30.0  # seconds
+_CONNECTION_CLOSE_TIMEOUT = 5.0  # closing a connection blocks while the broker is unreachable
 _CLIENT_RETRIES = 1  # a second or two; 0 would fail for good on a connection that the broker has closed meanwhile
-_LOOK_SECONDS = 3.0
-_SILENCE = 10  # heartbeat timeout of a long call, in whole seconds; at least 2
+_PROBE_TIMEOUT = 3.0
+_CALL_MONITOR_TIMEOUT = 10  # heartbeat timeout of a long call, in whole seconds; at least 2
 _BROKER_ERRORS = (messaging.MessagingException, AMQPError, KombuError, OSError)
 # The library registers these on oslo.config's global object only, the second not in every release.
-_STRAY_GROUPS = {
+_GLOBAL_ONLY_GROUPS = {
     "oslo_messaging_metrics": "oslo_messaging._metrics.client",
     "oslo_messaging_tracing": "oslo_messaging._tracing.client",
 }
 
 
-def messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.ConfigOpts:
+def build_messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.ConfigOpts:
     """Build one bus's private oslo.messaging options: Kilonova's defaults, overridden by the files of `conf`.
 
     url: overrides `conf.transport_url`, for a cell with its own broker. Raises ConfigError for an invalid option.
     """
-    options, groups = library_options(conf)
+    options, groups = read_library_options(conf)
     options.set_default("control_exchange", EXCHANGE)
     for name, value in RABBIT_DEFAULTS.items():
         options.set_default(name, value, group="oslo_messaging_rabbit")
@@ -84,27 +84,27 @@ def messaging_options(conf: cfg.ConfigOpts, url: str | None = None) -> cfg.Confi
         # A queue manager uses the same names again, and the broker may have these queues as transient ones.
         durable = rabbit.rabbit_quorum_queue and not rabbit.use_queue_manager
         options.set_default("rabbit_transient_quorum_queue", durable, group="oslo_messaging_rabbit")
-    check(options, groups)
+    check_options(options, groups)
     return options
 
 
-def library_options(conf: cfg.ConfigOpts) -> tuple[cfg.ConfigOpts, Groups]:
+def read_library_options(conf: cfg.ConfigOpts) -> tuple[cfg.ConfigOpts, Groups]:
     """Read oslo.messaging's options from the files of `conf`; return them and their definitions by group."""
     options = cfg.ConfigOpts()
-    groups = [*opts.list_opts(), *_stray_options()]
+    groups = [*opts.list_opts(), *_iter_global_only_options()]
     for group, rows in groups:
         options.register_opts(rows, group=group)
     options([], project="kilonova", default_config_files=list(conf.config_file or ()), default_config_dirs=[])
     return options, groups
 
 
-def _stray_options() -> Iterator[tuple[str, list[cfg.Opt]]]:
-    for group, module in _STRAY_GROUPS.items():
+def _iter_global_only_options() -> Iterator[tuple[str, list[cfg.Opt]]]:
+    for group, module in _GLOBAL_ONLY_GROUPS.items():
         with suppress(ModuleNotFoundError):
             yield group, getattr(importlib.import_module(module), group)
 
 
-def check(options: cfg.ConfigOpts, groups: Groups) -> None:
+def check_options(options: cfg.ConfigOpts, groups: Groups) -> None:
     """Raise ConfigError if an oslo.messaging option or the transport URL is invalid."""
     for group, rows in groups:
         for option in rows:
@@ -131,30 +131,30 @@ def check(options: cfg.ConfigOpts, groups: Groups) -> None:
         )
 
 
-def _options_for_durable_queues(rabbit: Any) -> list[str]:
+def _list_missing_durability_options(rabbit: Any) -> list[str]:
     """Return the names of the options that must be enabled to make all queues durable."""
     missing = [] if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues else ["rabbit_quorum_queue"]
     return missing if rabbit.rabbit_transient_quorum_queue else [*missing, "rabbit_transient_quorum_queue"]
 
 
-def _brokers(options: cfg.ConfigOpts) -> tuple[list[tuple[str, int]], str]:
+def _parse_brokers(options: cfg.ConfigOpts) -> tuple[list[tuple[str, int]], str]:
     """Return the broker addresses as (host, port) pairs, and as text for log lines, without credentials."""
     url = messaging.TransportURL.parse(options)
     addresses = [(host.hostname or "localhost", host.port or 5672) for host in url.hosts] or [("localhost", 5672)]
     return addresses, f"{', '.join(f'{host}:{port}' for host, port in addresses)} /{url.virtual_host or ''}"
 
 
-def _look_for(addresses: list[tuple[str, int]], brokers: str) -> None:
+def _check_reachable(addresses: list[tuple[str, int]], brokers: str) -> None:
     """Raise BrokerUnreachable unless at least one broker accepts a TCP connection."""
     reason = ""
     for host, port in addresses:
         try:
-            socket.create_connection((host, port), timeout=_LOOK_SECONDS).close()
+            socket.create_connection((host, port), timeout=_PROBE_TIMEOUT).close()
         except OSError as error:
             reason = (error.strerror or str(error)).lower()
         else:
             return
-    raise BrokerAway(brokers=brokers, reason=reason)
+    raise BrokerUnreachable(brokers=brokers, reason=reason)
 
 
 class AmqpBus:
@@ -165,20 +165,20 @@ class AmqpBus:
     """
 
     def __init__(self, conf: cfg.ConfigOpts, url: str | None = None, *, for_clients: bool = False) -> None:
-        options = messaging_options(conf, url)
-        self._seconds: dict[str, float] = {"short": conf.rpc_response_timeout, "long": conf.long_rpc_timeout}
+        options = build_messaging_options(conf, url)
+        self._timeouts: dict[str, float] = {"short": conf.rpc_response_timeout, "long": conf.long_rpc_timeout}
         self._retries = _CLIENT_RETRIES if for_clients else None
-        self._places, self._brokers = _brokers(options)
+        self._addresses, self._brokers = _parse_brokers(options)
         self._transport = messaging.get_rpc_transport(options)
-        transient_queues.leave_out_fanout(self._transport)
-        self._wanted_options = _options_for_durable_queues(options.oslo_messaging_rabbit)
+        transient_queues.disable_fanout(self._transport)
+        self._missing_options = _list_missing_durability_options(options.oslo_messaging_rabbit)
         self._client = messaging.get_rpc_client(
             self._transport,
             messaging.Target(),
             transport_options=messaging.TransportOptions(at_least_once=True),  # unroutable messages fail at once
         )
         self._lock = threading.Lock()
-        self._servers: dict[object, _Server] = {}
+        self._servers: dict[object, _RpcServer] = {}
 
     def connect(self) -> None:
         """Open the connections that the first call needs.
@@ -186,10 +186,10 @@ class AmqpBus:
         oslo.messaging retries the reply connection without limit, so the first call would otherwise block there. Raises
         BrokerUnreachable, or ConfigError if the broker is reachable but rejects the connection.
         """
-        _look_for(self._places, self._brokers)
+        _check_reachable(self._addresses, self._brokers)
         LOG.info("Connecting to the message broker at %s", self._brokers)
-        probe = self._client.prepare(topic=_NOBODY, timeout=self._seconds["short"])
-        with self._refusals(), suppress(messaging.MessageUndeliverable):
+        probe = self._client.prepare(topic=_PROBE_TOPIC, timeout=self._timeouts["short"])
+        with self._translate_rejections(), suppress(messaging.MessageUndeliverable):
             self._check_queues()
             probe.call({}, _METHOD, message="")
 
@@ -204,7 +204,7 @@ class AmqpBus:
         if in_transaction():
             raise RuntimeError(f"call {row.name} inside a write transaction")
         data = codec.encode_request(row, request, ctx or current()).decode()
-        short, seconds = self._seconds["short"], self._seconds[row.timeout]
+        short, seconds = self._timeouts["short"], self._timeouts[row.timeout]
         # The server of a long call sends heartbeats, and the caller stops waiting without them: the process that took
         # the message may have died.
         client = self._client.prepare(
@@ -212,9 +212,9 @@ class AmqpBus:
             server=to or None,
             timeout=seconds,
             retry=self._retries,
-            call_monitor_timeout=min(short, _SILENCE) if seconds > short else None,
+            call_monitor_timeout=min(short, _CALL_MONITOR_TIMEOUT) if seconds > short else None,
         )
-        with _our_errors(row, to):
+        with _translate_errors(row, to):
             reply: str = client.call({}, _METHOD, message=data)
         return cast(Rep, codec.decode_reply(row, reply.encode()))
 
@@ -226,7 +226,7 @@ class AmqpBus:
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
         data = codec.encode_request(row, request, ctx or current()).decode()
-        with _our_errors(row, to):
+        with _translate_errors(row, to):
             client = self._client.prepare(topic=row.topic, server=to or None, retry=self._retries)
             client.cast({}, _METHOD, message=data)
 
@@ -237,7 +237,7 @@ class AmqpBus:
         an unknown method name or an address that this bus already serves, and ConfigError if the broker rejects the
         connection.
         """
-        server = _Server(self._transport, topic, checked(topic, handlers), address)
+        server = _RpcServer(self._transport, topic, check_handlers(topic, handlers), address)
         key: object = (topic, address) if address else server
         with self._lock:
             if key in self._servers:
@@ -245,11 +245,11 @@ class AmqpBus:
             self._servers[key] = server
         LOG.info("Serving %s %s through the message broker at %s", topic, address, self._brokers)
         try:
-            with self._refusals():
+            with self._translate_rejections():
                 self._check_queues()
                 server.start()
         except BaseException:
-            self._withdraw(key)
+            self._unregister(key)
             raise
         return lambda: self._stop(key, server)
 
@@ -261,11 +261,11 @@ class AmqpBus:
         """
         with self._lock:
             servers, self._servers = list(self._servers.values()), {}
-        _together([server.stop for server in servers], "servers", _HANDLERS_END_WITHIN)
-        _together([self._transport.cleanup], "groups of connections", _CONNECTIONS_END_WITHIN)
+        _run_in_parallel([server.stop for server in servers], "servers", _HANDLER_STOP_TIMEOUT)
+        _run_in_parallel([self._transport.cleanup], "groups of connections", _CONNECTION_CLOSE_TIMEOUT)
 
     @contextmanager
-    def _refusals(self) -> Iterator[None]:
+    def _translate_rejections(self) -> Iterator[None]:
         """Convert the broker's rejection of a password or virtual host to ConfigError, since retrying cannot help."""
         try:
             yield
@@ -275,26 +275,26 @@ class AmqpBus:
 
     def _check_queues(self) -> None:
         """Raise ConfigError if the options ask for transient queues and the broker refuses them."""
-        if self._wanted_options and transient_queues.are_refused(self._transport):
+        if self._missing_options and transient_queues.are_rejected(self._transport):
             raise ConfigError(
                 f"The message broker at {self._brokers} refuses transient queues:"
-                f" set {' and '.join(self._wanted_options)} to true in [oslo_messaging_rabbit]"
+                f" set {' and '.join(self._missing_options)} to true in [oslo_messaging_rabbit]"
             )
 
-    def _stop(self, key: object, server: _Server) -> None:
-        if self._withdraw(key) is server:
+    def _stop(self, key: object, server: _RpcServer) -> None:
+        if self._unregister(key) is server:
             server.stop()
 
-    def _withdraw(self, key: object) -> _Server | None:
+    def _unregister(self, key: object) -> _RpcServer | None:
         with self._lock:
             return self._servers.pop(key, None)
 
 
-class _Server:
+class _RpcServer:
     """An oslo.messaging RPC server for one topic and, optionally, one address within that topic."""
 
     def __init__(self, transport: Any, topic: str, handlers: Mapping[str, Handler], address: str) -> None:
-        target = messaging.Target(topic=topic, server=address or _SOME_SERVER)
+        target = messaging.Target(topic=topic, server=address or _DEFAULT_SERVER_NAME)
         self._topic, self._endpoint = topic, _Endpoint(topic, handlers)
         self._server = messaging.get_rpc_server(transport, target, [self._endpoint])
 
@@ -323,26 +323,26 @@ class _Endpoint:
 
     def message(self, _context: dict[str, Any], message: str) -> str:
         """Handle one encoded request and return the encoded reply."""
-        return answer(self._topic, self._handlers, message.encode()).decode()
+        return handle_message(self._topic, self._handlers, message.encode()).decode()
 
 
 @contextmanager
-def _our_errors(row: Call[Any, Any], to: str) -> Iterator[None]:
+def _translate_errors(row: Call[Any, Any], to: str) -> Iterator[None]:
     """Translate oslo.messaging's errors to NoConsumer, RpcTimeout and BrokerUnavailable."""
     started_at = clock.monotonic()
     try:
         yield
     except messaging.MessageUndeliverable:
-        raise NobodyServes(topic=row.topic, address=to or "its topic") from None
+        raise NoConsumer(topic=row.topic, address=to or "its topic") from None
     except messaging.MessagingTimeout:
         seconds = round(clock.monotonic() - started_at)
-        raise NoAnswer(topic=row.topic, name=row.name, seconds=seconds) from None
+        raise RpcTimeout(topic=row.topic, name=row.name, seconds=seconds) from None
     except _BROKER_ERRORS as error:
         LOG.warning("%s could not be sent to %s %s: %s", row.name, row.topic, to, error)
-        raise NoBroker from error
+        raise BrokerUnavailable from error
 
 
-def _together(functions: list[Callable[[], None]], label: str, seconds: float) -> None:
+def _run_in_parallel(functions: list[Callable[[], None]], label: str, seconds: float) -> None:
     """Run the functions in parallel, wait at most `seconds`, and log a warning if any has not finished."""
     pool, ended = Pool("bus-close", len(functions)), threading.Semaphore(0)
 

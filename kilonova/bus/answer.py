@@ -6,7 +6,7 @@ import logging
 from collections.abc import Mapping
 
 from kilonova.bus import codec
-from kilonova.bus.bus import Handler, NobodyServes
+from kilonova.bus.bus import Handler, NoConsumer
 from kilonova.bus.calls import CALLS
 from kilonova.core import log
 from kilonova.core.context import from_message, preserved, service_context
@@ -16,7 +16,7 @@ from kilonova.sql.transient_errors import to_try_again
 LOG = logging.getLogger(__name__)
 
 
-def checked(topic: str, handlers: Mapping[str, Handler]) -> dict[str, Handler]:
+def check_handlers(topic: str, handlers: Mapping[str, Handler]) -> dict[str, Handler]:
     """Return a copy of the handlers. Raises ValueError if a name is not an RPC method of the topic."""
     for name in handlers:
         if name not in CALLS or CALLS[name].topic != topic:
@@ -24,7 +24,7 @@ def checked(topic: str, handlers: Mapping[str, Handler]) -> dict[str, Handler]:
     return dict(handlers)
 
 
-def answer(topic: str, handlers: Mapping[str, Handler], data: bytes) -> bytes:
+def handle_message(topic: str, handlers: Mapping[str, Handler], data: bytes) -> bytes:
     """Decode an RPC request, run its handler, and return the encoded reply or error. Never raises Exception.
 
     The thread's request context is restored afterwards. The handler's log lines are attributed to the service that the
@@ -38,7 +38,7 @@ def answer(topic: str, handlers: Mapping[str, Handler], data: bytes) -> bytes:
             name = row.name
             handler = handlers.get(name)
             if handler is None:
-                raise NobodyServes.by_receiver(topic, name)
+                raise NoConsumer.for_missing_handler(topic, name)
             ctx = service_context() if context is None else from_message(context)
             return codec.encode_reply(row, handler(ctx, request))
         except KilonovaError as error:

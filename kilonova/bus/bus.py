@@ -12,14 +12,14 @@ from kilonova.core.errors import Unavailable
 Handler = Callable[[Context, Any], Any]
 
 
-class NobodyServes(Unavailable):
+class NoConsumer(Unavailable):
     """The message could not be delivered: no RPC server consumes the topic or has the address."""
 
     code, message = "nobody_serves", "No {topic} answers at {address}."
     _RECEIVER = "the server that got "
 
     @classmethod
-    def by_receiver(cls, topic: str, call: str) -> NobodyServes:
+    def for_missing_handler(cls, topic: str, call: str) -> NoConsumer:
         """Create the error with which an RPC server replies to a method that it has no handler for."""
         return cls(topic=topic, address=cls._RECEIVER + call)
 
@@ -29,19 +29,19 @@ class NobodyServes(Unavailable):
         return str(self.details["address"]).startswith(self._RECEIVER)
 
 
-class NoAnswer(Unavailable):
+class RpcTimeout(Unavailable):
     """The RPC call was sent, but no reply arrived in time. It may still have been executed."""
 
     code, message = "no_answer", "The {topic} did not answer {name} in {seconds} seconds."
 
 
-class NoBroker(Unavailable):
+class BrokerUnavailable(Unavailable):
     """Communication with the broker failed after all retries. It is unknown whether a reply was lost."""
 
     code, message = "no_broker", "The message broker cannot be reached."
 
 
-class BrokerAway(NoBroker):
+class BrokerUnreachable(BrokerUnavailable):
     """No broker accepts connections at the configured addresses."""
 
     code, message = "broker_away", "The message broker at {brokers} does not answer: {reason}."

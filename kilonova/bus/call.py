@@ -29,6 +29,6 @@ class Call(Generic[Req, Rep]):
     urgent: bool = False
 
     @property
-    def command(self) -> bool:
+    def is_command(self) -> bool:
         """Whether this is a workflow command: a cast to an agent with a `CommandId`, reported by `command_report`."""
         return self.topic == "agent" and "ticket" in self.request.__struct_fields__

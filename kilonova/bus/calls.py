@@ -14,19 +14,19 @@ import msgspec
 
 from kilonova.bus import guest_commands, live_migration
 from kilonova.bus.call import Call
-from kilonova.bus.consoles import ConsoleAccess, ConsoleOf
+from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.decision import Decision
-from kilonova.core.scheduling.eligibility import Board, FilterSwitch, Subject
+from kilonova.core.scheduling.eligibility import EligibilityMatrix, FilterSwitch, Subject
 from kilonova.core.scheduling.request_spec import RequestSpec, Selection
 
 # -- messages ----------------------------------------------------------------------------------------------------
 
 
-class Wake(msgspec.Struct, frozen=True):
+class WakeWorkflow(msgspec.Struct, frozen=True):
     """A notice to a conductor that a workflow is ready to run. database: "api" or the UUID of a cell."""
 
     database: str
@@ -67,7 +67,7 @@ class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
     phases: the duration in milliseconds of parts of the work, such as an image download (`core.phases`).
     """
 
-    ticket: Ticket
+    ticket: CommandId
     ok: bool
     result: dict[str, Any] = {}
     error_code: str = ""
@@ -90,11 +90,11 @@ class GuestChanged(msgspec.Struct, frozen=True):
     version: int | None = None
 
 
-CHANGED_UNSEEN = "found so when its agent started"
+CHANGED_WHILE_AGENT_DOWN = "found so when its agent started"
 """The `GuestChanged.reason` for a change while the agent was not running, for instance during a host reboot."""
 
 
-class Followed(msgspec.Struct, frozen=True):
+class GuestChangedReply(msgspec.Struct, frozen=True):
     """The conductor's reply to `GuestChanged`.
 
     settled: the change needs no further action. version: the version of the server's database row; None if the server
@@ -105,7 +105,7 @@ class Followed(msgspec.Struct, frozen=True):
     version: int | None = None
 
 
-class ConfigDriveOf(msgspec.Struct, frozen=True, omit_defaults=True):
+class GetConfigDrive(msgspec.Struct, frozen=True, omit_defaults=True):
     """A request for a server's config drive. admin_password: passed to the guest, and never stored."""
 
     server: str
@@ -119,7 +119,7 @@ class ConfigDrive(msgspec.Struct, frozen=True):
     files: dict[str, bytes]
 
 
-class ConnectorOf(msgspec.Struct, frozen=True):
+class GetConnector(msgspec.Struct, frozen=True):
     """A request for a host's volume connector."""
 
     host: str
@@ -174,7 +174,7 @@ class HostReports(msgspec.Struct, frozen=True):
     reports: tuple[HostReport, ...]
 
 
-class AgentBeat(msgspec.Struct, frozen=True, omit_defaults=True):
+class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
     """An agent process's heartbeat.
 
     in_hand: the ids of the commands in progress. hosts: the number of hosts that it serves. ask: the reply must list
@@ -191,7 +191,7 @@ class AgentBeat(msgspec.Struct, frozen=True, omit_defaults=True):
     silent: tuple[str, ...] | None = None
 
 
-class BeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
+class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
     """The conductor's reply to a heartbeat or to host reports.
 
     unknown: the conductor has no record of this agent's hosts, so the agent must send full reports. disabled: the hosts
@@ -240,7 +240,7 @@ class Simulate(msgspec.Struct, frozen=True):
     filters: dict[str, bool] = {}
 
 
-class Simulated(msgspec.Struct, frozen=True):
+class SimulationResult(msgspec.Struct, frozen=True):
     """The scheduling decision that a dry run produced."""
 
     decision: Decision
@@ -266,7 +266,7 @@ class MeasureCapacity(msgspec.Struct, frozen=True):
     filters: dict[str, bool] = {}
 
 
-class ComputeBoard(msgspec.Struct, frozen=True):
+class ComputeEligibility(msgspec.Struct, frozen=True):
     """A request to compute which hosts of the given aggregates accept each subject (flavor, image or project).
 
     aggregates: None selects the first aggregates. filters: the filters to enable or disable for this request only.
@@ -293,7 +293,7 @@ class HostsChanged(msgspec.Struct, frozen=True):
     hosts: tuple[str, ...] = ()
 
 
-class ConsoleOutput(msgspec.Struct, frozen=True):
+class GetConsoleOutput(msgspec.Struct, frozen=True):
     """A request for the last `length` lines of a guest's console log; None requests the whole log."""
 
     host: str
@@ -307,7 +307,7 @@ class ConsoleText(msgspec.Struct, frozen=True):
     output: str
 
 
-class DiagnosticsOf(msgspec.Struct, frozen=True):
+class GetDiagnostics(msgspec.Struct, frozen=True):
     """A request for a guest's diagnostics (CPU, memory, disk and NIC counters)."""
 
     host: str
@@ -322,7 +322,7 @@ class Quiesce(msgspec.Struct, frozen=True):
     on: bool
 
 
-class NewPassword(msgspec.Struct, frozen=True):
+class SetAdminPassword(msgspec.Struct, frozen=True):
     """A request to change the administrator password in a guest."""
 
     host: str
@@ -330,7 +330,7 @@ class NewPassword(msgspec.Struct, frozen=True):
     password: str
 
 
-class GuestList(msgspec.Struct, frozen=True):
+class ListGuests(msgspec.Struct, frozen=True):
     """A request to list the guests on the given hosts."""
 
     hosts: tuple[str, ...]
@@ -374,7 +374,7 @@ class ListReconcilers(msgspec.Struct, frozen=True):
     """A request to list the conductor's reconcilers."""
 
 
-class ReconcilerRow(msgspec.Struct, frozen=True):
+class ReconcilerInfo(msgspec.Struct, frozen=True):
     """The description of a reconciler. interval: seconds between its runs. purpose: the problem that it detects."""
 
     name: str
@@ -382,10 +382,10 @@ class ReconcilerRow(msgspec.Struct, frozen=True):
     purpose: str
 
 
-class ReconcilerRows(msgspec.Struct, frozen=True):
+class ReconcilerList(msgspec.Struct, frozen=True):
     """The descriptions of all reconcilers."""
 
-    rows: tuple[ReconcilerRow, ...]
+    rows: tuple[ReconcilerInfo, ...]
 
 
 class Reconcile(msgspec.Struct, frozen=True):
@@ -402,7 +402,7 @@ class Reconcile(msgspec.Struct, frozen=True):
     no_limit: bool = False
 
 
-class Left(msgspec.Struct, frozen=True):
+class UnrepairedFinding(msgspec.Struct, frozen=True):
     """A problem that a reconciler found but did not repair.
 
     text: a one-sentence description. seconds: the time until it may be repaired, if it persists. repairable: whether
@@ -416,11 +416,11 @@ class Left(msgspec.Struct, frozen=True):
     reason: str = ""
 
 
-class Reconciled(msgspec.Struct, frozen=True):
+class ReconcileResult(msgspec.Struct, frozen=True):
     """The result of a reconciler run: a sentence for each repair made, and the unrepaired findings."""
 
     done: tuple[str, ...]
-    left: tuple[Left, ...]
+    left: tuple[UnrepairedFinding, ...]
 
 
 class CacheImages(msgspec.Struct, frozen=True):
@@ -430,7 +430,7 @@ class CacheImages(msgspec.Struct, frozen=True):
     images: tuple[str, ...]
 
 
-class Refresh(msgspec.Struct, frozen=True):
+class RefreshHosts(msgspec.Struct, frozen=True):
     """A request that an agent send full reports for these hosts now; empty means all of its hosts."""
 
     hosts: tuple[str, ...] = ()
@@ -438,39 +438,39 @@ class Refresh(msgspec.Struct, frozen=True):
 
 # -- RPC methods -------------------------------------------------------------------------------------------------
 
-wake_workflow: Call[Wake, None] = Call("wake_workflow", "conductor", Wake)
+wake_workflow: Call[WakeWorkflow, None] = Call("wake_workflow", "conductor", WakeWorkflow)
 deliver_events: Call[Events, None] = Call("deliver_events", "conductor", Events)
 # The wire name is that of release 0.1.0, so that processes one release apart stay compatible.
 command_report: Call[CommandReport, None] = Call("verb_report", "conductor", CommandReport)
-host_reports = Call("host_reports", "conductor", HostReports, BeatReply, kind="call")
+host_reports = Call("host_reports", "conductor", HostReports, HeartbeatReply, kind="call")
 guest_changed: Call[GuestChanged, None] = Call("guest_changed", "conductor", GuestChanged)
-follow_guest = Call("follow_guest", "conductor", GuestChanged, Followed, kind="call")
-config_drive = Call("config_drive", "conductor", ConfigDriveOf, ConfigDrive, kind="call")
-list_reconcilers = Call("list_reconcilers", "conductor", ListReconcilers, ReconcilerRows, kind="call")
-reconcile = Call("reconcile", "conductor", Reconcile, Reconciled, kind="call", timeout="long")
-agent_beat = Call("agent_beat", "conductor", AgentBeat, BeatReply, kind="call")
+follow_guest = Call("follow_guest", "conductor", GuestChanged, GuestChangedReply, kind="call")
+config_drive = Call("config_drive", "conductor", GetConfigDrive, ConfigDrive, kind="call")
+list_reconcilers = Call("list_reconcilers", "conductor", ListReconcilers, ReconcilerList, kind="call")
+reconcile = Call("reconcile", "conductor", Reconcile, ReconcileResult, kind="call", timeout="long")
+agent_beat = Call("agent_beat", "conductor", AgentHeartbeat, HeartbeatReply, kind="call")
 
 select_destinations = Call(
     "select_destinations", "scheduler", SelectDestinations, Destinations, kind="call", timeout="long"
 )
-simulate_request = Call("simulate_request", "scheduler", Simulate, Simulated, kind="call", timeout="long")
+simulate_request = Call("simulate_request", "scheduler", Simulate, SimulationResult, kind="call", timeout="long")
 plan_moves = Call("plan_moves", "scheduler", PlanMoves, PlannedMoves, kind="call", timeout="long")
 measure_capacity = Call("measure_capacity", "scheduler", MeasureCapacity, Capacity, kind="call", timeout="long")
-compute_board = Call("compute_board", "scheduler", ComputeBoard, Board, kind="call")
+compute_board = Call("compute_board", "scheduler", ComputeEligibility, EligibilityMatrix, kind="call")
 list_filters = Call("list_filters", "scheduler", ListFilters, FilterList, kind="call")
 hosts_changed: Call[HostsChanged, None] = Call("hosts_changed", "scheduler", HostsChanged)
 
-console_output = Call("console_output", "agent", ConsoleOutput, ConsoleText, kind="call")
-console_address = Call("console_address", "agent", ConsoleOf, ConsoleAccess, kind="call")
-guest_diagnostics = Call("guest_diagnostics", "agent", DiagnosticsOf, Diagnostics, kind="call")
+console_output = Call("console_output", "agent", GetConsoleOutput, ConsoleText, kind="call")
+console_address = Call("console_address", "agent", GetConsoleAddress, ConsoleAccess, kind="call")
+guest_diagnostics = Call("guest_diagnostics", "agent", GetDiagnostics, Diagnostics, kind="call")
 guest_quiesce: Call[Quiesce, None] = Call("guest_quiesce", "agent", Quiesce, kind="call")
-guest_password: Call[NewPassword, None] = Call("guest_password", "agent", NewPassword, kind="call")
-host_connector = Call("host_connector", "agent", ConnectorOf, Connector, kind="call")
-list_guests = Call("list_guests", "agent", GuestList, Guests, kind="call")
+guest_password: Call[SetAdminPassword, None] = Call("guest_password", "agent", SetAdminPassword, kind="call")
+host_connector = Call("host_connector", "agent", GetConnector, Connector, kind="call")
+list_guests = Call("list_guests", "agent", ListGuests, Guests, kind="call")
 remove_evacuated: Call[RemoveGuests, None] = Call("remove_evacuated", "agent", RemoveGuests, kind="call")
 remove_guests: Call[RemoveGuests, None] = Call("remove_guests", "agent", RemoveGuests)
 stop_guests: Call[StopGuests, None] = Call("stop_guests", "agent", StopGuests)
-refresh_hosts: Call[Refresh, None] = Call("refresh_hosts", "agent", Refresh)
+refresh_hosts: Call[RefreshHosts, None] = Call("refresh_hosts", "agent", RefreshHosts)
 cache_images: Call[CacheImages, None] = Call("cache_images", "agent", CacheImages)
 
 CALLS: dict[str, Call[Any, Any]] = {
@@ -478,5 +478,5 @@ CALLS: dict[str, Call[Any, Any]] = {
     for row in (*vars(guest_commands).values(), *vars(live_migration).values(), *list(globals().values()))
     if isinstance(row, Call)
 }
-COMMANDS: dict[str, Call[Any, Any]] = {name: row for name, row in CALLS.items() if row.command}
+COMMANDS: dict[str, Call[Any, Any]] = {name: row for name, row in CALLS.items() if row.is_command}
 """The commands that workflows send to agents, by name. Each needs a function in `agent.commands`."""

@@ -41,7 +41,7 @@ class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
     fault: ErrorMessage | None = None
 
 
-class BadMessage(Invalid):
+class MessageInvalid(Invalid):
     """A message is malformed, names an unknown RPC method, or does not match the method's request type."""
 
     code, message = "bad_message", "The message {call} cannot be read: {reason}."
@@ -55,7 +55,7 @@ _REPLY = msgspec.json.Decoder(Reply)
 _decoders: dict[object, msgspec.json.Decoder[Any]] = {}  # cache, by message struct type
 
 
-def _decoder(type_: Any) -> msgspec.json.Decoder[Any]:
+def _get_decoder(type_: Any) -> msgspec.json.Decoder[Any]:
     decoder = _decoders.get(type_)
     if decoder is None:
         decoder = _decoders[type_] = msgspec.json.Decoder(type_)
@@ -78,14 +78,14 @@ def decode_request(data: bytes) -> tuple[Call[Any, Any], Any, dict[str, Any] | N
     try:
         message = _MESSAGE.decode(data)
     except msgspec.MsgspecError as error:
-        raise BadMessage(call="?", reason=str(error)) from error
+        raise MessageInvalid(call="?", reason=str(error)) from error
     row = CALLS.get(message.call)
     if row is None:
-        raise BadMessage(call=message.call, reason="no such row")
+        raise MessageInvalid(call=message.call, reason="no such row")
     try:
-        return row, _decoder(row.request).decode(message.body), message.context
+        return row, _get_decoder(row.request).decode(message.body), message.context
     except msgspec.MsgspecError as error:
-        raise BadMessage(call=message.call, reason=str(error)) from error
+        raise MessageInvalid(call=message.call, reason=str(error)) from error
 
 
 def encode_reply(row: Call[Any, Any], value: Any) -> bytes:
@@ -100,27 +100,27 @@ def encode_fault(error: Exception) -> bytes:
 
     An exception that is not a domain error is sent as "internal" without its message, which is only logged.
     """
-    return _ENCODER.encode(Reply(fault=_fault(error)))
+    return _ENCODER.encode(Reply(fault=_to_error_message(error)))
 
 
 def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
     """Decode an RPC reply and return its value, or raise the error that it carries."""
     reply = _REPLY.decode(data)
     if reply.fault is not None:
-        raise revive(reply.fault)
-    return None if row.reply is None else _decoder(row.reply).decode(reply.body)
+        raise to_exception(reply.fault)
+    return None if row.reply is None else _get_decoder(row.reply).decode(reply.body)
 
 
-def revive(fault: ErrorMessage) -> KilonovaError:
+def to_exception(fault: ErrorMessage) -> KilonovaError:
     """Rebuild an exception from its wire form, as the class that declares its code or else as its base kind."""
     kind = next((kind for kind in KINDS if kind.code == fault.kind), KilonovaError)
-    error_class = _declaring(kind, fault.code) or kind
+    error_class = _find_error_class(kind, fault.code) or kind
     error = error_class.__new__(error_class)  # not through its __init__, which may take other arguments
     KilonovaError.__init__(error, fault.text, **fault.details)
     return error
 
 
-def _fault(error: Exception) -> ErrorMessage:
+def _to_error_message(error: Exception) -> ErrorMessage:
     if not isinstance(error, KilonovaError):
         return ErrorMessage(KilonovaError.code, KilonovaError.code, f"{KilonovaError.message} ({type(error).__name__})")
     try:
@@ -130,12 +130,12 @@ def _fault(error: Exception) -> ErrorMessage:
     return ErrorMessage(kind_of(error).code, error.code, error.text, details)
 
 
-def _declaring(kind: type[KilonovaError], code: str) -> type[KilonovaError] | None:
+def _find_error_class(kind: type[KilonovaError], code: str) -> type[KilonovaError] | None:
     if kind.code == code:
         return kind
     for child in kind.__subclasses__():
         if child in KINDS:
             continue
-        if error_class := _declaring(child, code):
+        if error_class := _find_error_class(child, code):
             return error_class
     return None

@@ -20,7 +20,7 @@ CONSOLE_TYPES: Final[dict[str, ConsoleKind]] = {
 """The types of consoles that the API offers, each with its protocol."""
 
 
-class ConsoleOf(msgspec.Struct, frozen=True):
+class GetConsoleAddress(msgspec.Struct, frozen=True):
     """A request for the address of a guest's console. type: a key of CONSOLE_TYPES."""
 
     host: str

@@ -13,7 +13,7 @@ from kilonova.bus.call import Call
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
 
 
-class Ticket(msgspec.Struct, frozen=True):
+class CommandId(msgspec.Struct, frozen=True):
     """The identity of a command: the workflow, step and attempt that sent it, and the server and host it is for.
 
     An agent rejects an epoch older than the newest that it has seen for the workflow, and responds to a repeated id
@@ -44,7 +44,7 @@ class Spawn(msgspec.Struct, frozen=True):
     is removed first.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     guest: GuestSpec
     paused: bool = False
     limits: dict[str, float] = {}
@@ -55,7 +55,7 @@ class Spawn(msgspec.Struct, frozen=True):
 class Destroy(msgspec.Struct, frozen=True):
     """A command to stop a guest, disconnect its disks and delete its local disks. Idempotent."""
 
-    ticket: Ticket
+    ticket: CommandId
     disks: tuple[Disk, ...] = ()
 
 
@@ -67,7 +67,7 @@ class Power(msgspec.Struct, frozen=True):
     guest is off. if_there: succeed even if the guest does not exist.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     state: Literal["running", "paused", "shutdown", "suspended", "reboot-soft", "reboot-hard"]
     timeout: int = 60
     guest: GuestSpec | None = None
@@ -82,7 +82,7 @@ class Reboot(msgspec.Struct, frozen=True):
     disks: the disks as they are connected before the reboot.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     guest: GuestSpec
     disks: tuple[Disk, ...] = ()
 
@@ -94,7 +94,7 @@ class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
     and swap. paused: leave the guest paused after it starts. timeout: seconds allowed for a clean shutdown.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     guest: GuestSpec
     disks: tuple[Disk, ...] = ()
     keep_ephemeral: bool = False
@@ -110,7 +110,7 @@ class Rescue(msgspec.Struct, frozen=True):
     None, the image takes the root disk's position, and the root disk comes after it.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     guest: GuestSpec
     image: Image
     device: str | None = None
@@ -120,18 +120,18 @@ class Rescue(msgspec.Struct, frozen=True):
 class Unrescue(msgspec.Struct, frozen=True):
     """A command to end a rescue and boot the guest from its own disks again."""
 
-    ticket: Ticket
+    ticket: CommandId
     guest: GuestSpec
 
 
-class Snapshot(msgspec.Struct, frozen=True):
+class UploadSnapshot(msgspec.Struct, frozen=True):
     """A command to upload a guest's root disk to the image service. image: the id of an image without data yet.
 
     token: the user's token, so that their project's limits apply to the upload. Without it, the agent's service user
     uploads.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     image: str
     token: str | None = None
 
@@ -139,25 +139,25 @@ class Snapshot(msgspec.Struct, frozen=True):
         return f"Snapshot({self.ticket!r}, {self.image!r})"
 
 
-class Pack(msgspec.Struct, frozen=True):
+class MigrateDiskAndPowerOff(msgspec.Struct, frozen=True):
     """A command that starts a cold migration on the source: shut the guest down and keep it as the original.
 
     Its result is the input of `FinishMigration`.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     migration: str
     shutdown: Power
 
 
-class Unpack(msgspec.Struct, frozen=True):
+class FinishMigration(msgspec.Struct, frozen=True):
     """A command to create a cold-migrated guest's copy on the destination.
 
     packed: the result of `MigrateDiskAndPowerOff`. start: start the copy paused; otherwise it stays off. limits,
     devices_from: as in `Spawn`.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     migration: str
     guest: GuestSpec
     packed: dict[str, Any]
@@ -166,14 +166,14 @@ class Unpack(msgspec.Struct, frozen=True):
     devices_from: dict[str, list[str]] = {}
 
 
-class Activate(msgspec.Struct, frozen=True):
+class ActivateGuestVersion(msgspec.Struct, frozen=True):
     """A command to make the original or the copy of a cold migration the server's active guest on this host.
 
     guest: if given, the guest is started from this spec. if_packed: accept a guest that the migration has not touched
     yet, as it is.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     migration: str
     version: Version
     guest: GuestSpec | None = None
@@ -181,13 +181,13 @@ class Activate(msgspec.Struct, frozen=True):
     if_packed: bool = False
 
 
-class Discard(msgspec.Struct, frozen=True):
+class DiscardGuestVersion(msgspec.Struct, frozen=True):
     """A command to delete the original or the copy of a cold-migrated guest. Idempotent.
 
     disks: the disks that it may still have connected.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     migration: str
     version: Version
     disks: tuple[Disk, ...] = ()
@@ -196,7 +196,7 @@ class Discard(msgspec.Struct, frozen=True):
 class CrashDump(msgspec.Struct, frozen=True):
     """A command to make a guest's kernel write a crash dump."""
 
-    ticket: Ticket
+    ticket: CommandId
 
 
 class DeviceChange(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -205,7 +205,7 @@ class DeviceChange(msgspec.Struct, frozen=True, omit_defaults=True):
     timeout: seconds allowed for the guest to release the device.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     disk: Disk | None = None
     attach: bool = True
     vif: Vif | None = None
@@ -215,14 +215,14 @@ class DeviceChange(msgspec.Struct, frozen=True, omit_defaults=True):
 class GrowDisk(msgspec.Struct, frozen=True):
     """A command to notify a guest of the new size of an attached disk."""
 
-    ticket: Ticket
+    ticket: CommandId
     disk: Disk
 
 
 class SwapDisk(msgspec.Struct, frozen=True):
     """A command to copy a guest's disk to a new disk, which then replaces it."""
 
-    ticket: Ticket
+    ticket: CommandId
     old: Disk
     new: Disk
 
@@ -234,7 +234,7 @@ class VolumeSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     creating a snapshot.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     volume: str
     take: str | None = None
     merge: str | None = None
@@ -244,7 +244,7 @@ class VolumeSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
 class Unmount(msgspec.Struct, frozen=True):
     """A command to unmount the shares of a stopped guest. Idempotent."""
 
-    ticket: Ticket
+    ticket: CommandId
     shares: tuple[Share, ...]
 
 
@@ -257,11 +257,11 @@ guest_reboot: Call[Reboot, None] = Call("guest_reboot", "agent", Reboot, urgent=
 guest_rebuild: Call[Rebuild, None] = Call("guest_rebuild", "agent", Rebuild)
 guest_rescue: Call[Rescue, None] = Call("guest_rescue", "agent", Rescue)
 guest_unrescue: Call[Unrescue, None] = Call("guest_unrescue", "agent", Unrescue)
-guest_snapshot: Call[Snapshot, None] = Call("guest_snapshot", "agent", Snapshot)
-guest_pack: Call[Pack, None] = Call("guest_pack", "agent", Pack)
-guest_unpack: Call[Unpack, None] = Call("guest_unpack", "agent", Unpack)
-guest_activate: Call[Activate, None] = Call("guest_activate", "agent", Activate)
-guest_discard: Call[Discard, None] = Call("guest_discard", "agent", Discard)
+guest_snapshot: Call[UploadSnapshot, None] = Call("guest_snapshot", "agent", UploadSnapshot)
+guest_pack: Call[MigrateDiskAndPowerOff, None] = Call("guest_pack", "agent", MigrateDiskAndPowerOff)
+guest_unpack: Call[FinishMigration, None] = Call("guest_unpack", "agent", FinishMigration)
+guest_activate: Call[ActivateGuestVersion, None] = Call("guest_activate", "agent", ActivateGuestVersion)
+guest_discard: Call[DiscardGuestVersion, None] = Call("guest_discard", "agent", DiscardGuestVersion)
 guest_crash_dump: Call[CrashDump, None] = Call("guest_crash_dump", "agent", CrashDump)
 # The wire name is that of release 0.1.0, which attached only disks.
 guest_device: Call[DeviceChange, None] = Call("guest_disk", "agent", DeviceChange)

@@ -11,7 +11,7 @@ import msgspec
 
 from kilonova.bus.call import Call
 from kilonova.bus.guest import Disk, GuestSpec
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 
 ABORTED: Final = "migration_aborted"
 """The error_code of `guest_migrate` after an abort, either on request or on timeout."""
@@ -66,16 +66,16 @@ class Progress(msgspec.Struct, frozen=True, omit_defaults=True):
 class Describe(msgspec.Struct, frozen=True):
     """A command to the source host to describe its guest for the destination of a live migration."""
 
-    ticket: Ticket
+    ticket: CommandId
 
 
-class Offer(msgspec.Struct, frozen=True):
+class PreLiveMigration(msgspec.Struct, frozen=True):
     """A command to prepare the destination host for a live migration.
 
     guest: the spec with its connections on the destination. limits, devices_from: as in `Spawn`.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     migration: str
     guest: GuestSpec
     limits: dict[str, float] = {}
@@ -89,7 +89,7 @@ class Check(msgspec.Struct, frozen=True):
     offer: the result of `PreLiveMigration`. block: whether to copy local disks; None copies them if necessary.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     migration: str
     offer: DriverData
     block: bool | None = None
@@ -101,31 +101,31 @@ class Migrate(msgspec.Struct, frozen=True):
     steering: any abort or force-complete requested so far, so that an aborted migration never starts.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     plan: Plan
     steering: Steering | None = None
 
 
-class Land(msgspec.Struct, frozen=True):
+class PostLiveMigrationAtDestination(msgspec.Struct, frozen=True):
     """A command to the destination host to take over the guest after it has arrived."""
 
-    ticket: Ticket
+    ticket: CommandId
     migration: str
     handover: DriverData
 
 
-class Withdraw(msgspec.Struct, frozen=True):
+class CleanupLiveMigration(msgspec.Struct, frozen=True):
     """A command to clean up the host that does not have the guest after a live migration ends.
 
     disks: the disks as they are connected on that host.
     """
 
-    ticket: Ticket
+    ticket: CommandId
     migration: str
     disks: tuple[Disk, ...] = ()
 
 
-class Steer(msgspec.Struct, frozen=True):
+class ControlLiveMigration(msgspec.Struct, frozen=True):
     """A request to abort a live migration or force it to complete.
 
     It does not queue behind running commands. Its outcome appears in the report of `Migrate`.
@@ -144,10 +144,10 @@ class ProgressReport(msgspec.Struct, frozen=True):
 
 
 guest_describe: Call[Describe, None] = Call("guest_describe", "agent", Describe)
-guest_offer: Call[Offer, None] = Call("guest_offer", "agent", Offer)
+guest_offer: Call[PreLiveMigration, None] = Call("guest_offer", "agent", PreLiveMigration)
 guest_check: Call[Check, None] = Call("guest_check", "agent", Check)
 guest_migrate: Call[Migrate, None] = Call("guest_migrate", "agent", Migrate)
-guest_land: Call[Land, None] = Call("guest_land", "agent", Land)
-guest_withdraw: Call[Withdraw, None] = Call("guest_withdraw", "agent", Withdraw)
-steer_migration: Call[Steer, None] = Call("steer_migration", "agent", Steer)
+guest_land: Call[PostLiveMigrationAtDestination, None] = Call("guest_land", "agent", PostLiveMigrationAtDestination)
+guest_withdraw: Call[CleanupLiveMigration, None] = Call("guest_withdraw", "agent", CleanupLiveMigration)
+steer_migration: Call[ControlLiveMigration, None] = Call("steer_migration", "agent", ControlLiveMigration)
 migration_progress: Call[ProgressReport, None] = Call("migration_progress", "conductor", ProgressReport)

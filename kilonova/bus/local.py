@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from kilonova.bus import codec
-from kilonova.bus.answer import answer, checked
-from kilonova.bus.bus import Handler, NobodyServes
+from kilonova.bus.answer import check_handlers, handle_message
+from kilonova.bus.bus import Handler, NoConsumer
 from kilonova.bus.call import Call, Rep, Req
 from kilonova.core.concurrency.pool import Executor, Pool
 from kilonova.core.context import Context, current
@@ -36,7 +36,7 @@ class LocalBus:
         self._pool: Executor = pool or Pool("bus")
         self._lock = threading.Lock()
         self._servers: tuple[_Server, ...] = ()
-        self._turn = itertools.count()
+        self._round_robin = itertools.count()
 
     def connect(self) -> None:
         """Do nothing: an in-process bus has no connections."""
@@ -51,26 +51,26 @@ class LocalBus:
         if in_transaction():
             raise RuntimeError(f"call {row.name} inside a write transaction")
         data = codec.encode_request(row, request, ctx or current())
-        return cast(Rep, codec.decode_reply(row, answer(row.topic, self._find(row, to), data)))
+        return cast(Rep, codec.decode_reply(row, handle_message(row.topic, self._find_handlers(row, to), data)))
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
         """Queue the RPC handler in the thread pool. Raises NoConsumer if no server handles the method."""
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
         data = codec.encode_request(row, request, ctx or current())
-        self._pool.submit(answer, row.topic, self._find(row, to), data)
+        self._pool.submit(handle_message, row.topic, self._find_handlers(row, to), data)
 
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
         """Register handlers for a topic's RPC methods. Returns a function that unregisters them.
 
         Raises ValueError for an unknown method name or an address that is already in use.
         """
-        server = _Server(topic, address, checked(topic, handlers))
+        server = _Server(topic, address, check_handlers(topic, handlers))
         with self._lock:
             if address and any(s.topic == topic and s.address == address for s in self._servers):
                 raise ValueError(f"somebody serves {topic} at {address} already")
             self._servers = (*self._servers, server)
-        return lambda: self._withdraw(server)
+        return lambda: self._unregister(server)
 
     def close(self) -> None:
         """Wait for running and queued casts to finish, then unregister all servers."""
@@ -78,16 +78,16 @@ class LocalBus:
         with self._lock:
             self._servers = ()
 
-    def _withdraw(self, server: _Server) -> None:
+    def _unregister(self, server: _Server) -> None:
         with self._lock:
             self._servers = tuple(other for other in self._servers if other is not server)
 
-    def _find(self, row: Call[Any, Any], to: str) -> Mapping[str, Handler]:
+    def _find_handlers(self, row: Call[Any, Any], to: str) -> Mapping[str, Handler]:
         candidates = [
             server.handlers
             for server in self._servers
             if server.topic == row.topic and row.name in server.handlers and (not to or server.address == to)
         ]
         if not candidates:
-            raise NobodyServes(topic=row.topic, address=to or "its topic")
-        return candidates[next(self._turn) % len(candidates)]
+            raise NoConsumer(topic=row.topic, address=to or "its topic")
+        return candidates[next(self._round_robin) % len(candidates)]

@@ -6,11 +6,11 @@ from typing import Any
 
 import msgspec
 
-from kilonova.bus.notifications import versioned
+from kilonova.bus.notifications import wrap_versioned
 from kilonova.core.scheduling.request_spec import FlavorSpec
 
 
-def flavor_fields(flavor: FlavorSpec) -> dict[str, Any]:
+def get_flavor_fields(flavor: FlavorSpec) -> dict[str, Any]:
     """Return a flavor's fields for a notification.
 
     The flavor copies stored with servers and requests have no vcpu_weight and projects, so these are empty.
@@ -20,6 +20,6 @@ def flavor_fields(flavor: FlavorSpec) -> dict[str, Any]:
     return fields | {"vcpu_weight": 0, "projects": []}
 
 
-def flavor_payload(flavor: FlavorSpec) -> dict[str, Any]:
+def build_flavor_payload(flavor: FlavorSpec) -> dict[str, Any]:
     """Return a flavor as the versioned notification object `FlavorPayload`."""
-    return versioned("FlavorPayload", "1.4", flavor_fields(flavor))
+    return wrap_versioned("FlavorPayload", "1.4", get_flavor_fields(flavor))

@@ -14,12 +14,12 @@ from kilonova.bus.notification_sender import Notification, Sender
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.core.context import Context
 
-QUEUED: Final = 1000
+MAX_QUEUED: Final = 1000
 
 Payload = Callable[[], Mapping[str, Any]]
 
 
-class _Nobody:
+class _NullSender:
     """The sender that discards notifications, used if no driver is configured."""
 
     def send(self, notification: Notification) -> None:
@@ -40,11 +40,11 @@ class Notifications:
         self,
         sender: Callable[[], Sender] | None,
         formats: frozenset[bool] = frozenset((True, False)),
-        queued: int = QUEUED,
+        queued: int = MAX_QUEUED,
     ) -> None:
-        self._open, self._formats = sender, formats if sender is not None else frozenset()
+        self._create_sender, self._formats = sender, formats if sender is not None else frozenset()
         self._sender: Sender | None = None
-        self._aside: BackgroundQueue[Callable[[], Notification]] = BackgroundQueue(
+        self._queue: BackgroundQueue[Callable[[], Notification]] = BackgroundQueue(
             "notifications",
             self._send,
             max_queued=queued,
@@ -52,19 +52,19 @@ class Notifications:
             on_stop=self._close,
             drop_warning="%d notifications could not be sent: their broker is unreachable or too slow",
         )
-        self.stop = self._aside.stop
+        self.stop = self._queue.stop
 
     @property
     def dropped(self) -> int:
         """The number of notifications dropped because the queue was full or sending failed."""
-        return self._aside.dropped
+        return self._queue.dropped
 
     @property
     def sent(self) -> int:
         """The number of notifications sent."""
-        return self._aside.done
+        return self._queue.done
 
-    def wants(self, *, versioned: bool) -> bool:
+    def is_enabled(self, *, versioned: bool) -> bool:
         """Return whether notifications of this format are sent."""
         return versioned in self._formats
 
@@ -76,26 +76,26 @@ class Notifications:
         payload: called later in the sending thread, so the data that it reads must not change. publisher: in the form
         `service:host`.
         """
-        if self.wants(versioned=versioned):
+        if self.is_enabled(versioned=versioned):
             context = ctx.to_message() if ctx is not None else {}
             self.add(lambda: Notification(event_type, publisher, payload(), versioned, context))
 
     def add(self, build: Callable[[], Notification]) -> None:
         """Queue a function that builds a notification, of an enabled format, in the sending thread. Never blocks."""
-        self._aside.add(build)
+        self._queue.add(build)
 
-    def open(self) -> Sender:
+    def open_sender(self) -> Sender:
         """Create a synchronous sender for notifications that must not be dropped. The caller must close it."""
-        return _Nobody() if self._open is None else self._open()
+        return _NullSender() if self._create_sender is None else self._create_sender()
 
     def start(self) -> None:
         """Start the sending thread, if a notification driver is configured."""
-        if self._open is not None:
-            self._aside.start()
+        if self._create_sender is not None:
+            self._queue.start()
 
     def _send(self, builders: Sequence[Callable[[], Notification]]) -> int:
-        assert self._open is not None
-        self._sender = self._sender or self._open()
+        assert self._create_sender is not None
+        self._sender = self._sender or self._create_sender()
         for build in builders:
             self._sender.send(build())
         return len(builders)
@@ -115,14 +115,14 @@ def from_conf(conf: Any) -> Notifications:
         return Notifications(None)
     from kilonova.bus import notifier
 
-    options = notifier.notifier_options(conf)
+    options = notifier.build_notifier_options(conf)
     topics = tuple(conf.notifications.versioned_notifications_topics)
     formats_by_option = {"both": (True, False), "versioned": (True,), "unversioned": (False,)}
     formats = frozenset(formats_by_option[conf.notifications.notification_format])
     return Notifications(lambda: notifier.Notifier(options, topics), formats)
 
 
-def versioned(name: str, version: str, data: Mapping[str, Any]) -> dict[str, Any]:
+def wrap_versioned(name: str, version: str, data: Mapping[str, Any]) -> dict[str, Any]:
     """Wrap data in the `nova_object` envelope of versioned notification payloads."""
     return {
         "nova_object.namespace": "nova",

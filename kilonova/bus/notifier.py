@@ -11,31 +11,31 @@ import oslo_messaging as messaging
 from oslo_config import cfg
 
 from kilonova.bus import transient_queues
-from kilonova.bus.amqp import check, library_options
+from kilonova.bus.amqp import check_options, read_library_options
 from kilonova.bus.notification_sender import Notification
 from kilonova.conf.load import ConfigError
 from kilonova.core.context import from_message
 
 EXCHANGE: Final = "nova"
 """The exchange where Nova publishes notifications and listeners expect them; `control_exchange` overrides it."""
-_OVER_A_BROKER: Final = frozenset(("messaging", "messagingv2"))
+_BROKER_DRIVERS: Final = frozenset(("messaging", "messagingv2"))
 
 
-def notifier_options(conf: Any) -> cfg.ConfigOpts:
+def build_notifier_options(conf: Any) -> cfg.ConfigOpts:
     """Build oslo.messaging's notification options from the configuration files and the library's defaults.
 
     Raises ConfigError if an option is invalid or a required transport URL is missing.
     """
     group = conf.oslo_messaging_notifications
-    options, groups = library_options(conf)
+    options, groups = read_library_options(conf)
     options.set_default("control_exchange", EXCHANGE)
     for name, value in (("driver", group.driver), ("topics", group.topics), ("retry", group.retry)):
         options.set_override(name, value, group="oslo_messaging_notifications")
     url = group.transport_url or conf.transport_url
     if url:
         options.set_override("transport_url", url)
-        check(options, groups)
-    elif _OVER_A_BROKER & set(group.driver):
+        check_options(options, groups)
+    elif _BROKER_DRIVERS & set(group.driver):
         raise ConfigError(
             "[oslo_messaging_notifications] driver needs a message broker: set transport_url there or in [DEFAULT]"
         )
@@ -48,7 +48,7 @@ def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:
     Queues stay transient by default because listeners declare the same queues.
     """
     rabbit, retry = options.oslo_messaging_rabbit, options.oslo_messaging_notifications.retry
-    if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues or not transient_queues.are_refused(transport, retry):
+    if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues or not transient_queues.are_rejected(transport, retry):
         return
     options.set_default("rabbit_quorum_queue", True, group="oslo_messaging_rabbit")
     if not options.oslo_messaging_rabbit.rabbit_quorum_queue:
@@ -58,7 +58,7 @@ def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:
         )
 
 
-class _Plain:
+class _ContextSerializer:
     """A serializer that keeps the request context, which oslo.messaging's own drops but listeners need."""
 
     def serialize_context(self, context: Any) -> dict[str, Any]:
@@ -75,9 +75,9 @@ class Notifier:
 
     def __init__(self, options: cfg.ConfigOpts, versioned_topics: tuple[str, ...]) -> None:
         self._transport = messaging.get_notification_transport(options)
-        if _OVER_A_BROKER & set(options.oslo_messaging_notifications.driver):
+        if _BROKER_DRIVERS & set(options.oslo_messaging_notifications.driver):
             _choose_queue_type(options, self._transport)
-        serializer = _Plain()
+        serializer = _ContextSerializer()
         self._by_format = {
             True: messaging.Notifier(self._transport, topics=list(versioned_topics), serializer=serializer),
             False: messaging.Notifier(self._transport, serializer=serializer),

@@ -12,7 +12,7 @@ from kilonova.core import ids
 _FEATURE: Final = "transient_nonexcl_queues"
 
 
-def are_refused(transport: Any, retry: int | None = None) -> bool:
+def are_rejected(transport: Any, retry: int | None = None) -> bool:
     """Return whether the broker rejects transient queues, by declaring a probe queue.
 
     retry: the number of connection retries; None waits for the broker indefinitely.
@@ -32,7 +32,7 @@ def are_refused(transport: Any, retry: int | None = None) -> bool:
     return False
 
 
-def leave_out_fanout(transport: Any) -> None:
+def disable_fanout(transport: Any) -> None:
     """Stop a transport's RPC servers from declaring fanout queues, which Kilonova does not use.
 
     The fanout exchange has the same durability as the reply queues, so processes that differ in that setting could not

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus, Handler, NobodyServes
+from kilonova.bus.bus import Bus, Handler, NoConsumer
 from kilonova.bus.call import Call, Rep, Req
 from kilonova.bus.calls import Events
 from kilonova.cells.cell_databases import API
@@ -84,7 +84,7 @@ class CellBuses:
         if row.topic == "agent":  # in a resize, the agent may be in another cell than the workflow
             database = self._cell_of_agent(to) or database
             if database is None:
-                raise NobodyServes(topic=row.topic, address=to)
+                raise NoConsumer(topic=row.topic, address=to)
         if database is not None:
             return self.get_bus(database)
         return self.get_bus(API) if row.topic == "scheduler" else self._own

@@ -12,7 +12,7 @@ from typing import Any, Final
 from kilonova.cells.cell_databases import CELL0
 from kilonova.core import ids
 from kilonova.core.errors import Conflict, Invalid, NotFound
-from kilonova.core.urls import masked_database, masked_transport
+from kilonova.core.urls import mask_database_url, mask_transport_url
 from kilonova.db.queries import cell_mappings, hosts, servers, services
 from kilonova.sql import urls
 from kilonova.sql.engine import Database
@@ -100,7 +100,7 @@ def map_cell0(api: Database, database_connection: str) -> bool:
             cell_mappings.insert(connection, _build_row(CELL0, CELL0_NAME, NO_TRANSPORT, database_connection))
             return True
     if row.database_connection != database_connection:
-        raise Cell0Exists(address=masked_database(row.database_connection))
+        raise Cell0Exists(address=mask_database_url(row.database_connection))
     return False
 
 
@@ -243,7 +243,7 @@ def _check_urls(transport_url: str, database_connection: str) -> None:
     urls.parse(database_connection)
     scheme, separator, _ = transport_url.partition("://")
     if not scheme or not separator:
-        raise TransportInvalid(address=masked_transport(transport_url))
+        raise TransportInvalid(address=mask_transport_url(transport_url))
 
 
 def _check_urls_unused(connection: Any, uuid: str, transport_url: str, database_connection: str) -> None:
@@ -252,10 +252,10 @@ def _check_urls_unused(connection: Any, uuid: str, transport_url: str, database_
         if row.uuid == uuid:
             continue
         if row.database_connection == database_connection:
-            masked = masked_database(database_connection)
+            masked = mask_database_url(database_connection)
             raise CellExists(cell=row.uuid, name=row.name or "no name", what="database", address=masked)
         if row.transport_url == transport_url:
-            masked = masked_transport(transport_url)
+            masked = mask_transport_url(transport_url)
             raise CellExists(cell=row.uuid, name=row.name or "no name", what="transport URL", address=masked)
 
 

@@ -20,7 +20,7 @@ from kilonova.core import stack_dump
 from kilonova.core.errors import KilonovaError
 
 
-class Group(NamedTuple):
+class CommandGroup(NamedTuple):
     """A section of `kilonova --help`, with the subpackage of `kilonova.cmd` that implements its commands."""
 
     package: str
@@ -29,7 +29,7 @@ class Group(NamedTuple):
 
 
 GROUPS = (
-    Group("cloud", "A cloud on this machine", {
+    CommandGroup("cloud", "A cloud on this machine", {
         "up": "start a whole cloud in one process",
         "env": "print the variables that point OpenStack clients at the cloud",
         "page": "open the cloud's web UI as its administrator",
@@ -38,12 +38,12 @@ GROUPS = (
         "backup": "copy the cloud to a directory, even while it runs",
         "restore": "create a cloud from a backup",
     }),
-    Group("guests", "Real guests (kilonova up --guests qemu)", {
+    CommandGroup("guests", "Real guests (kilonova up --guests qemu)", {
         "image": "add an image that real guests can boot",
         "ssh": "log in to a server by its name",
         "inside": "run a program inside the cloud's networks",
     }),
-    Group("diagnose", "Find out why", {
+    CommandGroup("diagnose", "Find out why", {
         "explain": "show why the scheduler chose a server's host, or found none",
         "story": "show what happened to a server, and how long each step took",
         "simulate": "show where a server would go, without creating it",
@@ -51,14 +51,14 @@ GROUPS = (
         "record": "save recent scheduling requests and the hosts to a file",
         "replay": "schedule recorded requests with other settings, and compare",
     }),
-    Group("lab", "Laboratory", {
+    CommandGroup("lab", "Laboratory", {
         "reset": "return the running cloud to the state of its first start",
         "snapshot": "save the whole state of the cloud, or return to a saved one",
         "fault": "make operations, hosts or servers fail or wait, on demand",
         "calls": "record API calls, compare recordings, replay them as a test",
         "guest": "make a simulated guest shut down, crash or pause",
     }),
-    Group("operate", "Operate a deployment", {
+    CommandGroup("operate", "Operate a deployment", {
         "bootstrap": "create the service users, roles and endpoints in Keystone",
         "doctor": "check a deployment, and name the settings that are wrong",
         "db": "create or upgrade database tables; archive deleted servers",
@@ -67,7 +67,7 @@ GROUPS = (
         "aggregates": "check host aggregates for mistakes; sync them to Placement",
         "reconcile": "list the automatic repairs and their findings, or apply them",
     }),
-    Group("services", "Run a single service", {
+    CommandGroup("services", "Run a single service", {
         "api": "run the Compute API",
         "placement": "run Placement, or check, repair or import its database",
         "conductor": "run a conductor, which carries out long operations",
@@ -77,7 +77,7 @@ GROUPS = (
         "consoleproxy": "run the proxy that shows guest consoles in browsers",
         "embedded": "run the built-in identity, image, network and volume services",
     }),
-    Group("shell", "Shell", {
+    CommandGroup("shell", "Shell", {
         "completion": "print the script for tab completion in bash, zsh or fish",
     }),
 )  # fmt: skip
@@ -95,7 +95,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     name = next((word for word in words if not word.startswith("-")), None)
     parser = _parser(name)
     if name not in COMMANDS and words[0] == name:
-        parser.error(_unknown(words[0]))
+        parser.error(_format_unknown_command(words[0]))
     parsed = parser.parse_args(words)
     module = import_command(parsed.command)
     try:
@@ -128,14 +128,14 @@ def _complete() -> None:
     argcomplete.autocomplete(_parser(name), always_complete_options=False)
 
 
-def _unknown(name: str) -> str:
+def _format_unknown_command(name: str) -> str:
     from difflib import get_close_matches
 
     similar = " or ".join(get_close_matches(name, COMMANDS, 2))
     return f"there is no command {name}. " + (f"Did you mean {similar}?" if similar else "See `kilonova --help`.")
 
 
-def _overview() -> str:
+def _format_overview() -> str:
     lines = ["An OpenStack-compatible compute control plane. Start with `kilonova up`."]
     for _, title, commands in GROUPS:
         lines += ["", f"{title}:", *(f"  {name:<13} {text}" for name, text in commands.items())]
@@ -147,7 +147,7 @@ def _parser(name: str | None) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="kilonova",
         usage="kilonova COMMAND [options]",
-        description=_overview(),
+        description=_format_overview(),
         epilog="`kilonova COMMAND --help` shows the options of a command.",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

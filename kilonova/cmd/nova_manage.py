@@ -29,9 +29,9 @@ _IGNORED_VALUES: Final = ("--config-dir", "--log-file", "--log-dir")
 
 def run(arguments: Sequence[str]) -> int:
     """Translate the arguments and run the equivalent `kilonova` command."""
-    options, words = _split(list(arguments))
+    options, words = _split_global_options(list(arguments))
     if words[:1] in ([], ["help"]) or arguments[:1] in (["-h"], ["--help"]):
-        print(_usage(), file=sys.stdout if arguments else sys.stderr)
+        print(_format_usage(), file=sys.stdout if arguments else sys.stderr)
         return 0 if arguments else 2
     category, rest = words[0], words[1:]
     if category not in CATEGORIES:
@@ -39,9 +39,9 @@ def run(arguments: Sequence[str]) -> int:
         return 2
     try:
         return main.main(CATEGORIES[category](options, rest))
-    except Unusable as error:
+    except OptionsUnsupported as error:
         print(f"nova-manage: {error}", file=sys.stderr)
-        return _UNUSABLE
+        return _EXIT_UNSUPPORTED
 
 
 def script() -> NoReturn:
@@ -50,7 +50,7 @@ def script() -> NoReturn:
     sys.exit(run(sys.argv[1:]))
 
 
-def _split(words: list[str]) -> tuple[list[str], list[str]]:
+def _split_global_options(words: list[str]) -> tuple[list[str], list[str]]:
     """Split the arguments into global options (dropping ignored ones) and the rest, from the category on."""
     options: list[str] = []
     while words and words[0].startswith("-"):
@@ -62,11 +62,11 @@ def _split(words: list[str]) -> tuple[list[str], list[str]]:
     return options, words
 
 
-def _cells(options: list[str], rest: list[str]) -> list[str]:
+def _translate_cell_v2(options: list[str], rest: list[str]) -> list[str]:
     return ["cell", *options, *rest]
 
 
-def _database(kind: str) -> Callable[[list[str], list[str]], list[str]]:
+def _build_db_translator(kind: str) -> Callable[[list[str], list[str]], list[str]]:
     def words(options: list[str], rest: list[str]) -> list[str]:
         if rest[:1] in (["archive_deleted_rows"], ["purge"]):
             return ["db", *options, *rest, "--exit-codes", "nova"]
@@ -76,34 +76,34 @@ def _database(kind: str) -> Callable[[list[str], list[str]], list[str]]:
     return words
 
 
-class Unusable(ValueError):
+class OptionsUnsupported(ValueError):
     """An action's options are unsupported or cannot be combined. The message is a full sentence."""
 
 
-_UNUSABLE: Final = 127
+_EXIT_UNSUPPORTED: Final = 127
 _AUDIT: Final = {"--delete": ("--fix", "--check", "orphan"), "--resource_provider": ("--provider",)}
 _HEAL: Final = {"--instance": ("--consumer",), "--skip-port-allocations": ()}
-_NOT_HERE: Final = {
+_UNSUPPORTED_OPTIONS: Final = {
     "--cell": "--cell is not supported: the servers of all cells are read from the API",
     "--force": "--force is not supported: existing allocations are never overwritten",
 }
 
 
-def _placement(options: list[str], rest: list[str]) -> list[str]:
+def _translate_placement(options: list[str], rest: list[str]) -> list[str]:
     """Translate a `nova-manage placement` command to `kilonova` arguments. Raises OptionsUnsupported."""
     action, words = (rest[0] if rest else ""), [word for word in rest[1:] if word not in _IGNORED]
     if action == "audit":
-        return ["placement", *options, "audit", "--exit-codes", "audit", *_translated(words, _AUDIT)]
+        return ["placement", *options, "audit", "--exit-codes", "audit", *_translate_options(words, _AUDIT)]
     if action == "heal_allocations":
         _check_heal(words)
         own = ("--exit-codes", "heal_allocations", "--check", "missing")
-        return ["placement", *options, "heal", *own, *_translated(words, _HEAL)]
+        return ["placement", *options, "heal", *own, *_translate_options(words, _HEAL)]
     if action == "sync_aggregates":
         return ["aggregates", *options, "sync", *words]
     return ["placement", *options, *rest[:1], *words]
 
 
-def _translated(words: list[str], table: Mapping[str, tuple[str, ...]]) -> list[str]:
+def _translate_options(words: list[str], table: Mapping[str, tuple[str, ...]]) -> list[str]:
     translated: list[str] = []
     for word in words:
         name, separator, value = word.partition("=")
@@ -114,25 +114,25 @@ def _translated(words: list[str], table: Mapping[str, tuple[str, ...]]) -> list[
 
 def _check_heal(words: list[str]) -> None:
     names = [word.partition("=")[0] for word in words]
-    for name, text in _NOT_HERE.items():
+    for name, text in _UNSUPPORTED_OPTIONS.items():
         if name in names:
-            raise Unusable(f"{text}.")
+            raise OptionsUnsupported(f"{text}.")
     if "--max-count" in names:
         at = names.index("--max-count")
         value = words[at].partition("=")[2] or (words[at + 1] if at + 1 < len(words) else "")
         if not (value.isascii() and value.isdigit() and int(value)):
-            raise Unusable(f"--max-count takes a number above 0, but got {value or 'nothing'}.")
+            raise OptionsUnsupported(f"--max-count takes a number above 0, but got {value or 'nothing'}.")
 
 
 CATEGORIES: Final[dict[str, Callable[[list[str], list[str]], list[str]]]] = {
-    "cell_v2": _cells,
-    "db": _database("cell"),
-    "api_db": _database("api"),
-    "placement": _placement,
+    "cell_v2": _translate_cell_v2,
+    "db": _build_db_translator("cell"),
+    "api_db": _build_db_translator("api"),
+    "placement": _translate_placement,
 }
 
 
-def _usage() -> str:
+def _format_usage() -> str:
     return "usage: nova-manage [--config-file FILE] {cell_v2,db,api_db,placement} ACTION [options]\n\n" + (
         "`nova-manage CATEGORY --help` shows a category's actions. See also `kilonova --help`."
     )

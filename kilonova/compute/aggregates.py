@@ -84,7 +84,7 @@ def parse_id(text: str) -> int:
 
     Raises AggregateIdInvalid if it is not an integer, and AggregateNotFound if it is out of range.
     """
-    aggregate_id = ids.row_number(text)
+    aggregate_id = ids.parse_row_id(text)
     if aggregate_id is None:
         raise AggregateIdInvalid(value=text)
     if aggregate_id < 0:

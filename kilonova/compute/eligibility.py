@@ -11,13 +11,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from kilonova.bus.calls import ComputeBoard, ListFilters, compute_board, list_filters
+from kilonova.bus.calls import ComputeEligibility, ListFilters, compute_board, list_filters
 from kilonova.compute import flavors, images, scheduling_dry_run
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import FlavorFilter, ProjectInvalid
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
-from kilonova.core.scheduling.eligibility import MOST_ROWS, Board, FilterSwitch, Subject
+from kilonova.core.scheduling.eligibility import MAX_ROWS, EligibilityMatrix, FilterSwitch, Subject
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 
 
@@ -45,7 +45,9 @@ def list_filter_switches(api: ApiContext, ctx: Context) -> tuple[FilterSwitch, .
     return api.bus.call(list_filters, ListFilters(), ctx=ctx).filters
 
 
-def compute_eligibility(api: ApiContext, ctx: Context, request: EligibilityRequest) -> tuple[RequestSpec, Board]:
+def compute_eligibility(
+    api: ApiContext, ctx: Context, request: EligibilityRequest
+) -> tuple[RequestSpec, EligibilityMatrix]:
     """Compute the eligibility matrix, and return it with the base request spec.
 
     Raises Invalid for an unknown name, and BoardBusy.
@@ -65,11 +67,11 @@ def compute_eligibility(api: ApiContext, ctx: Context, request: EligibilityReque
     by_flavor, by_image = _resolve_flavors(api, ctx, request.flavors), _resolve_images(api, ctx, request.images)
     by_project = _resolve_projects(api, ctx, request.projects)
     subjects = (
-        *(build_subject("flavor", row.flavorid, row.name, flavor=row) for row in by_flavor[:MOST_ROWS]),
-        *(build_subject("image", row.id or "", row.name, image=row) for row in by_image[:MOST_ROWS]),
-        *(build_subject("project", row["id"], row.get("name"), project_id=row["id"]) for row in by_project[:MOST_ROWS]),
+        *(build_subject("flavor", row.flavorid, row.name, flavor=row) for row in by_flavor[:MAX_ROWS]),
+        *(build_subject("image", row.id or "", row.name, image=row) for row in by_image[:MAX_ROWS]),
+        *(build_subject("project", row["id"], row.get("name"), project_id=row["id"]) for row in by_project[:MAX_ROWS]),
     )
-    matrix = api.bus.call(compute_board, ComputeBoard(subjects, request.aggregates, request.filters), ctx=ctx)
+    matrix = api.bus.call(compute_board, ComputeEligibility(subjects, request.aggregates, request.filters), ctx=ctx)
     missing = len(by_flavor) + len(by_image) + len(by_project) - len(matrix.rows)
     return base, replace(matrix, omitted=replace(matrix.omitted, rows=missing))
 

@@ -17,7 +17,7 @@ from typing import Any, Final
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.core import clock, liveness
-from kilonova.core.states import status_of
+from kilonova.core.states import to_status
 from kilonova.db.queries import host_map, zones
 from kilonova.db.queries.host_map import HostRow, ServerRow
 
@@ -114,7 +114,7 @@ def _refresh_usage(host: HostRow, servers: list[ServerRow]) -> HostRow:
 
 
 def _build_host_entry(host: HostRow, zone: str, state: str, servers: list[ServerRow]) -> Doc:
-    entries = [{"id": row.id, "name": row.name, "status": status_of(row.vm_state, row.task_state)} for row in servers]
+    entries = [{"id": row.id, "name": row.name, "status": to_status(row.vm_state, row.task_state)} for row in servers]
     return {"name": host.name, "zone": zone, "state": state, "servers": entries, **_sum_usage([host])}
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 import msgspec
 
 from kilonova.bus import calls
-from kilonova.bus.calls import HostsChanged, Refresh
+from kilonova.bus.calls import HostsChanged, RefreshHosts
 from kilonova.cells.cell_databases import Cell
 from kilonova.clients.placement import ProviderConflict, ProviderNotFound
 from kilonova.compute.api_context import ApiContext
@@ -90,7 +90,7 @@ def request_report(api: ApiContext, host: str) -> None:
     host_agent = api.agent_of(host)
     if host_agent is not None:
         try:
-            api.bus.cast(calls.refresh_hosts, Refresh((host,)), to=host_agent.agent)
+            api.bus.cast(calls.refresh_hosts, RefreshHosts((host,)), to=host_agent.agent)
         except Unavailable as error:
             LOG.info(
                 "The agent of host %s could not be asked to report now; waiting for its next periodic report: %s",

@@ -9,7 +9,7 @@ from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
-from kilonova.core.image_properties import boot_images
+from kilonova.core.image_properties import get_boot_images
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 
 GIB = 1024**3
@@ -128,7 +128,7 @@ def check_boot_images(api: ApiContext, ctx: Context, image: dict[str, Any]) -> N
 
     The check is needed because compute hosts can read every image.
     """
-    for role, image_id in boot_images(image).items():
+    for role, image_id in get_boot_images(image).items():
         try:
             fetch_image(api, ctx, image_id)
         except (ImageNotFound, Forbidden):

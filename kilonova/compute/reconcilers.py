@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kilonova.bus import calls
-from kilonova.bus.calls import ListReconcilers, Reconcile, Reconciled, ReconcilerRow
+from kilonova.bus.calls import ListReconcilers, Reconcile, ReconcileResult, ReconcilerInfo
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 
 
-def list_all(api: ApiContext, ctx: Context) -> tuple[ReconcilerRow, ...]:
+def list_all(api: ApiContext, ctx: Context) -> tuple[ReconcilerInfo, ...]:
     """Return all reconcilers. Raises Unavailable without a conductor."""
     return api.bus.call(calls.list_reconcilers, ListReconcilers(), ctx=ctx).rows
 
@@ -24,7 +24,7 @@ def run(
     apply: Sequence[str] = (),
     apply_all: bool = False,
     no_limit: bool = False,
-) -> Reconciled:
+) -> ReconcileResult:
     """Run a reconciler on a conductor now. The options are the fields of the `Reconcile` message.
 
     Raises NotFound for an unknown name or id, and Unavailable, Invalid and Conflict.

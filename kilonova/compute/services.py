@@ -136,7 +136,7 @@ def get_by_uuid(api: ApiContext, text: str) -> FoundService:
 
 def get_by_id(api: ApiContext, text: str) -> FoundService:
     """Return a service by its numeric id. Raises ServiceIdInvalid, ServiceIdAmbiguous and ServiceNotFound."""
-    number = ids.row_number(text)
+    number = ids.parse_row_id(text)
     if number is None:
         raise ServiceIdInvalid(value=text, what="a whole number")
     return _require_one(_find_in_cells(api, number), text)

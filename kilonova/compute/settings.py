@@ -57,7 +57,7 @@ class ComputeSettings:
     instance_name_template: str = option("DEFAULT.instance_name_template")
     service_down_time: float = get_default(
         "DEFAULT.service_down_time"
-    )  # `from_conf` takes it from `core.liveness.down_after`
+    )  # `from_conf` takes it from `core.liveness.get_down_time`
     cross_az_attach: bool = option("cinder.cross_az_attach")
     unique_server_name_scope: str = option("DEFAULT.osapi_compute_unique_server_name_scope")
     max_attempts: int = option("scheduler.max_attempts")
@@ -93,7 +93,7 @@ def from_conf(conf: Any) -> ComputeSettings:
         conf,
         quotas={name: getattr(conf.quota, name) for name in QUOTA_RESOURCES},
         quota_driver=conf.quota.driver.rpartition(".")[2],
-        service_down_time=liveness.down_after(conf.report_interval, conf.service_down_time),
+        service_down_time=liveness.get_down_time(conf.report_interval, conf.service_down_time),
         pci_aliases=parse_aliases(conf.pci.alias),
         usage_audit_period=_audit_period(conf),
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from kilonova.bus.calls import Wake, wake_workflow
+from kilonova.bus.calls import WakeWorkflow, wake_workflow
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
@@ -19,7 +19,7 @@ def wake(api: ApiContext, database: str, workflow: str, ctx: Context) -> None:
     workflows that have not been started.
     """
     try:
-        api.bus.cast(wake_workflow, Wake(database, workflow), ctx=ctx)
+        api.bus.cast(wake_workflow, WakeWorkflow(database, workflow), ctx=ctx)
     except Unavailable as error:
         LOG.warning(
             "No conductor was notified of workflow %s; it will be picked up from the journal: %s", workflow, error.text

@@ -15,7 +15,7 @@ import msgspec
 
 from kilonova.bus import calls
 from kilonova.bus.bus import Bus, Handler
-from kilonova.bus.calls import AgentBeat, BeatReply, GuestChanged, HostReport, HostReports, HostsChanged
+from kilonova.bus.calls import AgentHeartbeat, GuestChanged, HeartbeatReply, HostReport, HostReports, HostsChanged
 from kilonova.bus.live_migration import ProgressReport, migration_progress
 from kilonova.conductor import guest_states
 from kilonova.core import clock, json, liveness
@@ -51,7 +51,7 @@ class NewHostPolicy:
         Discovery is automatic in the all-in-one, and if `[scheduler]discover_hosts_in_cells_interval` is above 0.
         """
         discover = all_in_one or conf.scheduler.discover_hosts_in_cells_interval > 0
-        down_time = liveness.down_after(conf.report_interval, conf.service_down_time)
+        down_time = liveness.get_down_time(conf.report_interval, conf.service_down_time)
         return cls(discover, conf.enable_new_services, down_time)
 
 
@@ -87,10 +87,10 @@ class AgentReports:
             migration_progress.name: self._handle_migration_progress,
         }
 
-    def _handle_heartbeat(self, _ctx: Context, message: AgentBeat) -> BeatReply:
+    def _handle_heartbeat(self, _ctx: Context, message: AgentHeartbeat) -> HeartbeatReply:
         beat = hosts.record_heartbeat(self._cell, message.agent, message.epoch)
         if not beat.known:
-            return BeatReply(unknown=True, time=clock.utcnow())
+            return HeartbeatReply(unknown=True, time=clock.utcnow())
         if beat.restarted:
             LOG.info("Agent %s has restarted with epoch %s and %s hosts", message.agent, message.epoch, message.hosts)
             if self._directory is not None:
@@ -101,18 +101,18 @@ class AgentReports:
             self._notify_scheduler(hosts.disable_unreachable(self._cell, message.agent, message.silent))
         unknown = message.first and not hosts.check_host_count(self._cell, message.agent, message.hosts)
         if not message.ask:
-            return BeatReply(unknown=unknown, time=clock.utcnow())
+            return HeartbeatReply(unknown=unknown, time=clock.utcnow())
         with self._cell.read() as connection:
             disabled = hosts.list_disabled_hosts(connection, message.agent)
             evacuated = tuple(migrations.list_evacuated_guests(connection, message.agent))
-        return BeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
+        return HeartbeatReply(unknown=unknown, disabled=disabled, time=clock.utcnow(), evacuated=evacuated)
 
     def _handle_guest_changed(self, _ctx: Context, message: GuestChanged) -> None:
         """Handle a guest state change from an agent of the previous release, which reports it only once."""
         version = guest_states.sync_power_state(self._cell, message).version
         guest_states.sync_power_state(self._cell, msgspec.structs.replace(message, version=version))
 
-    def _handle_follow_guest(self, _ctx: Context, message: GuestChanged) -> calls.Followed:
+    def _handle_follow_guest(self, _ctx: Context, message: GuestChanged) -> calls.GuestChangedReply:
         return guest_states.sync_power_state(self._cell, message, resume=self._resume_guests)
 
     def _handle_migration_progress(self, _ctx: Context, message: ProgressReport) -> None:
@@ -128,7 +128,7 @@ class AgentReports:
                 servers.update(connection, migration.instance_uuid, {"progress": amounts.percent}, tasks=("migrating",))
             migrations.update(connection, message.migration, values, statuses=order[: order.index(status) + 1])
 
-    def _handle_host_reports(self, _ctx: Context, message: HostReports) -> BeatReply:
+    def _handle_host_reports(self, _ctx: Context, message: HostReports) -> HeartbeatReply:
         nodes = [to_node_row(report) for report in message.reports]
         result = hosts.register(
             self._cell,
@@ -149,7 +149,7 @@ class AgentReports:
         if self._new_hosts.discover:
             self._map_hosts(names, set(result.new))
         self._notify_scheduler(names)
-        return BeatReply(disabled=result.disabled, refused=result.refused)
+        return HeartbeatReply(disabled=result.disabled, refused=result.refused)
 
     def _map_hosts(self, names: list[str], new: set[str]) -> None:
         # a host may be registered but unmapped if this process died in between; the agent then resends its report

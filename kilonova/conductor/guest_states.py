@@ -10,7 +10,7 @@ import logging
 from collections.abc import Mapping
 from typing import Any, Final
 
-from kilonova.bus.calls import CHANGED_UNSEEN, Followed, GuestChanged
+from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN, GuestChanged, GuestChangedReply
 from kilonova.core import states
 from kilonova.core.context import service_context
 from kilonova.db.queries import actions, servers
@@ -26,31 +26,31 @@ VM_STATES: Final[Mapping[int, str]] = {
 """The server's vm_state for each power state of its guest."""
 
 
-def sync_power_state(cell: Database, change: GuestChanged, *, resume: bool = False) -> Followed:
+def sync_power_state(cell: Database, change: GuestChanged, *, resume: bool = False) -> GuestChangedReply:
     """Store a guest's reported power state in its server, unless the server has changed since the guest was read.
 
     resume: the option `resume_guests_state_on_host_boot`. If set, guests that were found powered off are left to the
     `guests` reconciler, which starts them.
     """
     server = servers.get(cell, change.server)
-    if server is None or (resume and change.reason == CHANGED_UNSEEN):
-        return Followed(settled=True)
+    if server is None or (resume and change.reason == CHANGED_WHILE_AGENT_DOWN):
+        return GuestChangedReply(settled=True)
     if server.task_state is not None or server.vm_state == states.BUILDING:
-        return Followed(settled=False)
+        return GuestChangedReply(settled=False)
     started = (
         server.vm_state == states.STOPPED and change.power_state == states.RUNNING
     )  # the reconciler switches it off
     if server.host != change.host or server.power_state == change.power_state or started:
-        return Followed(settled=True)
+        return GuestChangedReply(settled=True)
     if change.version != server.version:
-        return Followed(settled=False, version=server.version)
+        return GuestChangedReply(settled=False, version=server.version)
     values: dict[str, Any] = {"power_state": change.power_state}
     if server.vm_state in VM_STATES.values():  # other states, such as rescued, are kept
         values["vm_state"] = VM_STATES.get(change.power_state, server.vm_state)
     with cell.write() as connection:
         if not servers.update(connection, server.uuid, values, tasks=(None,), version=server.version):
-            return Followed(settled=False)
+            return GuestChangedReply(settled=False)
         if values.get("vm_state") == states.STOPPED:
             actions.record_finished(connection, server.uuid, "stop", service_context(overwrite=False))
     LOG.info("Server %s is %s: %s", server.uuid, values.get("vm_state", server.vm_state), change.reason)
-    return Followed(settled=True)
+    return GuestChangedReply(settled=True)

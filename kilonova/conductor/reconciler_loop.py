@@ -20,7 +20,7 @@ from typing import Final
 
 from kilonova.bus import calls
 from kilonova.bus.bus import Handler
-from kilonova.bus.calls import ListReconcilers, Reconcile, Reconciled, ReconcilerRow, ReconcilerRows
+from kilonova.bus.calls import ListReconcilers, Reconcile, ReconcileResult, ReconcilerInfo, ReconcilerList
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor import metrics
 from kilonova.conductor.reconcilers import (
@@ -234,10 +234,10 @@ class ReconcilerLoop:
                 return row
         raise ReconcilerNotFound(name=name, known=", ".join(row.name for row in self._rows))
 
-    def _list(self, _ctx: Context, _request: ListReconcilers) -> ReconcilerRows:
-        return ReconcilerRows(tuple(ReconcilerRow(row.name, row.interval, row.purpose) for row in self._rows))
+    def _list(self, _ctx: Context, _request: ListReconcilers) -> ReconcilerList:
+        return ReconcilerList(tuple(ReconcilerInfo(row.name, row.interval, row.purpose) for row in self._rows))
 
-    def _run_on_request(self, ctx: Context, request: Reconcile) -> Reconciled:
+    def _run_on_request(self, ctx: Context, request: Reconcile) -> ReconcileResult:
         """Run a reconciler for an operator. Repair the selected findings, or else those past their grace period."""
         if (request.apply and request.apply_all) or (request.no_limit and not request.apply_all):
             raise RepairChoiceInvalid
@@ -261,13 +261,13 @@ class ReconcilerLoop:
         for finding in chosen:  # these need neither approval nor a grace period
             held[finding.key], waiting[finding.key] = "", 0.0
         unrepaired = [
-            calls.Left(
+            calls.UnrepairedFinding(
                 finding.text, waiting[finding.key], finding.repair is not None, finding.id, held.get(finding.key, "")
             )
             for finding in current
             if finding.key not in done
         ]
-        return Reconciled(tuple(done.values())[:_MAX_FINDINGS_SHOWN], tuple(unrepaired[:_MAX_FINDINGS_SHOWN]))
+        return ReconcileResult(tuple(done.values())[:_MAX_FINDINGS_SHOWN], tuple(unrepaired[:_MAX_FINDINGS_SHOWN]))
 
     def _loop(self) -> None:
         started = clock.monotonic()

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from kilonova.bus.bus import Bus, Handler
-from kilonova.bus.calls import CommandReport, Event, Events, Wake, command_report
+from kilonova.bus.calls import CommandReport, Event, Events, WakeWorkflow, command_report
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
 from kilonova.workflows.engine.context import EngineContext, Recorder
@@ -68,7 +68,7 @@ class Conductor:
             self._stop_serving()
         self.engine.close()
 
-    def _wake_workflow(self, _ctx: Context, request: Wake) -> None:
+    def _wake_workflow(self, _ctx: Context, request: WakeWorkflow) -> None:
         self.engine.wake(request.database, request.workflow)
 
     def _deliver_events(self, _ctx: Context, request: Events) -> None:

@@ -53,14 +53,14 @@ class UsageAuditor:
 
     def audit(self) -> None:
         """Audit the hosts that have no record of the last period yet."""
-        start, end = self._period.last_before(clock.utcnow())
+        start, end = self._period.get_last_completed(clock.utcnow())
         with self._cell.read() as connection:
             records = {record.host: record for record in usage_audits.list_for_period(connection, start, end)}
             hosts = usage_audits.list_hosts(connection)
         pending = [host for host in hosts if host not in records or self._is_abandoned(records[host])]
         if not pending:
             return
-        sender = self._notifications.open()
+        sender = self._notifications.open_sender()
         try:
             for host in pending:
                 record = records.get(host) or usage_audits.begin(self._cell, host, start, end)
@@ -104,7 +104,7 @@ class UsageAuditor:
         details = NotificationContext(server, context.service_context(), period=period)
         try:
             for in_versions in (False, True):
-                if self._notifications.wants(versioned=in_versions):
+                if self._notifications.is_enabled(versioned=in_versions):
                     sender.send(
                         of_servers.build_notification(NOTIFICATIONS["exists"], details, in_versions=in_versions)
                     )

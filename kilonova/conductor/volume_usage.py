@@ -13,10 +13,10 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Final
 
-from kilonova.bus.calls import DiagnosticsOf, guest_diagnostics
+from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
 from kilonova.bus.diagnostics import DiskUse
 from kilonova.bus.notification_sender import Notification, Sender
-from kilonova.bus.notifications import Notifications, versioned
+from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import threads
@@ -54,7 +54,7 @@ class VolumeUsagePoller:
 
     def send(self) -> int:
         """Poll the usage of all volumes and send the notifications. Returns the number of volumes reported."""
-        sender = self._notifications.open()
+        sender = self._notifications.open_sender()
         try:
             count = sum(self._report_server(sender, server) for server in self._list_servers())
         finally:
@@ -89,7 +89,9 @@ class VolumeUsagePoller:
         if agent is None or not agent.up:
             return 0
         try:
-            diagnostics = self._api.bus.call(guest_diagnostics, DiagnosticsOf(server.host, server.uuid), to=agent.agent)
+            diagnostics = self._api.bus.call(
+                guest_diagnostics, GetDiagnostics(server.host, server.uuid), to=agent.agent
+            )
         except KilonovaError as error:
             LOG.info("Host %s did not report the volume usage of server %s: %s", server.host, server.uuid, error)
             return 0
@@ -111,11 +113,11 @@ class VolumeUsagePoller:
         shared = {"volume_id": volume, "user_id": server.user_id, "availability_zone": server.availability_zone}
         ctx = context.service_context().to_message()
         host, more = server.host, {"last_refreshed": clock.iso_z(now), "instance_uuid": server.uuid}
-        if self._notifications.wants(versioned=True):
+        if self._notifications.is_enabled(versioned=True):
             more |= {"project_id": server.project_id}
-            payload = versioned("VolumeUsagePayload", "1.0", {**shared, **more, **sums})
+            payload = wrap_versioned("VolumeUsagePayload", "1.0", {**shared, **more, **sums})
             sender.send(Notification("volume.usage", f"nova-compute:{host}", payload, True, ctx))
-        if self._notifications.wants(versioned=False):
+        if self._notifications.is_enabled(versioned=False):
             more = {"last_refreshed": str(now), "instance_id": server.uuid, "tenant_id": server.project_id}
             sender.send(Notification("volume.usage", f"compute.{host}", {**shared, **more, **sums}, False, ctx))
         return True

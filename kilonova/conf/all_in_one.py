@@ -23,7 +23,7 @@ SIMULATED, QEMU = "simulated", "qemu"
 LOOPBACK_PUBLIC_CIDR = "127.101.0.0/16"  # any user may listen on these addresses
 MAX_REAL_HOSTS = 64  # each has a range of ports for migrations
 KEY_PAIR = "kilonova"
-YARD_DIR, HOSTS_DIR, VOLUMES_DIR, SSH_KEY = "yard", "hosts", "volumes", "ssh/id_ed25519"  # in the state directory
+NAMESPACE_DIR, HOSTS_DIR, VOLUMES_DIR, SSH_KEY = "yard", "hosts", "volumes", "ssh/id_ed25519"  # in the state directory
 
 
 @dataclass(frozen=True)
@@ -55,7 +55,7 @@ class Certificate:
 
 
 @dataclass(frozen=True)
-class AllInOne:
+class AllInOneSettings:
     """The settings of an all-in-one cloud.
 
     state_dir: an existing directory that this process has locked. hosts: the number of hypervisors. private_cidr,

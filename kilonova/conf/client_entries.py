@@ -10,7 +10,7 @@ from kilonova.conf.all_in_one import Secrets
 REGION: Final = "RegionOne"
 
 
-def client_entries(base_url: str, secrets: Secrets, authority: Path | None) -> dict[str, dict[str, Any]]:
+def build_client_entries(base_url: str, secrets: Secrets, authority: Path | None) -> dict[str, dict[str, Any]]:
     """Return the `clouds.yaml` entries for demo, alt_demo, admin and system_admin.
 
     authority: the CA certificate that clients must trust.

@@ -27,40 +27,40 @@ class StatePathUnusable(Invalid):
     )
 
 
-def is_named(conf: Any, group: str) -> bool:
+def is_configured(conf: Any, group: str) -> bool:
     """Return whether the configuration group sets a database URL."""
     return bool(conf[group].connection)
 
 
-def address(conf: Any, group: str) -> str:
+def get_url(conf: Any, group: str) -> str:
     """Return the database URL of a configuration group."""
     options = conf[group]
-    return str(options.connection or _file(conf, FILES[group]))
+    return str(options.connection or _build_sqlite_url(conf, FILES[group]))
 
 
-def cell0_address(conf: Any) -> str:
+def get_cell0_url(conf: Any) -> str:
     """Return cell0's database URL: the URL in `[database]` with `_cell0` appended to the database name."""
-    if not is_named(conf, "database"):
-        return _file(conf, CELL0_FILE)
+    if not is_configured(conf, "database"):
+        return _build_sqlite_url(conf, CELL0_FILE)
     from kilonova.sql.urls import derive_url
 
     return derive_url(conf.database.connection, "_cell0")
 
 
-def embedded_address(conf: Any, service: str) -> str:
+def get_embedded_url(conf: Any, service: str) -> str:
     """Return the database URL of an embedded service: identity, images, network or volumes."""
     url = conf.embedded.connection
-    return str(url.format(service=service)) if url else _file(conf, service)
+    return str(url.format(service=service)) if url else _build_sqlite_url(conf, service)
 
 
 def open_database(conf: Any, group: str) -> Database:
     """Open the database of a configuration group. Raises AddressUnusable or StatePathUnusable."""
-    if not is_named(conf, group):
+    if not is_configured(conf, group):
         _make_directory(conf, group)
-    return opener(conf, group)(address(conf, group))
+    return build_opener(conf, group)(get_url(conf, group))
 
 
-def opener(conf: Any, group: str = "database") -> Callable[[str], Database]:
+def build_opener(conf: Any, group: str = "database") -> Callable[[str], Database]:
     """Return a function that opens a database URL with a group's pool options.
 
     It is used for cells, whose URLs come from the cell registry.
@@ -75,7 +75,7 @@ def opener(conf: Any, group: str = "database") -> Callable[[str], Database]:
     return lambda url: Database(url, synchronous=synchronous, **pool)
 
 
-def _file(conf: Any, name: str) -> str:
+def _build_sqlite_url(conf: Any, name: str) -> str:
     return f"sqlite:///{(Path(conf.state_path) / name).absolute()}.db"
 
 

@@ -13,7 +13,7 @@ _QUOTAS: Final = (
     "injected_file_path_length", "key_pairs", "server_groups", "server_group_members",
 )  # fmt: skip
 
-FORMER_NAMES: Final[Mapping[tuple[str, str], tuple[str, str]]] = {
+DEPRECATED_NAMES: Final[Mapping[tuple[str, str], tuple[str, str]]] = {
     ("DEFAULT", "console_allowed_origins"): ("console", "allowed_origins"),
     ("DEFAULT", "console_token_ttl"): ("consoleauth", "token_ttl"),
     ("DEFAULT", "image_cache_manager_interval"): ("image_cache", "manager_interval"),
@@ -33,17 +33,21 @@ FORMER_NAMES: Final[Mapping[tuple[str, str], tuple[str, str]]] = {
 }  # fmt: skip
 """The current (group, name) of an option, by its deprecated (group, name)."""
 
-_RENAMED: Final = frozenset(FORMER_NAMES.values())
+_RENAMED: Final = frozenset(DEPRECATED_NAMES.values())
 
 
-def with_former_names(group: str, options: Iterable[cfg.Opt]) -> list[cfg.Opt]:
+def add_deprecated_names(group: str, options: Iterable[cfg.Opt]) -> list[cfg.Opt]:
     """Return a group's options, with the deprecated names of renamed options registered on copies."""
-    return [_renamed(group, option) if (group, option.dest) in _RENAMED else option for option in options]
+    return [
+        _copy_with_deprecated_names(group, option) if (group, option.dest) in _RENAMED else option for option in options
+    ]
 
 
-def _renamed(group: str, option: cfg.Opt) -> cfg.Opt:
+def _copy_with_deprecated_names(group: str, option: cfg.Opt) -> cfg.Opt:
     renamed = copy(option)
     renamed.deprecated_opts = [
-        cfg.DeprecatedOpt(name, section) for (section, name), now in FORMER_NAMES.items() if now == (group, option.dest)
+        cfg.DeprecatedOpt(name, section)
+        for (section, name), now in DEPRECATED_NAMES.items()
+        if now == (group, option.dest)
     ]
     return renamed

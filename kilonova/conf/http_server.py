@@ -34,6 +34,6 @@ OPTS = (
 )  # fmt: skip
 
 
-def url(conf: Any, host: str, port: int) -> str:
+def build_server_url(conf: Any, host: str, port: int) -> str:
     """Return the URL of an HTTP server on this host and port."""
     return f"{'https' if conf.http.cert_file else 'http'}://{f'[{host}]' if ':' in host else host}:{port}"

@@ -44,7 +44,7 @@ from kilonova.conf import (
     services,
     simulated,
 )
-from kilonova.conf.former_names import FORMER_NAMES, with_former_names
+from kilonova.conf.former_names import DEPRECATED_NAMES, add_deprecated_names
 from kilonova.core import log
 
 LOG = logging.getLogger(__name__)
@@ -157,21 +157,21 @@ def load(
     log.register(conf)
     rows = APPLICATIONS[application]
     for group, options in rows.items():
-        conf.register_opts(with_former_names(group, options), group=None if group == "DEFAULT" else group)
-    _read(conf, paths)
+        conf.register_opts(add_deprecated_names(group, options), group=None if group == "DEFAULT" else group)
+    _read_files(conf, paths)
     if application == "compute":
         conf.set_default("host", socket.gethostname())
-        conf.set_default("my_ip", _my_ip())
+        conf.set_default("my_ip", _detect_my_ip())
     for key, value in (overrides or {}).items():
         group, _, name = key.rpartition(".")
         _override(conf, group or None, name, value)
-    _check(conf, rows)
+    _validate(conf, rows)
     if warn:
-        warn_without_effect(paths, application=application)
+        warn_ignored_options(paths, application=application)
     return conf
 
 
-def _read(conf: cfg.ConfigOpts, paths: list[str]) -> None:
+def _read_files(conf: cfg.ConfigOpts, paths: list[str]) -> None:
     """Parse the configuration files into `conf`.
 
     Raises ConfigError, which never quotes a line, because the line could contain a secret.
@@ -185,7 +185,7 @@ def _read(conf: cfg.ConfigOpts, paths: list[str]) -> None:
         text = re.sub(r"(at .+?:\d+, .+?): [\"'].*", r"\1", " ".join(str(error).split()))
         raise ConfigError(f"The configuration cannot be read: {text}") from None
     known = {option.dest for option in reconcilers.OPTS}
-    for group, name in _named_in(paths):
+    for group, name in _list_options_in_files(paths):
         if group == "reconcilers" and name not in known:  # a misspelled safeguard must fail, not only warn
             raise ConfigError(f"[reconcilers] has no option {name}, only {' and '.join(sorted(known))}.")
 
@@ -197,9 +197,9 @@ def _check_encoding(path: str) -> None:
     raise ConfigError(f"The configuration cannot be read: save {path} as UTF-8 without a byte order mark.")
 
 
-def warn_without_effect(files: Iterable[str | Path], *, application: str = "compute") -> None:
+def warn_ignored_options(files: Iterable[str | Path], *, application: str = "compute") -> None:
     """Log each option in the files that has no effect. For callers that set up logging after `load(…, warn=False)`."""
-    for line in without_effect([str(path) for path in files], APPLICATIONS[application]):
+    for line in describe_ignored_options([str(path) for path in files], APPLICATIONS[application]):
         LOG.warning("%s", line)
 
 
@@ -210,33 +210,33 @@ def _override(conf: cfg.ConfigOpts, group: str | None, name: str, value: Any) ->
         raise ConfigError(f"{f'[{group}] ' if group else ''}{name} cannot be {value!r}: {error}") from None
 
 
-def _check(conf: cfg.ConfigOpts, rows: Options) -> None:
+def _validate(conf: cfg.ConfigOpts, rows: Options) -> None:
     for group, options in rows.items():
         values = conf if group == "DEFAULT" else conf[group]
         for option in options:
             try:
                 getattr(values, option.dest)
             except (ValueError, cfg.Error) as error:
-                raise ConfigError(f"[{group}] {option.name} cannot be used: {_plain(error)}") from None
+                raise ConfigError(f"[{group}] {option.name} cannot be used: {_format_oslo_error(error)}") from None
 
 
-def _plain(error: Exception) -> str:
+def _format_oslo_error(error: Exception) -> str:
     """Return the message of an oslo.config error, with its internal location record replaced by the file name."""
     text = " ".join(str(error).split())
     text = re.sub(r"from LocationInfo\(.*?detail='([^']*)'\)", r"in \1", text)
     return text.replace("Value for option ", "the value of ")
 
 
-def without_effect(files: Iterable[str], rows: Options) -> list[str]:
+def describe_ignored_options(files: Iterable[str], rows: Options) -> list[str]:
     """Return one sentence for each option in the files that Kilonova ignores.
 
     The sentence says whether the option is known to Nova, not needed here, or unknown.
     """
     known = json.loads(Path(__file__).with_name("known_options.json").read_bytes())
-    declared = {(group, option.dest) for group, options in _all_rows(rows).items() for option in options}
-    declared |= {("DEFAULT", name) for name in _log_options()} | FORMER_NAMES.keys()
+    declared = {(group, option.dest) for group, options in _merge_all_options(rows).items() for option in options}
+    declared |= {("DEFAULT", name) for name in _list_log_options()} | DEPRECATED_NAMES.keys()
     lines: list[str] = []
-    for group, name in _named_in(files):
+    for group, name in _list_options_in_files(files):
         if (group, name) in declared or group in _LIBRARY_GROUPS or (group == "DEFAULT" and name in _LIBRARY_DEFAULTS):
             continue
         if name in _CREDENTIALS and group in _CREDENTIAL_GROUPS:
@@ -257,7 +257,7 @@ _CREDENTIAL_GROUPS = frozenset((
 ))  # fmt: skip
 
 
-def _all_rows(rows: Options) -> Options:
+def _merge_all_options(rows: Options) -> Options:
     """Return the options of all applications, because one file may configure several of them."""
     merged: dict[str, tuple[cfg.Opt, ...]] = dict(rows)
     for other in APPLICATIONS.values():
@@ -266,14 +266,14 @@ def _all_rows(rows: Options) -> Options:
     return merged
 
 
-def _log_options() -> set[str]:
+def _list_log_options() -> set[str]:
     probe = cfg.ConfigOpts()
     log.register(probe)
     probe([], project="kilonova", default_config_files=[], default_config_dirs=[])
     return set(probe)
 
 
-def _named_in(files: Iterable[str]) -> list[tuple[str, str]]:
+def _list_options_in_files(files: Iterable[str]) -> list[tuple[str, str]]:
     named: dict[tuple[str, str], None] = {}
     for path in files:
         sections: dict[str, dict[str, list[str]]] = {}
@@ -284,7 +284,7 @@ def _named_in(files: Iterable[str]) -> list[tuple[str, str]]:
     return list(named)
 
 
-def _my_ip() -> str:
+def _detect_my_ip() -> str:
     """Return the address of the interface with the default route, or loopback if there is no such route.
 
     Connecting a UDP socket sends no packet.

@@ -16,7 +16,7 @@ class Overlay:
     """
 
     def __init__(self, below: Any, values: Mapping[str, Any]) -> None:
-        self._below = below
+        self._base = below
         self._values: dict[str, Any] = {}
         groups: dict[str, dict[str, Any]] = {}
         for key, value in values.items():
@@ -25,10 +25,10 @@ class Overlay:
         self._values |= {group: Overlay(below[group], options) for group, options in groups.items()}
 
     def __getattr__(self, name: str) -> Any:
-        return self._values[name] if name in self._values else getattr(self._below, name)
+        return self._values[name] if name in self._values else getattr(self._base, name)
 
     def __getitem__(self, name: str) -> Any:
         return getattr(self, name)
 
     def __contains__(self, name: str) -> bool:
-        return name in self._values or name in self._below
+        return name in self._values or name in self._base

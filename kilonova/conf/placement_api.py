@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from oslo_config import cfg
 
-_NOBODY = "00000000-0000-0000-0000-000000000000"
+_NIL_UUID = "00000000-0000-0000-0000-000000000000"
 
 API = (
     cfg.StrOpt(
@@ -40,12 +40,12 @@ OPTS = (
     ),
     cfg.StrOpt(
         "incomplete_consumer_project_id",
-        default=_NOBODY,
+        default=_NIL_UUID,
         help="Project id recorded for consumers created with microversions before 1.8.",
     ),
     cfg.StrOpt(
         "incomplete_consumer_user_id",
-        default=_NOBODY,
+        default=_NIL_UUID,
         help="User id recorded for consumers created with microversions before 1.8.",
     ),
 )

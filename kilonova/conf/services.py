@@ -10,7 +10,7 @@ from typing import Any
 from oslo_config import cfg
 
 
-def _connection() -> tuple[cfg.Opt, ...]:
+def _build_connection_opts() -> tuple[cfg.Opt, ...]:
     return (
         cfg.StrOpt("cafile", help="PEM file of the CAs that verify the service's TLS certificate."),
         cfg.StrOpt("certfile", help="PEM client certificate for TLS connections to the service."),
@@ -20,7 +20,7 @@ def _connection() -> tuple[cfg.Opt, ...]:
     )
 
 
-def _endpoint(service_type: str) -> tuple[cfg.Opt, ...]:
+def _build_endpoint_opts(service_type: str) -> tuple[cfg.Opt, ...]:
     return (
         cfg.StrOpt("service-type", default=service_type, help="Service type to look up in the catalog."),
         cfg.StrOpt("service-name", help="Service name to look up in the catalog; unset takes the first of the type."),
@@ -34,11 +34,11 @@ def _endpoint(service_type: str) -> tuple[cfg.Opt, ...]:
     )
 
 
-KEYSTONE = (*_connection(), *_endpoint("identity"))
-PLACEMENT = (*_connection(), *_endpoint("placement"))
+KEYSTONE = (*_build_connection_opts(), *_build_endpoint_opts("identity"))
+PLACEMENT = (*_build_connection_opts(), *_build_endpoint_opts("placement"))
 NEUTRON = (
-    *_connection(),
-    *_endpoint("network"),
+    *_build_connection_opts(),
+    *_build_endpoint_opts("network"),
     cfg.BoolOpt(
         "service_metadata_proxy",
         default=False,
@@ -56,12 +56,12 @@ NEUTRON = (
         help="Network, by name or id, from which `POST /os-floating-ips` allocates if the request names no pool.",
     ),
 )
-GLANCE = (*_connection(), *_endpoint("image"))
-CYBORG = (*_connection(), *_endpoint("accelerator"))
-IRONIC = (*_connection(), *_endpoint("baremetal"))
+GLANCE = (*_build_connection_opts(), *_build_endpoint_opts("image"))
+CYBORG = (*_build_connection_opts(), *_build_endpoint_opts("accelerator"))
+IRONIC = (*_build_connection_opts(), *_build_endpoint_opts("baremetal"))
 MANILA = (
-    *_connection(),
-    *_endpoint("shared-file-system"),
+    *_build_connection_opts(),
+    *_build_endpoint_opts("shared-file-system"),
     cfg.IntOpt(
         "share_apply_policy_timeout",
         default=10,
@@ -69,7 +69,7 @@ MANILA = (
     ),
 )
 CINDER = (
-    *_connection(),
+    *_build_connection_opts(),
     cfg.StrOpt(
         "catalog_info",
         default="volumev3::publicURL",
@@ -85,17 +85,17 @@ CINDER = (
     ),
 )
 SERVICE_USER = (
-    *_connection(),
+    *_build_connection_opts(),
     cfg.BoolOpt(
         "send_service_user_token",
         default=False,
         help="Ignored: a service token is always sent. Setting it to false logs a warning.",
     ),
 )
-VENDORDATA_DYNAMIC_AUTH = _connection()
+VENDORDATA_DYNAMIC_AUTH = _build_connection_opts()
 
 
-def connection_options(conf: Any, group: str) -> Any:
+def get_connection_options(conf: Any, group: str) -> Any:
     """Return an object with the TLS options and the timeout of an option group.
 
     keystonemiddleware declares these options for `[keystone_authtoken]` on import, which agents and conductors never
@@ -104,7 +104,7 @@ def connection_options(conf: Any, group: str) -> Any:
     if group != "keystone_authtoken" and "cafile" in conf[group]:
         return conf[group]
     separate = cfg.ConfigOpts()
-    separate.register_opts([*_connection(), cfg.IntOpt("http_connect_timeout")], group=group)
+    separate.register_opts([*_build_connection_opts(), cfg.IntOpt("http_connect_timeout")], group=group)
     separate([], default_config_files=list(conf.config_file), default_config_dirs=[])
     separate.set_default("timeout", separate[group].http_connect_timeout, group=group)
     return separate[group]

@@ -32,10 +32,10 @@ LOG = logging.getLogger(__name__)
 Message = dict[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
-Find = Callable[[str], FoundConsole]
+ConsoleLookup = Callable[[str], FoundConsole]
 """Looks up the console for a token. Raises a KilonovaError if the token gives no access to one."""
 
-_PIECE: Final = 65536  # bytes
+_CHUNK_SIZE: Final = 65536  # bytes
 _SUBPROTOCOL: Final = "binary"
 
 
@@ -43,16 +43,16 @@ class TooManyConsoles(Forbidden):
     code, message = "too_many_consoles", "Too many consoles are open."
 
 
-class StrangeOrigin(Forbidden):
+class InvalidOrigin(Forbidden):
     code, message = "strange_origin", "The page {origin} may not open consoles."
 
 
 class ConsoleProxy:
     """The ASGI application of the console proxy. find: looks up a token's console; runs in a worker thread."""
 
-    def __init__(self, find: Find, settings: ProxySettings) -> None:
+    def __init__(self, find: ConsoleLookup, settings: ProxySettings) -> None:
         self._find, self._settings = find, settings
-        self._places: Counter[str] = Counter()
+        self._connections: Counter[str] = Counter()
         self._workers = WorkerPool("console", 2, 16, 0.5)
 
     def close(self) -> None:
@@ -72,9 +72,12 @@ class ConsoleProxy:
         token = parse_qs(scope["query_string"].decode("latin-1")).get("token", [""])[-1]
         client = (scope.get("client") or ("",))[0]
         try:
-            with self._place("all", limits.connections), self._place(f"token {token}", limits.connections_per_token):
+            with (
+                self._count_connection("all", limits.connections),
+                self._count_connection(f"token {token}", limits.connections_per_token),
+            ):
                 console = await self._workers.run(partial(self._find, token))
-                with self._place(f"project {console.project_id}", limits.connections_per_project):
+                with self._count_connection(f"project {console.project_id}", limits.connections_per_project):
                     await self._open(console, client, scope, receive, send)
         except KilonovaError as error:
             LOG.info("Rejected console connection from %s: %s", client, error.text)
@@ -87,30 +90,30 @@ class ConsoleProxy:
         """
         token, headers = console.token, dict(scope["headers"])
         if not is_allowed(headers, token.access_url_base, self._settings.origins):
-            raise StrangeOrigin(origin=headers[b"origin"].decode("latin-1"))
+            raise InvalidOrigin(origin=headers[b"origin"].decode("latin-1"))
         reader, writer = await connect(console.address)
         LOG.info("%s opens the %s console of server %s", client, token.console_type, token.instance_uuid)
         try:
             subprotocol = _SUBPROTOCOL if _SUBPROTOCOL in scope["subprotocols"] else None
             await send({"type": "websocket.accept", "subprotocol": subprotocol})
-            await _relay(receive, send, reader, writer, self._seconds(token))
+            await _relay(receive, send, reader, writer, self._get_session_timeout(token))
         finally:
             writer.close()
 
     @contextmanager
-    def _place(self, key: str, limit: int) -> Iterator[None]:
+    def _count_connection(self, key: str, limit: int) -> Iterator[None]:
         """Count a connection under `key` during the block. Raises TooManyConsoles if `limit` is reached."""
-        if self._places[key] >= limit:
+        if self._connections[key] >= limit:
             raise TooManyConsoles
-        self._places[key] += 1
+        self._connections[key] += 1
         try:
             yield
         finally:
-            self._places[key] -= 1
-            if not self._places[key]:
-                del self._places[key]
+            self._connections[key] -= 1
+            if not self._connections[key]:
+                del self._connections[key]
 
-    def _seconds(self, token: ConsoleToken) -> float | None:
+    def _get_session_timeout(self, token: ConsoleToken) -> float | None:
         """Return the seconds for which a connection with this token may stay open; None for no limit."""
         if not self._settings.ends_with_token:
             return None
@@ -121,7 +124,10 @@ async def _relay(
     receive: Receive, send: Send, reader: StreamReader, writer: StreamWriter, seconds: float | None
 ) -> None:
     """Relay data between websocket and console until either side closes or `seconds` have passed."""
-    directions = [asyncio.ensure_future(_to_guest(receive, writer)), asyncio.ensure_future(_to_user(reader, send))]
+    directions = [
+        asyncio.ensure_future(_forward_to_guest(receive, writer)),
+        asyncio.ensure_future(_forward_to_user(reader, send)),
+    ]
     try:
         await asyncio.wait(directions, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
     finally:
@@ -132,14 +138,14 @@ async def _relay(
         await send({"type": "websocket.close"})
 
 
-async def _to_guest(receive: Receive, writer: StreamWriter) -> None:
+async def _forward_to_guest(receive: Receive, writer: StreamWriter) -> None:
     while (message := await receive())["type"] == "websocket.receive":
         writer.write(message.get("bytes") or (message.get("text") or "").encode())
         await writer.drain()
 
 
-async def _to_user(reader: StreamReader, send: Send) -> None:
-    while data := await reader.read(_PIECE):
+async def _forward_to_user(reader: StreamReader, send: Send) -> None:
+    while data := await reader.read(_CHUNK_SIZE):
         await send({"type": "websocket.send", "bytes": data})
 
 

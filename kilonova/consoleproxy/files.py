@@ -42,7 +42,7 @@ class File:
 
 
 @cache
-def _names() -> frozenset[str]:
+def _list_names() -> frozenset[str]:
     return frozenset(path.relative_to(_FOLDER).as_posix() for path in _FOLDER.rglob("*") if path.suffix in _TYPES)
 
 
@@ -50,6 +50,6 @@ def read(path: str) -> File | None:
     """Return the static file for a URL path relative to the proxy's root; None if it does not exist."""
     name = path.removeprefix("/")
     name = _PAGES.get(name, name)
-    if name not in _names():
+    if name not in _list_names():
         return None
     return File(_TYPES[Path(name).suffix], (_FOLDER / name).read_bytes())

@@ -12,7 +12,7 @@ from kilonova.core.errors import Unavailable
 _CONNECT_SECONDS: Final = 10.0
 
 
-class ConsoleSilent(Unavailable):
+class ConsoleUnreachable(Unavailable):
     """The guest's console does not accept the connection."""
 
     code, message = "console_silent", "The console at {address} cannot be reached: {reason}."
@@ -28,16 +28,16 @@ async def connect(address: ConsoleAddress) -> tuple[StreamReader, StreamWriter]:
             else:
                 reader, writer = await asyncio.open_connection(address.host, address.port)
             if address.path is not None:
-                await _ask_for(address.path, reader, writer)
+                await _send_http_connect(address.path, reader, writer)
     except (OSError, EOFError, asyncio.LimitOverrunError) as error:  # a TimeoutError is an OSError
         if writer is not None:
             writer.close()
         where = address.host if address.host.startswith("/") else f"{address.host}:{address.port}"
-        raise ConsoleSilent(address=where, reason=str(error) or type(error).__name__) from error
+        raise ConsoleUnreachable(address=where, reason=str(error) or type(error).__name__) from error
     return reader, writer
 
 
-async def _ask_for(path: str, reader: StreamReader, writer: StreamWriter) -> None:
+async def _send_http_connect(path: str, reader: StreamReader, writer: StreamWriter) -> None:
     writer.write(f"CONNECT {path} HTTP/1.1\r\n\r\n".encode())
     head = await reader.readuntil(b"\r\n\r\n")
     status = head.split(b" ", 2)[1:2]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from urllib.parse import urlsplit
 
-_PAGES_OF = {"ws": "http", "wss": "https"}
+_HTTP_SCHEMES = {"ws": "http", "wss": "https"}
 
 
 def is_allowed(headers: Mapping[bytes, bytes], proxy_url: str, allowed_hosts: Collection[str]) -> bool:
@@ -23,4 +23,4 @@ def is_allowed(headers: Mapping[bytes, bytes], proxy_url: str, allowed_hosts: Co
         known = bool(origin.hostname) and origin.hostname in (host.hostname, *allowed_hosts)
     except ValueError:  # no valid address
         return False
-    return known and origin.scheme == _PAGES_OF.get(scheme, scheme)
+    return known and origin.scheme == _HTTP_SCHEMES.get(scheme, scheme)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final, Self
 
-_MOMENT: Final = timedelta(microseconds=1)
+_MICROSECOND: Final = timedelta(microseconds=1)
 _OFFSETS: Final = {"hour": (0, 59), "day": (0, 23), "month": (1, 31), "year": (1, 12)}
 """Valid offsets per unit. The offset is the minute, hour, day of the month or month at which a period starts."""
 
@@ -39,18 +39,18 @@ class AuditPeriod:
             raise ValueError(f"the offset of {text!r} is not between {first} and {last}")
         return cls(unit, offset)
 
-    def start_before(self, moment: datetime) -> datetime:
+    def get_start(self, moment: datetime) -> datetime:
         """Return the start of the audit period that contains `moment`."""
-        unit = self._truncated(moment)
-        start = self._start_in(unit)
-        return start if start <= moment else self._start_in(self._truncated(unit - _MOMENT))
+        unit = self._truncate(moment)
+        start = self._apply_offset(unit)
+        return start if start <= moment else self._apply_offset(self._truncate(unit - _MICROSECOND))
 
-    def last_before(self, moment: datetime) -> tuple[datetime, datetime]:
+    def get_last_completed(self, moment: datetime) -> tuple[datetime, datetime]:
         """Return the start and end of the last audit period completed before `moment`."""
-        end = self.start_before(moment)
-        return self.start_before(end - _MOMENT), end
+        end = self.get_start(moment)
+        return self.get_start(end - _MICROSECOND), end
 
-    def _truncated(self, moment: datetime) -> datetime:
+    def _truncate(self, moment: datetime) -> datetime:
         """Round a time down to the start of its calendar hour, day, month or year."""
         start = moment.replace(minute=0, second=0, microsecond=0)
         if self.unit != "hour":
@@ -59,7 +59,7 @@ class AuditPeriod:
             start = start.replace(day=1)
         return start.replace(month=1) if self.unit == "year" else start
 
-    def _start_in(self, unit: datetime) -> datetime:
+    def _apply_offset(self, unit: datetime) -> datetime:
         """Return the start of the period that begins in this hour, day, month or year."""
         match self.unit:
             case "hour":

@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from typing import Final, Protocol
 
-from kilonova.core.clock_jumps import Timeline
+from kilonova.core.clock_jumps import ClockJumpTracker
 
 _EPOCH: Final = datetime(1970, 1, 1)
 
@@ -47,7 +47,7 @@ class SystemClock:
         time.sleep(seconds)
 
 
-class _Time:
+class _ClockState:
     """A clock, with its recorded wall-clock jumps and the latest period in which heartbeats could not be stored."""
 
     __slots__ = ("clock", "outage", "timeline")
@@ -55,21 +55,21 @@ class _Time:
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
         self.outage: tuple[datetime, datetime] | None = None
-        self.timeline = Timeline(_seconds(clock.utcnow()), clock.monotonic())
+        self.timeline = ClockJumpTracker(_to_timestamp(clock.utcnow()), clock.monotonic())
 
 
-def _seconds(moment: datetime) -> float:
+def _to_timestamp(moment: datetime) -> float:
     return (moment - _EPOCH).total_seconds()
 
 
-_of_process = _Time(SystemClock())
-_of_cloud: ContextVar[_Time | None] = ContextVar("clock", default=None)
+_process_state = _ClockState(SystemClock())
+_context_state: ContextVar[_ClockState | None] = ContextVar("clock", default=None)
 
 
 def install(clock: Clock) -> Clock:
     """Set the clock of the whole process, and return the previous clock."""
-    global _of_process
-    previous, _of_process = _of_process, _Time(clock)
+    global _process_state
+    previous, _process_state = _process_state, _ClockState(clock)
     return previous.clock
 
 
@@ -79,35 +79,35 @@ def use(clock: Clock) -> Iterator[None]:
 
     This lets several clouds with different clocks run in one process.
     """
-    token = _of_cloud.set(_Time(clock))
+    token = _context_state.set(_ClockState(clock))
     try:
         yield
     finally:
-        _of_cloud.reset(token)
+        _context_state.reset(token)
 
 
-def _time() -> _Time:
-    return _of_cloud.get() or _of_process
+def _get_state() -> _ClockState:
+    return _context_state.get() or _process_state
 
 
 def utcnow() -> datetime:
     """Return the current time as a naive datetime in UTC."""
-    return _time().clock.utcnow()
+    return _get_state().clock.utcnow()
 
 
 def monotonic() -> float:
     """Return the seconds since an arbitrary start; the value never decreases."""
-    return _time().clock.monotonic()
+    return _get_state().clock.monotonic()
 
 
 def sleep(seconds: float) -> None:
     """Block for this many seconds."""
-    _time().clock.sleep(seconds)
+    _get_state().clock.sleep(seconds)
 
 
 def sleep_unless(interrupted: threading.Event, seconds: float) -> None:
     """Sleep for `seconds`, or until the event is set. With a simulated clock the event is ignored."""
-    if type(_time().clock) is SystemClock:
+    if type(_get_state().clock) is SystemClock:
         interrupted.wait(seconds)
     else:
         sleep(seconds)
@@ -115,28 +115,28 @@ def sleep_unless(interrupted: threading.Event, seconds: float) -> None:
 
 def age(moment: datetime) -> float:
     """Return the seconds since `moment`, not counting jumps of the wall clock (`core.clock_jumps`)."""
-    return _time().timeline.age(_seconds(moment), _seconds(utcnow()), monotonic())
+    return _get_state().timeline.age(_to_timestamp(moment), _to_timestamp(utcnow()), monotonic())
 
 
 def set_outage(period: tuple[datetime, datetime] | None) -> None:
     """Record the latest period (start, end) in which heartbeats could not be stored; None clears it."""
-    _time().outage = period
+    _get_state().outage = period
 
 
-def silence(heartbeat: datetime) -> float:
+def heartbeat_age(heartbeat: datetime) -> float:
     """Return the age of a heartbeat in seconds, not counting the period recorded by `set_outage`."""
-    seconds, outage = age(heartbeat), _time().outage
+    seconds, outage = age(heartbeat), _get_state().outage
     if outage is None:
         return seconds
     return seconds - max(0.0, min(seconds, age(outage[0])) - age(outage[1]))
 
 
-def alive() -> None:
+def mark_alive() -> None:
     """Record that the process is running, so that `age` can exclude periods in which it was suspended.
 
     Call it every few seconds. This is only needed in processes whose compute hosts are suspended together with them.
     """
-    _time().timeline.alive(_seconds(utcnow()), monotonic())
+    _get_state().timeline.mark_alive(_to_timestamp(utcnow()), monotonic())
 
 
 def after(seconds: float) -> datetime:
@@ -161,6 +161,6 @@ def iso_z(moment: datetime | None) -> str | None:
     return None if moment is None else moment.replace(microsecond=0).isoformat() + "Z"
 
 
-def raw(moment: datetime | None) -> str | None:
+def iso_micro(moment: datetime | None) -> str | None:
     """Format a time as `YYYY-MM-DDTHH:MM:SS.ffffff`, which the API uses except for servers, faults and images."""
     return None if moment is None else moment.isoformat(timespec="microseconds")

@@ -16,7 +16,7 @@ SUSPENDED_AFTER: Final = 15.0
 _MAX_JUMPS: Final = 20
 
 
-class Timeline:
+class ClockJumpTracker:
     """Maps wall-clock times to running time: the seconds in which this process was running.
 
     Between two jumps, wall-clock time is running time plus a constant offset. A wall-clock time is mapped by the offset
@@ -30,14 +30,14 @@ class Timeline:
         self._last_alive: float | None = None
         self._suspended = 0.0  # seconds in total
 
-    def alive(self, wall: float, monotonic: float) -> None:
+    def mark_alive(self, wall: float, monotonic: float) -> None:
         """Record that the process is running. Call it every few seconds: a longer gap counts as a suspension."""
-        self._running_time(wall, monotonic)
+        self._update_running_time(wall, monotonic)
         self._last_alive = monotonic
 
     def age(self, moment: float, wall: float, monotonic: float) -> float:
         """Return the seconds that the process has run since the wall-clock time `moment`; negative for the future."""
-        end = now = self._running_time(wall, monotonic)
+        end = now = self._update_running_time(wall, monotonic)
         age = wall - moment
         for start, offset in reversed(self._periods):
             then = moment - offset
@@ -48,7 +48,7 @@ class Timeline:
             end = start
         return age
 
-    def _running_time(self, wall: float, monotonic: float) -> float:
+    def _update_running_time(self, wall: float, monotonic: float) -> float:
         """Return the seconds that the process has run, and start a new period if the wall clock has jumped."""
         with self._lock:
             if self._last_alive is not None and monotonic - self._last_alive > SUSPENDED_AFTER:

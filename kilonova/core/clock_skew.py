@@ -8,11 +8,11 @@ from typing import Final
 
 LOG = logging.getLogger(__name__)
 
-TOLERATED: Final = timedelta(seconds=2)
+MAX_SKEW: Final = timedelta(seconds=2)
 """Differences up to this are not logged."""
 
 
-class ClockSkew:
+class ClockSkewMonitor:
     """Logs a warning when a host's clock skew exceeds `MAX_SKEW`, changes by more than that, or disappears.
 
     host, reference: names of the two clocks in the log lines.
@@ -22,14 +22,14 @@ class ClockSkew:
         self._host, self._reference = host, reference
         self._logged = timedelta(0)
 
-    def seen(self, ahead: timedelta) -> None:
+    def record(self, ahead: timedelta) -> None:
         """Record one measurement of the skew, and log a warning if needed.
 
         ahead: the host's time minus the reference time.
         """
-        if abs(ahead - self._logged) <= TOLERATED:
+        if abs(ahead - self._logged) <= MAX_SKEW:
             return
-        if abs(ahead) <= TOLERATED:
+        if abs(ahead) <= MAX_SKEW:
             LOG.warning("The clock of %s is right again", self._host)
             self._logged = timedelta(0)
             return

@@ -34,17 +34,17 @@ def seed(value: int | None) -> None:
     _seeded.set(None if value is None else random.Random(value))
 
 
-def _random(purpose: seeds.Purpose) -> random.Random:
-    return seeds.generator(purpose) or _seeded.get() or _SYSTEM
+def _get_generator(purpose: seeds.Purpose) -> random.Random:
+    return seeds.get_generator(purpose) or _seeded.get() or _SYSTEM
 
 
-def _uuid(purpose: seeds.Purpose) -> str:
-    return str(uuid.UUID(int=_random(purpose).getrandbits(128), version=4))
+def _generate_uuid(purpose: seeds.Purpose) -> str:
+    return str(uuid.UUID(int=_get_generator(purpose).getrandbits(128), version=4))
 
 
 def new_uuid() -> str:
     """Return a random UUID, lower-case with hyphens."""
-    return _uuid("id")
+    return _generate_uuid("id")
 
 
 def new_hex() -> str:
@@ -54,7 +54,7 @@ def new_hex() -> str:
 
 def new_request_id() -> str:
     """Return a new request id of the form `req-<uuid>`."""
-    return f"req-{_uuid('request id')}"
+    return f"req-{_generate_uuid('request id')}"
 
 
 def derived_uuid(namespace: str, name: str) -> str:
@@ -64,7 +64,7 @@ def derived_uuid(namespace: str, name: str) -> str:
 
 def new_reservation_id() -> str:
     """Return a new reservation id: `r-` and eight lower-case letters or digits, as in Nova."""
-    return "r-" + "".join(_random("id").choices(_ALPHABET, k=8))
+    return "r-" + "".join(_get_generator("id").choices(_ALPHABET, k=8))
 
 
 def new_password(length: int = 12) -> str:
@@ -74,7 +74,7 @@ def new_password(length: int = 12) -> str:
 
 def new_server_password(length: int) -> str:
     """Generate a server's admin password: reproducible if the cloud is seeded, otherwise securely random."""
-    seeded = seeds.generator("password")
+    seeded = seeds.get_generator("password")
     return "".join(seeded.choices(string.ascii_letters + string.digits, k=length)) if seeded else new_password(length)
 
 
@@ -98,7 +98,7 @@ def is_request_id(text: str) -> bool:
     return bool(_REQUEST_ID.match(text))
 
 
-def row_number(text: str) -> int | None:
+def parse_row_id(text: str) -> int | None:
     """Parse an integer database id from a URL.
 
     Returns None if the text is not an integer, and -1 if the integer is negative or too large to be an id.
@@ -127,24 +127,24 @@ def canonical_uuid(text: str) -> str:
 
 def choice(items: Sequence[T]) -> T:
     """Return a random item."""
-    return _random("choice").choice(items)
+    return _get_generator("choice").choice(items)
 
 
 def shuffled(items: Sequence[T]) -> list[T]:
     """Return the items in random order."""
     copy = list(items)
-    _random("choice").shuffle(copy)
+    _get_generator("choice").shuffle(copy)
     return copy
 
 
 def uniform(low: float, high: float) -> float:
     """Return a random number between `low` and `high`."""
-    return _random("jitter").uniform(low, high)
+    return _get_generator("jitter").uniform(low, high)
 
 
-def spread(count: int) -> int:
+def random_index(count: int) -> int:
     """Return a random integer below `count`, for spreading load.
 
     Unlike `choice`, it does not affect later results of `choice` in a seeded cloud.
     """
-    return _random("jitter").randrange(count)
+    return _get_generator("jitter").randrange(count)

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final, Literal
 
-_PRESENT = (
+_CURRENT = (
     "hw_architecture", "hw_auto_disk_config", "hw_boot_menu", "hw_cdrom_bus", "hw_cpu_cores", "hw_cpu_max_cores",
     "hw_cpu_max_sockets", "hw_cpu_max_threads", "hw_cpu_policy", "hw_cpu_realtime_mask", "hw_cpu_sockets",
     "hw_cpu_thread_policy", "hw_cpu_threads", "hw_device_id", "hw_disk_bus", "hw_disk_type",
@@ -31,12 +31,12 @@ _LEGACY = (
     "xenapi_use_agent",
 )  # fmt: skip
 
-PRESENT_NAMES: Final = frozenset(_PRESENT)
-KNOWN_PROPERTIES: Final = frozenset((*_PRESENT, *_LEGACY))
+PRESENT_NAMES: Final = frozenset(_CURRENT)
+KNOWN_PROPERTIES: Final = frozenset((*_CURRENT, *_LEGACY))
 """All recognized property names, including the legacy names that older images use."""
 
 
-def boot_images(properties: Mapping[str, Any]) -> dict[Literal["kernel", "ramdisk"], str]:
+def get_boot_images(properties: Mapping[str, Any]) -> dict[Literal["kernel", "ramdisk"], str]:
     """Return the ids of the kernel and ramdisk images named in an image's properties, for direct kernel boot."""
     kernel, ramdisk = properties.get("kernel_id"), properties.get("ramdisk_id")
     if not kernel or kernel == "nokernel":

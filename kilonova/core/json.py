@@ -11,7 +11,7 @@ _DIGITS_TO_ZEROS: Final = bytes.maketrans(b"123456789", b"000000000")
 _LONG_NUMBER: Final = b"0" * 19  # an integer with fewer digits fits into 64 bits
 
 
-def _plain_value(value: Any) -> str | int:
+def _to_builtin(value: Any) -> str | int:
     """Convert instances of subclasses of str and int, which msgspec does not encode. Raises TypeError for others."""
     if isinstance(value, str):
         return str.__str__(value)
@@ -20,7 +20,7 @@ def _plain_value(value: Any) -> str | int:
     raise TypeError(f"Type is not JSON serializable: {type(value).__name__}")
 
 
-_encode: Final = msgspec.json.Encoder(enc_hook=_plain_value).encode
+_encode: Final = msgspec.json.Encoder(enc_hook=_to_builtin).encode
 _decode: Final = msgspec.json.Decoder().decode
 
 

@@ -14,7 +14,7 @@ _MISSED_REPORTS: Final = 2.5
 """Report intervals without a heartbeat after which a service is down, where `service_down_time` is too short."""
 
 
-def down_after(report_interval: float, service_down_time: float) -> float:
+def get_down_time(report_interval: float, service_down_time: float) -> float:
     """Return the seconds without a heartbeat after which a service counts as down.
 
     This is `service_down_time`, or 2.5 report intervals if `report_interval` is not shorter than `service_down_time`.
@@ -30,7 +30,7 @@ def is_up(last_seen: datetime | None, now: datetime, down_time: float, *, forced
     """
     if forced_down or last_seen is None:
         return False
-    return abs(now - last_seen) <= timedelta(seconds=down_time) or abs(clock.silence(last_seen)) <= down_time
+    return abs(now - last_seen) <= timedelta(seconds=down_time) or abs(clock.heartbeat_age(last_seen)) <= down_time
 
 
 def host_status(*, up: bool, disabled: bool, forced_down: bool) -> str:

@@ -29,7 +29,7 @@ class LogFileUnusable(Invalid):
     code, message = "log_file_unusable", "The log file {path} cannot be written: {reason}."
 
 
-def shortened(text: str) -> str:
+def truncate(text: str) -> str:
     """Truncate a client's text for a log line to 300 characters, and append its full length."""
     return text if len(text) <= _MAX_LENGTH else f"{text[:_MAX_LENGTH]}… ({len(text)} characters)"
 
@@ -65,7 +65,7 @@ class LineFormatter(logging.Formatter):
         service = getattr(_thread, "service", None) or _process_service
         head = (
             f"{stamp[1]}.{int(record.msecs):03d} {self._pid} {record.levelname} {service} {record.name} "
-            f"[{_identity()}] "
+            f"[{_format_request_ids()}] "
         )
         text = head + record.getMessage()
         if record.exc_info and not record.exc_text:
@@ -75,7 +75,7 @@ class LineFormatter(logging.Formatter):
         return text
 
 
-def _identity() -> str:
+def _format_request_ids() -> str:
     ctx = oslo.get_current()
     if ctx is None:
         return "-"
@@ -97,17 +97,17 @@ def setup(conf: Any, service: str) -> None:
     global _process_service
     _process_service = service
     root = logging.getLogger()
-    if _wants_oslo_log(conf):
+    if _needs_oslo_log(conf):
         from oslo_log import log as oslo_log
 
         oslo_log.setup(conf, service)
         for handler in root.handlers:
-            _shield(handler)
+            _suppress_errors(handler)
         return
     handlers: list[logging.Handler] = []
-    path = _log_path(conf, service)
+    path = _get_log_path(conf, service)
     if path is not None:
-        handlers.append(DeferredHandler(_log_file(path, conf)))
+        handlers.append(DeferredHandler(_open_log_file(path, conf)))
     if conf.use_stderr or path is None:
         handlers.append(logging.StreamHandler(sys.stderr))
     formatter = LineFormatter()
@@ -134,7 +134,7 @@ _FORMATS = (
 )  # fmt: skip
 
 
-def _wants_oslo_log(conf: Any) -> bool:
+def _needs_oslo_log(conf: Any) -> bool:
     if conf.log_config_append or conf.use_json or conf.use_syslog or conf.use_journal:
         return True
     if conf.log_rotation_type == "interval" or conf.rate_limit_interval:
@@ -143,13 +143,13 @@ def _wants_oslo_log(conf: Any) -> bool:
     return any(source is not None and source.location.name not in ("opt_default", "set_default") for source in sources)
 
 
-def _log_path(conf: Any, service: str) -> str | None:
+def _get_log_path(conf: Any, service: str) -> str | None:
     if not conf.log_file and not conf.log_dir:
         return None
     return os.path.join(conf.log_dir or "", conf.log_file or f"{service}.log")
 
 
-def _log_file(path: str, conf: Any) -> LogFile:
+def _open_log_file(path: str, conf: Any) -> LogFile:
     max_bytes = conf.max_logfile_size_mb * 1024**2 if conf.log_rotation_type == "size" else 0
     try:
         return LogFile(path, max_bytes=max_bytes, backups=conf.max_logfile_count)
@@ -157,7 +157,7 @@ def _log_file(path: str, conf: Any) -> LogFile:
         raise LogFileUnusable(path=path, reason=(error.strerror or str(error)).lower()) from error
 
 
-def _shield(handler: logging.Handler) -> None:
+def _suppress_errors(handler: logging.Handler) -> None:
     """Wrap a library's log handler so that its errors, such as failing to reopen its file, never reach callers."""
     emit = handler.emit
 

@@ -29,7 +29,7 @@ class LogFile:
     def __init__(self, path: str, *, max_bytes: int = 0, backups: int = 0) -> None:
         self.path, self._max_bytes, self._backups = path, max_bytes, backups
         self._file: int | None = None
-        self._is_torn = False  # whether the last line in the file is incomplete
+        self._has_partial_line = False  # whether the last line in the file is incomplete
         self._open()
 
     def append(self, lines: list[str]) -> tuple[int, OSError | None]:
@@ -37,16 +37,16 @@ class LogFile:
         data = ("\n".join(lines) + "\n").encode("utf-8", "backslashreplace")
         done, failure = 0, None
         try:
-            file = self._current(len(data))
-            if self._is_torn:
+            file = self._get_descriptor(len(data))
+            if self._has_partial_line:
                 os.write(file, b"\n")
-                self._is_torn = False
+                self._has_partial_line = False
             while done < len(data):
                 done += os.write(file, data[done:] if done else data)
         except OSError as error:
             failure = error
         if done:
-            self._is_torn = data[done - 1 : done] != b"\n"
+            self._has_partial_line = data[done - 1 : done] != b"\n"
         return data[:done].count(b"\n"), failure
 
     def close(self) -> None:
@@ -55,7 +55,7 @@ class LogFile:
             os.close(self._file)
             self._file = None
 
-    def _current(self, size: int) -> int:
+    def _get_descriptor(self, size: int) -> int:
         """Return the descriptor of the file at `path`, rotating first if `size` more bytes would exceed the limit."""
         try:
             path_stat = os.stat(self.path)
@@ -73,7 +73,7 @@ class LogFile:
     def _open(self) -> int:
         file = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o666)
         self.close()
-        self._file, self._is_torn = file, False
+        self._file, self._has_partial_line = file, False
         return file
 
     def _rotate(self) -> None:
@@ -154,7 +154,7 @@ class DeferredHandler(logging.Handler):
                 lines.append(self._lines.popleft())
             if not lines:
                 return
-            notice = [self._drop_notice()] if self._unreported else []
+            notice = [self._format_drop_notice()] if self._unreported else []
             written, failure = self._target.append(notice + lines)
             if written and notice:
                 self._unreported, written = 0, written - 1
@@ -163,7 +163,7 @@ class DeferredHandler(logging.Handler):
                 self.dropped += lost
                 self._unreported, self._reason = self._unreported + lost, (failure.strerror or str(failure)).lower()
 
-    def _drop_notice(self) -> str:
+    def _format_drop_notice(self) -> str:
         text, arguments = "%d log lines could not be written before this one: %s", (self._unreported, self._reason)
         return self.format(logging.LogRecord(__name__, logging.WARNING, __file__, 0, text, arguments, None))
 

@@ -107,9 +107,9 @@ class Meters:
                     with suppress(OSError, MemoryError):  # the import is tried again later
                         self._open()
                 return
-            self._setter(metric, labels)(value)
+            self._create_setter(metric, labels)(value)
 
-    def _setter(self, metric: Metric, labels: tuple[str, ...]) -> Callable[[float], object]:
+    def _create_setter(self, metric: Metric, labels: tuple[str, ...]) -> Callable[[float], object]:
         """Create and cache the prometheus_client function that sets, adds or observes a value of the metric."""
         collector = self._metrics[metric]
         setter: Callable[[float], object] = getattr(
@@ -123,7 +123,7 @@ class Meters:
         for reader in self._readers:
             for metric, value in reader():
                 with self._lock:
-                    self._setter(metric, ())(value)
+                    self._create_setter(metric, ())(value)
 
     def _open(self) -> None:
         """Import prometheus_client, create its metric objects and record the pending values."""
@@ -136,19 +136,19 @@ class Meters:
 
         library.disable_created_metrics()  # type: ignore[no-untyped-call]
         registry = library.CollectorRegistry()
-        self._metrics = {row: _make(library, row, registry) for row in self._rows}
+        self._metrics = {row: _create_collector(library, row, registry) for row in self._rows}
         if self._directory:
             registry = library.CollectorRegistry()
             MultiProcessCollector(registry)  # type: ignore[no-untyped-call]
         else:
             library.ProcessCollector(registry=registry)
         for metric, value, labels in self._pending:
-            self._setter(metric, labels)(value)
+            self._create_setter(metric, labels)(value)
         self._pending.clear()
         self._application = library.make_wsgi_app(registry)
 
 
-def _make(library: Any, row: Metric, registry: Any) -> Any:
+def _create_collector(library: Any, row: Metric, registry: Any) -> Any:
     options: dict[str, Any] = {"labelnames": row.labels, "registry": registry}
     if row.kind == "histogram":
         return library.Histogram(row.name, row.help, buckets=row.buckets, **options)

@@ -15,7 +15,7 @@ _MAX_COMPILED = 1 << 20  # bytes; nested repetitions can make a compiled express
 
 
 @lru_cache(256)
-def matcher(pattern: str) -> Callable[[str], bool]:
+def compile_matcher(pattern: str) -> Callable[[str], bool]:
     """Compile a pattern into a function that returns whether a string contains a match.
 
     Raises ValueError if the pattern is invalid.
@@ -32,24 +32,24 @@ def matcher(pattern: str) -> Callable[[str], bool]:
 def is_regex(text: str) -> bool:
     """Return whether the text is a valid, non-empty regular expression."""
     try:
-        matcher(text)
+        compile_matcher(text)
     except ValueError:
         return False
     return bool(text)
 
 
-def holds(pattern: str, text: str | None) -> bool:
+def sql_regexp(pattern: str, text: str | None) -> bool:
     """Return whether `text` contains a match of `pattern`; False for None or an invalid pattern.
 
     This implements the SQL function REGEXP for databases that lack it.
     """
     try:
-        return text is not None and matcher(pattern)(text)
+        return text is not None and compile_matcher(pattern)(text)
     except ValueError:
         return False
 
 
-class Plain(NamedTuple):
+class LiteralPattern(NamedTuple):
     """A regular expression that matches only a literal string. at_start, at_end: anchored by `^` or `$`."""
 
     text: str
@@ -57,19 +57,19 @@ class Plain(NamedTuple):
     at_end: bool
 
 
-def plain(pattern: str, literal: str = "") -> Plain | None:
+def parse_literal(pattern: str, literal: str = "") -> LiteralPattern | None:
     """Reduce a regular expression to a literal string; None if it uses more than `^`, `$` and escapes.
 
     literal: special characters to treat as ordinary characters.
     """
     at_start = pattern.startswith("^")
     rest = pattern[1:] if at_start else pattern
-    match = _PLAIN.fullmatch(rest)
+    match = _LITERAL.fullmatch(rest)
     if match is None or any(special in _SPECIAL and special not in literal for special in _ESCAPED.sub("", match[1])):
         return None
-    return Plain(_ESCAPED.sub(lambda escaped: escaped[1], match[1]), at_start, bool(match[2]))
+    return LiteralPattern(_ESCAPED.sub(lambda escaped: escaped[1], match[1]), at_start, bool(match[2]))
 
 
 _SPECIAL = frozenset(".[]{}()*+?|^$\\")
 _ESCAPED = re.compile(r"\\([^\w\s])", re.ASCII)
-_PLAIN = re.compile(r"((?:\\.|[^\\$])*)(\$?)", re.DOTALL)
+_LITERAL = re.compile(r"((?:\\.|[^\\$])*)(\$?)", re.DOTALL)

@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final, Literal
 
-Cause = Literal["start", "thread", "read", "write", "workflow"]
+WorkKind = Literal["start", "thread", "read", "write", "workflow"]
 Purpose = Literal["id", "request id", "password", "choice", "jitter"]
 
 _COUNTERS: Final = 65536  # for each kind of cause; names share them, so that clients cannot fill the memory
@@ -28,20 +28,20 @@ class Seed:
     def __init__(self, value: str) -> None:
         self._value = value
         self._lock = threading.Lock()
-        self._occurred: Counter[tuple[Cause, int]] = Counter()
+        self._occurrences: Counter[tuple[WorkKind, int]] = Counter()
 
-    def source(self, cause: Cause, name: str = "") -> Source:
+    def derive_source(self, cause: WorkKind, name: str = "") -> RandomSource:
         """Derive a new random source for the next request, workflow or thread of this kind and name.
 
         No two calls return sources with the same numbers.
         """
         counter = cause, zlib.crc32(name.encode()) % _COUNTERS
         with self._lock:
-            number = self._occurred[counter] = self._occurred[counter] + 1
-        return Source(self, f"{self._value} {cause} {number} {name}")
+            number = self._occurrences[counter] = self._occurrences[counter] + 1
+        return RandomSource(self, f"{self._value} {cause} {number} {name}")
 
 
-class Source:
+class RandomSource:
     """The random generators of one request, workflow or thread.
 
     Each purpose has its own generator, so that, for example, the jitter of a retry does not change any id.
@@ -51,35 +51,35 @@ class Source:
         self.seed, self._key = seed, key
         self._generators: dict[Purpose, random.Random] = {}
 
-    def generator(self, purpose: Purpose) -> random.Random:
+    def get_generator(self, purpose: Purpose) -> random.Random:
         """Return the random generator for a purpose (ids, passwords, jitter ...), creating it on first use."""
         if purpose not in self._generators:
             self._generators[purpose] = random.Random(f"{purpose} {self._key}")
         return self._generators[purpose]
 
 
-_current: ContextVar[Source | None] = ContextVar("source", default=None)
+_current: ContextVar[RandomSource | None] = ContextVar("source", default=None)
 
 
-def generator(purpose: Purpose) -> random.Random | None:
+def get_generator(purpose: Purpose) -> random.Random | None:
     """Return the current thread's seeded generator for a purpose; None if the cloud has no seed."""
     source = _current.get()
-    return None if source is None else source.generator(purpose)
+    return None if source is None else source.get_generator(purpose)
 
 
-def in_use() -> bool:
+def is_seeded() -> bool:
     """Return whether the current thread runs in a seeded cloud, where results must not depend on timers or races."""
     return _current.get() is not None
 
 
-def source_for(cause: Cause, name: str) -> Source | None:
+def derive_source(cause: WorkKind, name: str) -> RandomSource | None:
     """Derive a new random source from the current cloud's seed; None if the cloud has no seed."""
     source = _current.get()
-    return None if source is None else source.seed.source(cause, name)
+    return None if source is None else source.seed.derive_source(cause, name)
 
 
 @contextmanager
-def use(source: Source | None) -> Iterator[None]:
+def use(source: RandomSource | None) -> Iterator[None]:
     """Make `core.ids` draw its random numbers from `source` inside the block."""
     token = _current.set(source)
     try:

@@ -74,7 +74,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def status(self) -> str:
         """The status that the API shows."""
-        return states.status_of(self.vm_state, self.task_state, deleted=self.deleted)
+        return states.to_status(self.vm_state, self.task_state, deleted=self.deleted)
 
     @property
     def image_properties(self) -> dict[str, Any]:

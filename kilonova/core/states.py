@@ -66,7 +66,7 @@ STATUS: Final[dict[str, tuple[str, dict[str, str]]]] = {
 }
 
 
-def status_of(vm_state: str | None, task_state: str | None, *, deleted: bool = False) -> str:
+def to_status(vm_state: str | None, task_state: str | None, *, deleted: bool = False) -> str:
     """Return the API status for a vm_state and task_state; UNKNOWN for an unknown vm_state."""
     if deleted:
         return "DELETED"
@@ -74,7 +74,7 @@ def status_of(vm_state: str | None, task_state: str | None, *, deleted: bool = F
     return exceptions.get(task_state or "", default)
 
 
-def states_of(status: str) -> tuple[list[str], list[str] | None]:
+def from_status(status: str) -> tuple[list[str], list[str] | None]:
     """Translate an API status into the (vm_states, task_states) to filter servers by, as Nova does.
 
     Both are empty for an unknown status. task_states is None, which means any, if the status is the default of some

@@ -11,22 +11,22 @@ _USER = re.compile(r"(://[^:/@]*):[^@]*@")
 _QUERY = re.compile(r"([?&](?:password|passwd|sslpassword)=)[^&]*", re.IGNORECASE)
 
 
-def masked_database(url: str) -> str:
+def mask_database_url(url: str) -> str:
     """Return a database URL with its password masked, in the user part or in the query."""
     return _QUERY.sub(rf"\1{MASK}", _USER.sub(rf"\1:{MASK}@", url))
 
 
-def masked_transport(url: str) -> str:
+def mask_transport_url(url: str) -> str:
     """Return a message broker's URL with all passwords masked; it may have several hosts, each with an account."""
     scheme, separator, rest = url.partition("://")
     if not separator:
         return url
     end = next((index for index, letter in enumerate(rest) if letter in "/?"), len(rest))
-    hosts = ",".join(_masked_host(host) for host in rest[:end].split(","))
+    hosts = ",".join(_mask_host(host) for host in rest[:end].split(","))
     return scheme + separator + hosts + _QUERY.sub(rf"\1{MASK}", rest[end:])
 
 
-def _masked_host(host: str) -> str:
+def _mask_host(host: str) -> str:
     account, at, address = host.rpartition("@")
     user, colon, _ = account.partition(":")
     return f"{user}:{MASK}@{address}" if at and colon else host

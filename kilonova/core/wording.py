@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 
-def counted(number: int, noun: str) -> str:
+def format_count(number: int, noun: str) -> str:
     """Format a count with its noun in singular or plural: `1 host`, `1,000 hosts`."""
     return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
-def listed(names: Sequence[str], limit: int = 10) -> str:
+def format_list(names: Sequence[str], limit: int = 10) -> str:
     """Join the first `limit` names with commas, and count the rest: `a, b and 3 more`."""
     return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")

@@ -24,17 +24,19 @@ class EmbeddedErrorFormat:
     media_types: tuple[str, ...] = ("application/json",)
     wrong_method_is_404: bool = False
 
-    def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
+    def format_fault(
+        self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None
+    ) -> ErrorResponse:
         """Return the HTTP error response (status, headers and JSON body) for an error."""
         return status, (("Content-Type", "application/json"),), json.dumps(self.render(status, text, error))
 
-    def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
+    def format_unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
         """Return the response to a request that matches no route: 404 for its path, or 405 for its method."""
         if not allow:
             text = f"{environ.get('PATH_INFO') or '/'} is not a path that this embedded service serves."
-            return self.fault(404, text, environ, None)
+            return self.format_fault(404, text, environ, None)
         text = f"The method {environ['REQUEST_METHOD']} is not served on this path."
-        status, headers, body = self.fault(405, text, environ, None)
+        status, headers, body = self.format_fault(405, text, environ, None)
         return status, (*headers, ("Allow", ", ".join(allow))), body
 
 

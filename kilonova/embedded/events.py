@@ -97,7 +97,7 @@ class Outbox:
     def _deliver(self, batch: list[Event]) -> None:
         for wait in (*_RETRY_DELAYS, None):
             try:
-                with run_token.turn():
+                with run_token.hold():
                     self._notifier.send(batch)
                 return
             except Exception as error:

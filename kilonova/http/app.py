@@ -11,11 +11,10 @@ from kilonova.core import json
 from kilonova.core.errors import KilonovaError, NotFound
 from kilonova.http import faults
 from kilonova.http.checks import BODY_FIRST, Check, choose_operation
-from kilonova.http.error_format import REASONS, ErrorFormat, unauthorized
+from kilonova.http.error_format import REASONS, ErrorFormat, format_unauthorized
 from kilonova.http.op import (
     INTERCEPT,
     OPERATION,
-    Answer,
     AnyOp,
     AnyRequest,
     Api,
@@ -23,14 +22,15 @@ from kilonova.http.op import (
     Op,
     Policy,
     Request,
+    Response,
     compile_op,
 )
 from kilonova.http.router import Route, Router
-from kilonova.http.versions import Version, Versions, negotiation
+from kilonova.http.versions import Version, Versions, build_negotiator
 from kilonova.sql import deadlocks
 
 StartResponse = Callable[..., Any]
-Response = tuple[int, Sequence[tuple[str, str]], bytes | Iterable[bytes]]
+RawResponse = tuple[int, Sequence[tuple[str, str]], bytes | Iterable[bytes]]
 """An HTTP response as a tuple: status, headers, body."""
 
 
@@ -56,7 +56,7 @@ class HttpService(Generic[Api]):
 
 
 @lru_cache(maxsize=64)
-def _derived(
+def _get_routing(
     ops: tuple[AnyOp, ...], relaxed: bool
 ) -> tuple[Router, dict[tuple[int, Version | None], CompiledOp | None]]:
     """Return the router for the operations, and an initially empty cache for their compiled forms.
@@ -74,8 +74,8 @@ class App:
 
     def __init__(self, service: HttpService[Api]) -> None:
         self.service: HttpService[Any] = service
-        self.router, self._compiled = _derived(tuple(service.ops), service.relaxed)
-        self.negotiate = negotiation(service.versions, legacy=service.relaxed)
+        self.router, self._compiled = _get_routing(tuple(service.ops), service.relaxed)
+        self.negotiate = build_negotiator(service.versions, legacy=service.relaxed)
 
     def __call__(self, environ: dict[str, Any], start_response: StartResponse) -> Iterable[bytes]:
         request: AnyRequest = Request(self, environ, environ.get("kilonova.context"))
@@ -87,7 +87,7 @@ class App:
         start_response(f"{status} {REASONS.get(status, '')}", headers)
         return body
 
-    def compiled(self, op: AnyOp, version: Version | None) -> CompiledOp | None:
+    def get_compiled(self, op: AnyOp, version: Version | None) -> CompiledOp | None:
         """Return the operation compiled for a microversion, or None if it does not exist in that version."""
         key = (id(op), version)
         if key not in self._compiled:
@@ -95,14 +95,14 @@ class App:
             self._compiled[key] = compile_op(op, version, relaxed=self.service.relaxed) if exists else None
         return self._compiled[key]
 
-    def _respond(self, request: AnyRequest) -> Response:
+    def _respond(self, request: AnyRequest) -> RawResponse:
         environ, service = request.environ, self.service
         route = self._route(request)
         if environ.get("kilonova.context") is None and all(op.auth for op in request.rows):
-            return unauthorized(environ, service.auth_uri)
+            return format_unauthorized(environ, service.auth_uri)
         if not request.rows:
-            return service.error_format.unmatched(environ, tuple(sorted(route.methods)) if route else ())
-        intercept: Callable[[AnyRequest], Response | None] | None = environ.get(INTERCEPT)
+            return service.error_format.format_unmatched(environ, tuple(sorted(route.methods)) if route else ())
+        intercept: Callable[[AnyRequest], RawResponse | None] | None = environ.get(INTERCEPT)
         try:
             if "\0" in environ.get("PATH_INFO", ""):  # PostgreSQL refuses even to look for such a name
                 raise NotFound("The resource could not be found: no name or id contains a null character.")
@@ -110,16 +110,16 @@ class App:
                 check(request)
                 if intercept and check is choose_operation and (response := intercept(request)):
                     return response
-            return _response(deadlocks.retry(lambda: request.op.handler(request)), request.compiled.ok)
+            return _to_raw_response(deadlocks.retry(lambda: request.op.handler(request)), request.compiled.ok)
         except KilonovaError as error:
-            return faults.refusal(request, error)
+            return faults.handle_domain_error(request, error)
         except Exception as error:
-            return faults.defect(request, error)
+            return faults.handle_unexpected_error(request, error)
 
     def _route(self, request: AnyRequest) -> Route | None:
         """Find the route of the request's path, and store the operations for its method in the request."""
         environ = request.environ
-        path = _decoded(environ.get("PATH_INFO", ""))
+        path = _decode_path(environ.get("PATH_INFO", ""))
         segments = path.split("/")[1:]
         match = self.router.find(segments)
         if match is None and self.service.project_in_path and len(segments) > 1 and _is_project(segments[0]):
@@ -136,7 +136,7 @@ class App:
         return route
 
 
-def _decoded(path: str) -> str:
+def _decode_path(path: str) -> str:
     """Return the path as text: WSGI passes its UTF-8 bytes as Latin-1 (PEP 3333)."""
     return path if path.isascii() else path.encode("latin-1", "replace").decode("utf-8", "replace")
 
@@ -149,11 +149,11 @@ def _is_project(segment: str) -> bool:
 _JSON = (("Content-Type", "application/json"),)
 
 
-def _response(result: Any, ok: int) -> Response:
+def _to_raw_response(result: Any, ok: int) -> RawResponse:
     """Convert a handler's result to an HTTP response. ok: the operation's default success status."""
     if isinstance(result, dict | list):
         return ok, _JSON, json.dumps(result)
-    response = result if isinstance(result, Answer) else Answer(result)
+    response = result if isinstance(result, Response) else Response(result)
     status, body = response.status or ok, response.body
     if body is None:
         typed = response.content_type is None and status not in (204, 304)

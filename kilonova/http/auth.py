@@ -24,8 +24,8 @@ from kilonova.http.database_unavailable import RETRY_AFTER
 
 LOG = logging.getLogger(__name__)
 
-MEMO_SECONDS = 60.0
-MEMO_SIZE = 10_000
+CACHE_SECONDS = 60.0
+CACHE_SIZE = 10_000
 CACHE_KEY = "kilonova.tokens"  # key in the environment, and the value of keystonemiddleware's option `cache`
 
 _IDENTITY = (
@@ -47,47 +47,47 @@ class TokenCache:
     The least recently used entry is dropped first.
     """
 
-    def __init__(self, size: int = MEMO_SIZE) -> None:
+    def __init__(self, size: int = CACHE_SIZE) -> None:
         self._size = size
         self._lock = threading.Lock()
-        self._rows: OrderedDict[Any, tuple[float, Any]] = OrderedDict()
+        self._entries: OrderedDict[Any, tuple[float, Any]] = OrderedDict()
 
     def get(self, key: Any) -> Any:
         """Return the value, or None if it is missing or has expired."""
         with self._lock:
-            row = self._rows.get(key)
+            row = self._entries.get(key)
             if row is None:
                 return None
             if row[0] <= clock.monotonic():
-                del self._rows[key]
+                del self._entries[key]
                 return None
-            self._rows.move_to_end(key)
+            self._entries.move_to_end(key)
             return row[1]
 
-    def set(self, key: Any, value: Any, time: float = MEMO_SECONDS) -> None:
+    def set(self, key: Any, value: Any, time: float = CACHE_SECONDS) -> None:
         """Store a value for `time` seconds."""
         with self._lock:
-            self._rows[key] = (clock.monotonic() + time, value)
-            self._rows.move_to_end(key)
-            while len(self._rows) > self._size:
-                self._rows.popitem(last=False)
+            self._entries[key] = (clock.monotonic() + time, value)
+            self._entries.move_to_end(key)
+            while len(self._entries) > self._size:
+                self._entries.popitem(last=False)
 
     def delete(self, matching: Callable[[Any], bool]) -> None:
         """Remove the entries whose key satisfies the predicate."""
         with self._lock:
-            for key in [key for key in self._rows if matching(key)]:
-                del self._rows[key]
+            for key in [key for key in self._entries if matching(key)]:
+                del self._entries[key]
 
     def clear(self) -> None:
         """Remove all entries."""
         with self._lock:
-            self._rows.clear()
+            self._entries.clear()
 
     def __len__(self) -> int:
-        return len(self._rows)
+        return len(self._entries)
 
 
-def anonymous(environ: Mapping[str, Any]) -> None:
+def set_anonymous_context(environ: Mapping[str, Any]) -> None:
     """Make a context without a user the current one, so that log lines carry the request's ids."""
     Context(
         request_id=environ.get("openstack.request_id"), global_request_id=environ.get("openstack.global_request_id")
@@ -95,7 +95,7 @@ def anonymous(environ: Mapping[str, Any]) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class AuthErrorResponse:
     """The HTTP error response to a request whose token could not be validated."""
 
     status: str
@@ -103,10 +103,10 @@ class Refusal:
     body: list[bytes]
 
 
-class Authenticates(Protocol):
+class Authenticator(Protocol):
     """The interface through which the middleware authenticates requests."""
 
-    def authenticate(self, environ: dict[str, Any]) -> Refusal | None:
+    def authenticate(self, environ: dict[str, Any]) -> AuthErrorResponse | None:
         """Set the identity headers of a request. `HTTP_X_IDENTITY_STATUS` is `Confirmed` if the token is valid."""
         ...
 
@@ -129,42 +129,42 @@ class Auth:
         self._overrides = dict(overrides or {})
         self._lock = threading.Lock()
         self._protocol: Any = None
-        self._memo = TokenCache()
+        self._header_cache = TokenCache()
         self._tokens = TokenCache()
         self._epoch = 0  # incremented by each revocation; older validations are not cached
         self._epoch_lock = threading.Lock()
-        self._asking = threading.local()
+        self._validation = threading.local()
 
-    def warm(self) -> None:
+    def warm_up(self) -> None:
         """Import and set up keystonemiddleware now instead of at the first request."""
-        self._ready()
+        self._get_protocol()
 
-    def forget(self, token: str) -> None:
+    def invalidate(self, token: str) -> None:
         """Remove a revoked token from the caches, so that no later request is accepted with it."""
         hashed = "tokens/" + hashlib.sha256(token.encode()).hexdigest()
         with self._epoch_lock:
             self._epoch += 1
-            self._memo.delete(lambda key: token in key)
+            self._header_cache.delete(lambda key: token in key)
             self._tokens.delete(lambda key: key == hashed)
 
-    def forget_all(self) -> None:
+    def invalidate_all(self) -> None:
         """Clear the token caches. Call this after users, projects or role assignments change."""
         with self._epoch_lock:
             self._epoch += 1
-            self._memo.clear()
+            self._header_cache.clear()
             self._tokens.clear()
 
     def get(self, key: str) -> Any:
         """Return keystonemiddleware's cached result for a token. Part of the cache interface that it calls."""
         return self._tokens.get(key)
 
-    def set(self, key: str, value: Any, time: float = MEMO_SECONDS) -> None:
+    def set(self, key: str, value: Any, time: float = CACHE_SECONDS) -> None:
         """Cache keystonemiddleware's result for a token, unless a token was revoked during the validation."""
         with self._epoch_lock:
-            if self._asking.epoch == self._epoch:
-                self._tokens.set(key, value, min(time, MEMO_SECONDS))
+            if self._validation.epoch == self._epoch:
+                self._tokens.set(key, value, min(time, CACHE_SECONDS))
 
-    def authenticate(self, environ: dict[str, Any]) -> Refusal | None:
+    def authenticate(self, environ: dict[str, Any]) -> AuthErrorResponse | None:
         """Replace a request's identity headers with those of its token, or remove them if it has no valid token.
 
         `HTTP_X_IDENTITY_STATUS` is `Confirmed` if and only if the token is valid. Returns an error response if the
@@ -176,27 +176,29 @@ class Auth:
         if not token:
             return None
         key = (token, environ.get("HTTP_X_SERVICE_TOKEN"))
-        cached = self._memo.get(key)
+        cached = self._header_cache.get(key)
         if cached is not None:
             environ.update(cached)
             return None
-        outer = getattr(self._asking, "epoch", None)  # an embedded identity service may call this on the same thread
-        epoch = self._asking.epoch = self._epoch
+        outer = getattr(
+            self._validation, "epoch", None
+        )  # an embedded identity service may call this on the same thread
+        epoch = self._validation.epoch = self._epoch
         try:
             with preserved():
-                anonymous(environ)  # log lines of the check have this request's ids
-                error_response, confirmed = self._ask(environ)
+                set_anonymous_context(environ)  # log lines of the check have this request's ids
+                error_response, confirmed = self._validate(environ)
         finally:
-            self._asking.epoch = outer
+            self._validation.epoch = outer
         info = environ.pop("keystone.token_info", None)
         if confirmed:
-            self._remember(key, environ, epoch, _seconds_left(info))
+            self._cache_headers(key, environ, epoch, _get_cache_seconds(info))
             return None
         for name in IDENTITY_HEADERS:
             environ.pop(name, None)
         return error_response
 
-    def _ask(self, environ: dict[str, Any]) -> tuple[Refusal | None, bool]:
+    def _validate(self, environ: dict[str, Any]) -> tuple[AuthErrorResponse | None, bool]:
         environ[CACHE_KEY] = self
         environ.pop("kilonova.confirmed", None)
         started: list[Any] = []
@@ -206,34 +208,34 @@ class Auth:
             return lambda data: None
 
         try:
-            body = list(self._ready()(environ, start_response))
+            body = list(self._get_protocol()(environ, start_response))
         except Exception as error:
-            return _cannot_ask(error), False
+            return _to_unavailable_response(error), False
         environ.pop("keystone.token_auth", None)
         if environ.pop("kilonova.confirmed", False):
             return None, True
         if started[0].startswith("401"):
             return None, False
         retry_headers = RETRY_AFTER if started[0].startswith("503") else ()
-        return Refusal(started[0], [*started[1], *retry_headers], body), False
+        return AuthErrorResponse(started[0], [*started[1], *retry_headers], body), False
 
-    def _remember(self, key: Any, environ: dict[str, Any], epoch: int, seconds: float) -> None:
+    def _cache_headers(self, key: Any, environ: dict[str, Any], epoch: int, seconds: float) -> None:
         if seconds <= 0:
             return
         headers = {name: environ[name] for name in IDENTITY_HEADERS if name in environ}
         with self._epoch_lock:
             if epoch == self._epoch:
-                self._memo.set(key, headers, min(MEMO_SECONDS, seconds))
+                self._header_cache.set(key, headers, min(CACHE_SECONDS, seconds))
 
-    def _ready(self) -> Any:
+    def _get_protocol(self) -> Any:
         if self._protocol is None:
             with self._lock:
                 if self._protocol is None:
-                    self._protocol = _protocol(self._conf, self._transport, self._overrides)
+                    self._protocol = _create_protocol(self._conf, self._transport, self._overrides)
         return self._protocol
 
 
-def _cannot_ask(error: Exception) -> Refusal:
+def _to_unavailable_response(error: Exception) -> AuthErrorResponse:
     """Convert a keystoneauth error (wrong credentials, missing endpoint) to a 503 response; re-raise others."""
     from keystoneauth1.exceptions import ClientException
 
@@ -242,10 +244,10 @@ def _cannot_ask(error: Exception) -> Refusal:
     LOG.error("Tokens cannot be checked, see [keystone_authtoken]: %s", error)
     text = b"The identity service cannot be asked about tokens."
     headers = [("Content-Type", "text/plain; charset=UTF-8"), ("Content-Length", str(len(text)))]
-    return Refusal("503 Service Unavailable", [*headers, *RETRY_AFTER], [text])
+    return AuthErrorResponse("503 Service Unavailable", [*headers, *RETRY_AFTER], [text])
 
 
-def _seconds_left(info: Any) -> float:
+def _get_cache_seconds(info: Any) -> float:
     """Return for how many seconds a validation result may be cached; 0 if it depends on the request."""
     token = info.get("token") if isinstance(info, dict) else None
     if not isinstance(token, dict) or token.get("bind"):
@@ -265,7 +267,7 @@ def _confirm(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
     return ()
 
 
-def _protocol(conf: Any, transport: Transport | None, overrides: dict[str, Any]) -> Any:
+def _create_protocol(conf: Any, transport: Transport | None, overrides: dict[str, Any]) -> Any:
     from keystonemiddleware import auth_token  # imported late, because it takes a quarter of a second
 
     class Protocol(auth_token.AuthProtocol):  # type: ignore[misc]
@@ -284,12 +286,12 @@ def _protocol(conf: Any, transport: Transport | None, overrides: dict[str, Any])
         "include_service_catalog": False,
         "service_token_roles_required": True,
         "delay_auth_decision": False,
-        **_without_credentials(conf, overrides),
+        **_apply_plugin_overrides(conf, overrides),
     }
     return Protocol(_confirm, {"oslo_config_config": conf, **options})
 
 
-def _without_credentials(conf: Any, overrides: dict[str, Any]) -> dict[str, Any]:
+def _apply_plugin_overrides(conf: Any, overrides: dict[str, Any]) -> dict[str, Any]:
     """Move the auth plugin's overrides to `[keystone_authtoken]`, where it reads them; return the remaining ones."""
     from keystoneauth1 import loading
 

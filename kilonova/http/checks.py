@@ -14,7 +14,7 @@ from kilonova.core import json
 from kilonova.core.errors import Invalid, KilonovaError, NotFound
 from kilonova.http.op import BODY, NO_DOCUMENT, OPERATION, AnyRequest
 from kilonova.http.task_waits import wait_for_task
-from kilonova.http.versions import show
+from kilonova.http.versions import format_version
 
 Check = Callable[[AnyRequest], None]
 """A function that parses or validates a part of the request, and raises the error for the client."""
@@ -38,7 +38,7 @@ class NullInQuery(Invalid):
     code, message = "null_in_query", "The query parameter {name!r} may not hold a null character."
 
 
-class NotTextInQuery(Invalid):
+class QueryEncodingInvalid(Invalid):
     """A query parameter holds bytes that are not UTF-8."""
 
     code, message = "not_text_in_query", "The query parameter {name!r} may hold only text in UTF-8, percent-encoded."
@@ -50,31 +50,31 @@ class MalformedAction(Invalid):
     code, message = "malformed_action", "The body of an action must be a JSON object with exactly one member."
 
 
-class NoSuchAction(Invalid):
+class ActionUnknown(Invalid):
     """The action named in the body does not exist in any microversion."""
 
     code, message = "no_such_action", "There is no such action: {action}"
 
 
-class WrongProject(Invalid):
+class ProjectMismatch(Invalid):
     """The project id in the URL differs from the token's project."""
 
     code, message = "wrong_project", "Malformed request URL: URL's project_id {url!r} doesn't match the token's."
 
 
-class WrongMediaType(KilonovaError):
+class MediaTypeUnsupported(KilonovaError):
     """The service does not accept request bodies of this media type."""
 
     status, code, message = 415, "wrong_media_type", "The content type {given!r} is not supported."
 
 
-class NoContentType(Invalid):
+class ContentTypeMissing(Invalid):
     """The request has a body and no Content-Type."""
 
     code, message = "no_content_type", "A content-type header required with a body."
 
 
-class NotAtThisVersion(NotFound):
+class OperationNotInVersion(NotFound):
     """The operation exists, but not in the requested microversion."""
 
     code = "not_at_this_version"
@@ -103,7 +103,7 @@ def choose_action(request: AnyRequest) -> None:
     ((action, value),) = document.items()
     request.rows = [row for row in rows if row.action == action]
     if not request.rows:
-        raise NoSuchAction(action=action)
+        raise ActionUnknown(action=action)
     request.op, request.document = request.rows[0], value
     request.environ[OPERATION] += f" {action}"
 
@@ -113,19 +113,19 @@ def check_project(request: AnyRequest) -> None:
     project_id = request.project_in_url
     has_token = request.environ.get("kilonova.context") is not None
     if project_id and has_token and project_id != request.ctx.project_id:
-        raise WrongProject(url=project_id)
+        raise ProjectMismatch(url=project_id)
 
 
 def choose_operation(request: AnyRequest) -> None:
     """Select the operation that exists in the request's microversion. Raises OperationNotInVersion if none does."""
     for op in request.rows:
-        compiled = request.app.compiled(op, request.version)
+        compiled = request.app.get_compiled(op, request.version)
         if compiled is not None:
             request.op, request.compiled = op, compiled
             return
-    op, version = request.rows[0], "" if request.version is None else show(request.version)
-    ranges = " and ".join(row.range.words for row in request.rows)
-    raise NotAtThisVersion(operation=op.action or f"{op.method} {op.path}", version=version, range=ranges)
+    op, version = request.rows[0], "" if request.version is None else format_version(request.version)
+    ranges = " and ".join(row.range.phrase for row in request.rows)
+    raise OperationNotInVersion(operation=op.action or f"{op.method} {op.path}", version=version, range=ranges)
 
 
 # -- query and body --------------------------------------------------------------------------------------------------
@@ -135,14 +135,14 @@ def read_query(request: AnyRequest) -> None:
     """Validate and convert the query parameters."""
     text, reader = request.environ.get("QUERY_STRING", ""), request.compiled.query
     if "%00" in text or "\0" in text:
-        raise NullInQuery(name=_parameter_with("\0", text))
+        raise NullInQuery(name=_find_parameter_with("\0", text))
     if reader is None:
         return
     values: dict[str, list[str]] = {}
     try:
         pairs = parse_qsl(text, keep_blank_values=True, errors="strict") if text else ()
     except UnicodeDecodeError:
-        raise NotTextInQuery(name=_parameter_with("\ufffd", text)) from None
+        raise QueryEncodingInvalid(name=_find_parameter_with("\ufffd", text)) from None
     for name, value in pairs:
         values.setdefault(name, []).append(value)
     request.query = reader.read(values)
@@ -179,7 +179,7 @@ def read_body(request: AnyRequest) -> None:
 def require_content_type(request: AnyRequest) -> None:
     """Raise ContentTypeMissing if the request has a body but no Content-Type."""
     if _has_body(request.environ) and not request.environ.get("CONTENT_TYPE"):
-        raise NoContentType
+        raise ContentTypeMissing
 
 
 def require_media_type(request: AnyRequest) -> None:
@@ -253,15 +253,15 @@ def _has_body(environ: dict[str, Any]) -> bool:
 def _check_media_type(request: AnyRequest) -> None:
     given = request.environ.get("CONTENT_TYPE") or None
     if (given or "").partition(";")[0].strip().lower() not in request.app.service.error_format.media_types:
-        raise WrongMediaType(given=given)
+        raise MediaTypeUnsupported(given=given)
 
 
-def _parameter_with(char: str, query: str) -> str:
+def _find_parameter_with(char: str, query: str) -> str:
     """Return the name of the first query parameter that contains the character."""
     return next((name for name, value in parse_qsl(query, keep_blank_values=True) if char in name + value), "")
 
 
-_DEEPEST: Final = 50
+_MAX_DEPTH: Final = 50
 """Maximum nesting depth of a body. No operation needs ten levels, and very deep bodies would exhaust the stack."""
 
 
@@ -270,14 +270,14 @@ def _parse(data: bytes) -> Any:
         document = json.loads(data)
     except (ValueError, RecursionError):
         raise MalformedJson from None
-    if data.count(b"[") + data.count(b"{") > _DEEPEST and _is_deep(document):
-        raise NestedTooDeeply(most=_DEEPEST)
+    if data.count(b"[") + data.count(b"{") > _MAX_DEPTH and _is_deep(document):
+        raise NestedTooDeeply(most=_MAX_DEPTH)
     return document
 
 
 def _is_deep(document: Any) -> bool:
     level = [document]
-    for _ in range(_DEEPEST):
+    for _ in range(_MAX_DEPTH):
         inner = [
             value.values() if isinstance(value, dict) else value for value in level if isinstance(value, dict | list)
         ]

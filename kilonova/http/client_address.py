@@ -13,11 +13,11 @@ from typing import Any, Final
 IN_PROCESS: Final = "kilonova.in_process"
 """WSGI environ key that marks a request of this process to itself. No HTTP header can set this key."""
 
-_NETWORK: Final = 64  # the prefix of one IPv6 customer, who can choose the remaining bits
-_LONGEST: Final = 64  # a value that is not an IP address is truncated to this length
+_IPV6_PREFIX_BITS: Final = 64  # the prefix of one IPv6 customer, who can choose the remaining bits
+_MAX_LENGTH: Final = 64  # a value that is not an IP address is truncated to this length
 
 
-def client_address(environ: Mapping[str, Any]) -> str | None:
+def get_client_address(environ: Mapping[str, Any]) -> str | None:
     """Return the client's IPv4 address or IPv6 /64 network, or None for an in-process request.
 
     If a chain of proxies produced a list of addresses, the last one is used: the nearest proxy added it, whereas a
@@ -27,15 +27,15 @@ def client_address(environ: Mapping[str, Any]) -> str | None:
         return None
     text = str(environ.get("REMOTE_ADDR", "")).rpartition(",")[2].strip().strip('"')
     try:
-        address = ipaddress.ip_address(_without_port(text))
+        address = ipaddress.ip_address(_strip_port(text))
     except ValueError:
-        return text[:_LONGEST]
+        return text[:_MAX_LENGTH]
     if isinstance(address, ipaddress.IPv4Address):
         return str(address)
-    return str(address.ipv4_mapped or ipaddress.ip_network((int(address), _NETWORK), strict=False))
+    return str(address.ipv4_mapped or ipaddress.ip_network((int(address), _IPV6_PREFIX_BITS), strict=False))
 
 
-def _without_port(text: str) -> str:
+def _strip_port(text: str) -> str:
     """Return an address without its port and brackets: `[2001:db8::1]:80` becomes `2001:db8::1`."""
     if text.startswith("["):
         return text[1:].partition("]")[0]

@@ -12,12 +12,12 @@ from kilonova.sql.transient_errors import TransientFailure, to_try_again
 
 LOG = logging.getLogger(__name__)
 
-AGAIN_AFTER: Final = "3"
+RETRY_AFTER_SECONDS: Final = "3"
 """Seconds after which a client should retry its request."""
-RETRY_AFTER: Final = (("Retry-After", AGAIN_AFTER),)
+RETRY_AFTER: Final = (("Retry-After", RETRY_AFTER_SECONDS),)
 
 
-def come_again(error: Exception, operation: str) -> TryAgain | None:
+def to_retry_error(error: Exception, operation: str) -> TryAgain | None:
     """Log a transient error and return the TryAgain to send with RETRY_AFTER; return None for other errors."""
     retry_error = (
         TransientFailure(what="Other requests were changing the same data")

@@ -9,13 +9,13 @@ from typing import Final
 
 from kilonova.core import clock
 
-LATE: Final = "kilonova.late"
+DELAY_KEY: Final = "kilonova.late"
 """WSGI environ key under which the application stores a `ResponseDelay`."""
-_CHECK_EACH: Final = 0.1  # seconds
+_POLL_INTERVAL: Final = 0.1  # seconds
 
 
 @dataclass(frozen=True, slots=True)
-class Late:
+class ResponseDelay:
     """A delay before a response is sent. cancelled: returns True once the application withdraws the delay."""
 
     seconds: float
@@ -25,4 +25,4 @@ class Late:
         """Wait until the delay has passed, or is cancelled or interrupted."""
         end = clock.monotonic() + self.seconds
         while (remaining := end - clock.monotonic()) > 0 and not (self.cancelled() or interrupted()):
-            await asyncio.sleep(min(remaining, _CHECK_EACH))
+            await asyncio.sleep(min(remaining, _POLL_INTERVAL))

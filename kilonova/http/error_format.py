@@ -35,11 +35,13 @@ class ErrorFormat(Protocol):
         """The media types that the service accepts for request bodies."""
         ...
 
-    def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
+    def format_fault(
+        self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None
+    ) -> ErrorResponse:
         """Return the error response for a failed handler or request check. `error` may be None."""
         ...
 
-    def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
+    def format_unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
         """Return the response to an unknown path or an unsupported method.
 
         allow: the methods that the path supports; empty for an unknown path.
@@ -47,19 +49,19 @@ class ErrorFormat(Protocol):
         ...
 
 
-def unauthorized(environ: dict[str, Any], uri: str) -> ErrorResponse:
+def format_unauthorized(environ: dict[str, Any], uri: str) -> ErrorResponse:
     """Return keystonemiddleware's 401 response to a request without a valid token; all services use it."""
     text = "The request you have made requires authentication."
     body = json.dumps({"error": {"code": 401, "title": "Unauthorized", "message": text}})
-    return 401, (("Content-Type", "application/json"), tokens_from(uri)), body
+    return 401, (("Content-Type", "application/json"), build_authenticate_header(uri)), body
 
 
-def tokens_from(uri: str) -> tuple[str, str]:
+def build_authenticate_header(uri: str) -> tuple[str, str]:
     """Return the WWW-Authenticate header of a 401 response, which names the identity service."""
     return "WWW-Authenticate", f'Keystone uri="{uri}"'
 
 
-def plain(status: int, text: str, environ: dict[str, Any]) -> ErrorResponse:
+def format_plain_error(status: int, text: str, environ: dict[str, Any]) -> ErrorResponse:
     """Return an error response that belongs to no operation, as text, HTML or JSON according to Accept."""
     title = REASONS[status]
     accept = str(environ.get("HTTP_ACCEPT", ""))
@@ -100,11 +102,13 @@ class ComputeErrorFormat:
     wrong_method_is_404: bool = True
     media_types: tuple[str, ...] = ("application/json", "application/vnd.openstack.compute+json", "text/plain")
 
-    def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
+    def format_fault(
+        self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None
+    ) -> ErrorResponse:
         """Return an error response with the body `{"<fault name>": {"code", "message"}}`."""
         body = {COMPUTE_FAULTS.get(status, "computeFault"): {"code": status, "message": text}}
         return status, (("Content-Type", "application/json; charset=UTF-8"),), json.dumps(body)
 
-    def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
+    def format_unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
         """Return a plain 404 without version headers."""
-        return plain(404, "The resource could not be found.", environ)
+        return format_plain_error(404, "The resource could not be found.", environ)

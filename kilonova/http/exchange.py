@@ -11,7 +11,7 @@ from urllib.parse import quote
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.http.client_address import IN_PROCESS
-from kilonova.http.masking import masked_url
+from kilonova.http.masking import mask_url
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.op import BODY, OPERATION, SERVICE
 from kilonova.sql.trace import StatementTrace
@@ -23,7 +23,7 @@ _HEADERS: Final = {
     "HTTP_X_OPENSTACK_NOVA_API_VERSION": "X-OpenStack-Nova-API-Version",
 }
 """The headers that are needed to repeat a call, besides the token."""
-_LONGEST_HEADER: Final = 200
+_MAX_HEADER_LENGTH: Final = 200
 _LOGINS_AND_DRY_RUNS: Final = {
     "identity": ("POST /v3/auth/tokens", "DELETE /v3/auth/tokens"),
     "scheduler": ("POST /simulate", "POST /capacity", "POST /board"),
@@ -53,7 +53,7 @@ class Exchange:
     @property
     def headers(self) -> dict[str, str]:
         """The request headers that select media types and microversions."""
-        return {name: value[:_LONGEST_HEADER] for key, name in _HEADERS.items() if (value := self.environ.get(key))}
+        return {name: value[:_MAX_HEADER_LENGTH] for key, name in _HEADERS.items() if (value := self.environ.get(key))}
 
     @property
     def body(self) -> bytes:
@@ -62,7 +62,7 @@ class Exchange:
         return stream.getvalue() if isinstance(stream, io.BytesIO) else bytes(self.environ.get(BODY, b""))
 
 
-def only_watches(environ: Mapping[str, Any]) -> bool:
+def is_own_read_request(environ: Mapping[str, Any]) -> bool:
     """Return whether the request is a read, login or dry run sent by Kilonova's own web UI or commands.
 
     Any client can send the header that marks such requests, so it must never hide a request that changes state.
@@ -73,13 +73,13 @@ def only_watches(environ: Mapping[str, Any]) -> bool:
     return environ["REQUEST_METHOD"] == "GET" or environ.get(OPERATION) in harmless
 
 
-def observed(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
+def with_observers(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
     """Wrap a process's WSGI application so that each client API call is passed to the observers."""
 
     def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         if IN_PROCESS in environ:
             return app(environ, start_response)
-        path, status, started_at = _path(environ), 500, clock.monotonic()
+        path, status, started_at = _get_masked_path(environ), 500, clock.monotonic()
 
         def start(line: str, *args: Any) -> Any:
             nonlocal status
@@ -88,7 +88,7 @@ def observed(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
 
         with StatementTrace() as statements:
             response = app(environ, start)
-        if SERVICE in environ and not only_watches(environ):
+        if SERVICE in environ and not is_own_read_request(environ):
             exchange = Exchange(environ, path, status, response, clock.monotonic() - started_at, statements)
             for observer in observers:
                 observer(exchange)
@@ -97,6 +97,6 @@ def observed(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
     return call
 
 
-def _path(environ: Mapping[str, Any]) -> str:
+def _get_masked_path(environ: Mapping[str, Any]) -> str:
     path, query = quote(environ.get("PATH_INFO", ""), "/:", "latin-1", "replace"), environ.get("QUERY_STRING")
-    return masked_url(f"{path}?{query}" if query else path)
+    return mask_url(f"{path}?{query}" if query else path)

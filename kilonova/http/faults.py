@@ -6,7 +6,7 @@ import logging
 
 from kilonova.core.errors import KilonovaError, TryAgain, Unavailable
 from kilonova.http import database_unavailable
-from kilonova.http.error_format import ErrorResponse, tokens_from
+from kilonova.http.error_format import ErrorResponse, build_authenticate_header
 from kilonova.http.op import AnyRequest
 from kilonova.http.versions import VersionUnsupported
 
@@ -23,49 +23,49 @@ class ServerFault(KilonovaError):
     )
 
 
-def refusal(request: AnyRequest, error: KilonovaError) -> ErrorResponse:
+def handle_domain_error(request: AnyRequest, error: KilonovaError) -> ErrorResponse:
     """Return the response to a domain error. A status that the operation does not declare becomes a 500."""
-    operation = _operation(request)
-    if isinstance(error, TryAgain) and (retry_error := database_unavailable.come_again(error, operation)):
-        return _try_again(request, retry_error)
+    operation = _describe_operation(request)
+    if isinstance(error, TryAgain) and (retry_error := database_unavailable.to_retry_error(error, operation)):
+        return _format_try_again(request, retry_error)
     status = next((code for kind, code in request.op.faults.items() if isinstance(error, kind)), error.status)
     if status not in request.compiled.statuses and not isinstance(error, VersionUnsupported):
         if not isinstance(error, Unavailable):
             text = "%s returned status %s, which its Op does not declare: %s"
             LOG.error(text, operation, status, error.text, exc_info=error)
-            return _server_fault(request, error)
+            return _format_server_fault(request, error)
         status = 500  # most operations of Compute declare no 503; the message still says which service is missing
     if status >= 500 and status != 501:  # 501 is no failure: a driver or release lacks the feature
         LOG.error("%s failed: %s", operation, error.text)
-    status, headers, body = _formatted(request, error, status)
+    status, headers, body = _format_error(request, error, status)
     if status == 401:
-        headers = (*headers, tokens_from(request.app.service.auth_uri))
+        headers = (*headers, build_authenticate_header(request.app.service.auth_uri))
     if error.retry_after is not None:
         headers = (*headers, ("Retry-After", str(error.retry_after)))
     return status, headers, body
 
 
-def defect(request: AnyRequest, error: Exception) -> ErrorResponse:
+def handle_unexpected_error(request: AnyRequest, error: Exception) -> ErrorResponse:
     """Return the response to an unexpected exception: 503 if it is transient (database outage), otherwise 500."""
-    retry_error = database_unavailable.come_again(error, _operation(request))
+    retry_error = database_unavailable.to_retry_error(error, _describe_operation(request))
     if retry_error is not None:
-        return _try_again(request, retry_error)
-    LOG.exception("Unexpected exception in %s", _operation(request))
-    return _server_fault(request, error)
+        return _format_try_again(request, retry_error)
+    LOG.exception("Unexpected exception in %s", _describe_operation(request))
+    return _format_server_fault(request, error)
 
 
-def _operation(request: AnyRequest) -> str:
+def _describe_operation(request: AnyRequest) -> str:
     return f"{request.op.method} {request.op.path}"
 
 
-def _formatted(request: AnyRequest, error: KilonovaError, status: int) -> ErrorResponse:
-    return request.app.service.error_format.fault(status, error.text, request.environ, error)
+def _format_error(request: AnyRequest, error: KilonovaError, status: int) -> ErrorResponse:
+    return request.app.service.error_format.format_fault(status, error.text, request.environ, error)
 
 
-def _try_again(request: AnyRequest, error: TryAgain) -> ErrorResponse:
-    status, headers, body = _formatted(request, error, error.status)
+def _format_try_again(request: AnyRequest, error: TryAgain) -> ErrorResponse:
+    status, headers, body = _format_error(request, error, error.status)
     return status, (*headers, *database_unavailable.RETRY_AFTER), body
 
 
-def _server_fault(request: AnyRequest, error: Exception) -> ErrorResponse:
-    return _formatted(request, ServerFault(name=type(error).__name__), 500)
+def _format_server_fault(request: AnyRequest, error: Exception) -> ErrorResponse:
+    return _format_error(request, ServerFault(name=type(error).__name__), 500)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 from typing import Any, Protocol
 
-from kilonova.http.versions import ALWAYS, Since, Span, Version, at, between, span
+from kilonova.http.versions import ALWAYS, Since, Version, VersionRange, at, between, span
 
 Schema = dict[str, Any]
 Converter = Callable[[Any], Any]
@@ -30,7 +30,7 @@ class Type(Protocol):
         ...
 
 
-class _Plain:
+class _UnconvertedType:
     """A type whose values need no conversion."""
 
     def converter(self, version: Version | None) -> Converter | None:
@@ -38,7 +38,7 @@ class _Plain:
 
 
 @dataclass(frozen=True, slots=True)
-class Str(_Plain):
+class Str(_UnconvertedType):
     """A string, optionally restricted by length (`min`, `max`), named format (see `formats`) or pattern."""
 
     min: int | None = None
@@ -99,7 +99,7 @@ class Bool:
         return None if self.strict else lambda value: value in TRUE_WORDS if isinstance(value, str) else value
 
 
-class Enum(_Plain):
+class Enum(_UnconvertedType):
     """One of a fixed set of values. A pair such as `("word", "2.15")` is valid from that microversion on."""
 
     __slots__ = ("values",)
@@ -116,12 +116,12 @@ class Enum(_Plain):
         return {"enum": allowed}
 
 
-class _Null(_Plain):
+class _Null(_UnconvertedType):
     def schema(self, version: Version | None) -> Schema:
         return {"type": "null"}
 
 
-class _Anything(_Plain):
+class _Anything(_UnconvertedType):
     def schema(self, version: Version | None) -> Schema:
         return {}
 
@@ -131,7 +131,7 @@ Any_ = _Anything()
 
 
 @dataclass(frozen=True, slots=True)
-class Raw(_Plain):
+class Raw(_UnconvertedType):
     """A value with an explicit JSON schema, for cases that no other type covers."""
 
     document: Mapping[str, Any]
@@ -242,7 +242,7 @@ class Field:
     when: str | None = None
 
     @property
-    def range(self) -> Span:
+    def range(self) -> VersionRange:
         """The microversions in which the field exists."""
         return span(self.when) if self.when else between(self.since, self.until)
 
@@ -312,7 +312,7 @@ class Param:
     words: str = ""
 
     @property
-    def range(self) -> Span:
+    def range(self) -> VersionRange:
         """The microversions in which the parameter exists."""
         return between(self.since, self.until)
 
@@ -332,13 +332,13 @@ class Query:
     passed: Callable[[str], bool] | None = None
     words: str | Since[str] = ""
 
-    def strict_at(self, version: Version | None) -> bool:
+    def is_strict_at(self, version: Version | None) -> bool:
         """Return whether unknown parameters are rejected in the given microversion."""
         if isinstance(self.strict, bool):
             return self.strict
         return version is None or version in span(self.strict)
 
-    def known(self, version: Version | None) -> dict[str, Param]:
+    def get_params(self, version: Version | None) -> dict[str, Param]:
         """Return the parameters that exist in the given microversion, by name."""
         return {row.name: row for row in self.params if version is None or version in row.range}
 
@@ -353,12 +353,12 @@ def nullable(kind: Str) -> Str:
     return replace(kind, null=True)
 
 
-def shortest_address(text: str) -> str:
+def normalize_ip(text: str) -> str:
     """Return the canonical form of an IP address, for example `2001:db8::1` for `2001:DB8:0:0::01`."""
     return str(ip_address(text))
 
 
-def keys(fields: Sequence[Field]) -> list[str]:
+def get_field_names(fields: Sequence[Field]) -> list[str]:
     """Return the names of the given fields."""
     return [row.name for row in fields]
 
@@ -376,9 +376,9 @@ NONNEG = Int(0)
 INT31_POSITIVE = Int(1, 2147483647)
 INT31 = Int(0, 2147483647)
 UUID = Str(format="uuid")
-IP = Converted(Str(format="ip"), shortest_address)
-IPV4 = Converted(Str(format="ipv4"), shortest_address)
-IPV6 = Converted(Str(format="ipv6"), shortest_address)
+IP = Converted(Str(format="ip"), normalize_ip)
+IPV4 = Converted(Str(format="ipv4"), normalize_ip)
+IPV6 = Converted(Str(format="ipv6"), normalize_ip)
 BASE64 = Str(format="base64")
 BOOL = Bool()
 METADATA_KEY = r"^[a-zA-Z0-9-_:. ]{1,255}$"

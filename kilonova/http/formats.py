@@ -21,32 +21,32 @@ _DEVICE = re.compile(r"\A/dev/x{0,1}[a-z]{0,1}d{0,1}[a-zA-Z]+[0-9]*\Z")
 _INTEGER = re.compile(r"\A-?[0-9]+\Z", re.ASCII)
 
 
-def _printable_char(char: str) -> bool:
+def _is_printable_char(char: str) -> bool:
     category = unicodedata.category(char)
     return category[0] not in "CZ" or char == " " or category == "Zs"
 
 
-def printable(text: str) -> bool:
+def is_printable(text: str) -> bool:
     """Return whether the text contains only printable characters and spaces."""
-    return text.isprintable() or all(_printable_char(char) for char in text)
+    return text.isprintable() or all(_is_printable_char(char) for char in text)
 
 
-def name(text: str) -> bool:
+def is_valid_name(text: str) -> bool:
     """Return whether the text is printable, not empty, and has no leading or trailing whitespace."""
-    return bool(text) and text == text.strip() and printable(text)
+    return bool(text) and text == text.strip() and is_printable(text)
 
 
-def az_name(text: str) -> bool:
+def is_az_name(text: str) -> bool:
     """Return whether the text is a valid availability zone name: a valid name without a colon."""
-    return name(text) and ":" not in text
+    return is_valid_name(text) and ":" not in text
 
 
-def tag(text: str) -> bool:
+def is_tag(text: str) -> bool:
     """Return whether the text is a valid tag: it contains no comma and no slash."""
     return "," not in text and "/" not in text
 
 
-def ip_of(version: int | None) -> Callable[[str], bool]:
+def build_ip_validator(version: int | None) -> Callable[[str], bool]:
     """Return a validator for IP addresses of version 4, 6 or either (None). It rejects zone ids like `%eth0`."""
 
     def check(text: str) -> bool:
@@ -70,7 +70,7 @@ def is_base64(text: str) -> bool:
     return text.isascii()  # `split` also drops Unicode's spaces, which fail when the text is decoded for the guest
 
 
-def date_time(text: str) -> bool:
+def is_date_time(text: str) -> bool:
     """Return whether the text is an ISO 8601 timestamp."""
     try:
         clock.from_iso(text)
@@ -79,7 +79,7 @@ def date_time(text: str) -> bool:
     return True
 
 
-def integer(low: int | None, high: int | None) -> Callable[[str], bool]:
+def build_integer_validator(low: int | None, high: int | None) -> Callable[[str], bool]:
     """Return a validator for strings that hold a decimal integer within the given bounds."""
 
     def check(text: str) -> bool:
@@ -92,24 +92,24 @@ def integer(low: int | None, high: int | None) -> Callable[[str], bool]:
 
 
 FORMATS: dict[str, Callable[[str], bool]] = {
-    "name": name,
-    "az_name": az_name,
-    "printable": printable,
+    "name": is_valid_name,
+    "az_name": is_az_name,
+    "printable": is_printable,
     "fqdn": lambda text: bool(_FQDN.match(text)),
     "hostname": lambda text: bool(_HOSTNAME.match(text)),
     "uuid": ids.is_uuid_like,
-    "ip": ip_of(None),
-    "ipv4": ip_of(4),
-    "ipv6": ip_of(6),
+    "ip": build_ip_validator(None),
+    "ipv4": build_ip_validator(4),
+    "ipv6": build_ip_validator(6),
     "base64": is_base64,
-    "tag": tag,
+    "tag": is_tag,
     "device": lambda text: bool(_DEVICE.match(text)),
-    "date-time": date_time,
+    "date-time": is_date_time,
     "regex": is_regex,
 }
 
 
-_WORDS = {
+_ERROR_TEXTS = {
     "name": "It must not be blank, begin or end with white space, or hold characters that cannot be printed.",
     "az_name": "It must not be blank, begin or end with white space, or hold ':' or characters that cannot be printed.",
     "printable": "It may hold only characters that can be printed.",
@@ -127,13 +127,13 @@ _WORDS = {
 }
 
 
-def words(format_name: str) -> str:
+def get_error_text(format_name: str) -> str:
     """Return the error text for a string that does not match the named format."""
     if format_name.startswith("integer:"):
         low, _, high = format_name[8:].partition("|")
         bounds = " and ".join([f"at least {low}"] * bool(low) + [f"at most {high}"] * bool(high))
         return "It is not an integer" + (f" of {bounds}." if bounds else ".")
-    return _WORDS[format_name]
+    return _ERROR_TEXTS[format_name]
 
 
 def register(format_name: str, check: Callable[[str], bool], error_text: str) -> None:
@@ -141,12 +141,12 @@ def register(format_name: str, check: Callable[[str], bool], error_text: str) ->
 
     error_text: the explanation for users whose value does not match.
     """
-    FORMATS[format_name], _WORDS[format_name] = check, error_text
+    FORMATS[format_name], _ERROR_TEXTS[format_name] = check, error_text
 
 
-def checker(format_name: str) -> Callable[[str], bool]:
+def get_validator(format_name: str) -> Callable[[str], bool]:
     """Return the validator of a named format. Validators for `integer:low|high` are built on demand."""
     if format_name.startswith("integer:"):
         low, _, high = format_name[8:].partition("|")
-        return integer(int(low) if low else None, int(high) if high else None)
+        return build_integer_validator(int(low) if low else None, int(high) if high else None)
     return FORMATS[format_name]

@@ -27,7 +27,7 @@ class Gate:
                 if not self._closed:
                     self._inside.add(threading.get_ident())
                     return
-            with run_token.interrupted(), self._changed:
+            with run_token.release(), self._changed:
                 self._changed.wait_for(lambda: not self._closed)
 
     def leave(self) -> None:

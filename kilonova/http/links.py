@@ -18,13 +18,13 @@ _HOST: Final = re.compile(r"([A-Za-z0-9]([A-Za-z0-9._-]{0,252})|\[[0-9A-Fa-f:.]{
 _PORTS: Final = {"http": "80", "https": "443"}
 
 
-def link_base(environ: Mapping[str, Any]) -> str:
+def get_link_base(environ: Mapping[str, Any]) -> str:
     """Return the part of a link before SCRIPT_NAME: `scheme://host[:port]`, or the configured link prefix."""
     configured = environ.get(_PREFIX)
     if configured:
         return str(configured)
     scheme = environ["wsgi.url_scheme"]
-    return f"{scheme if scheme in _PORTS else 'http'}://{_host(environ)}"
+    return f"{scheme if scheme in _PORTS else 'http'}://{_get_host(environ)}"
 
 
 def with_link_prefix(app: WsgiApp, prefix: str | None) -> WsgiApp:
@@ -40,12 +40,12 @@ def with_link_prefix(app: WsgiApp, prefix: str | None) -> WsgiApp:
     return linked
 
 
-def replaced_prefix(address: str, prefix: str | None) -> str:
+def replace_prefix(address: str, prefix: str | None) -> str:
     """Return another service's URL with its scheme and host replaced by `prefix`, if one is configured."""
     return f"{prefix.rstrip('/')}{urlsplit(address).path}" if prefix else address
 
 
-def _host(environ: Mapping[str, Any]) -> str:
+def _get_host(environ: Mapping[str, Any]) -> str:
     """Return the Host header, or the address that the server listens on."""
     header = environ.get("HTTP_HOST", "")
     if _HOST.fullmatch(header):

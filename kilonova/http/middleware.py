@@ -22,10 +22,10 @@ from kilonova.core import clock, ids, log
 from kilonova.core.context import Context
 from kilonova.core.metrics import NO_OPERATION, OFF, Meters
 from kilonova.http import database_unavailable
-from kilonova.http.auth import Authenticates, anonymous
-from kilonova.http.error_format import REASONS, plain
+from kilonova.http.auth import Authenticator, set_anonymous_context
+from kilonova.http.error_format import REASONS, format_plain_error
 from kilonova.http.metrics import REQUESTS
-from kilonova.http.op import OPERATION, SAID, SERVICE, Headers
+from kilonova.http.op import LOG_FIELDS, OPERATION, SERVICE, Headers
 from kilonova.http.router import Router
 
 ACCESS = logging.getLogger("kilonova.access")
@@ -60,7 +60,7 @@ class MiddlewareSettings:
     meters: Meters = OFF
 
 
-def settings(conf: Any, *, streamed: Router | None = None, meters: Meters = OFF) -> MiddlewareSettings:
+def load_settings(conf: Any, *, streamed: Router | None = None, meters: Meters = OFF) -> MiddlewareSettings:
     """Read the middleware settings from `[oslo_middleware]` and `[cors]`."""
     return read_settings(
         MiddlewareSettings,
@@ -72,12 +72,12 @@ def settings(conf: Any, *, streamed: Router | None = None, meters: Meters = OFF)
     )
 
 
-def pipeline(
+def build_pipeline(
     app: WsgiApp,
     *,
     service: str,
     settings: MiddlewareSettings,
-    auth: Authenticates | None = None,
+    auth: Authenticator | None = None,
     policy: AdminRule | None = None,
 ) -> WsgiApp:
     """Wrap an application in the middleware.
@@ -86,16 +86,18 @@ def pipeline(
     valid token; the application then returns 401 if the operation needs a token. policy: determines the context's
     `is_admin`.
     """
-    core = _Core(app, service, settings, auth, policy)
+    core = _CoreMiddleware(app, service, settings, auth, policy)
     chain: WsgiApp = core
     if settings.proxy_headers:
-        chain = _when(_proxied, chain, _lazy("http_proxy_to_wsgi", "HTTPProxyToWSGI", chain, settings.conf))
+        chain = _apply_if(
+            _is_proxied, chain, _create_lazy_layer("http_proxy_to_wsgi", "HTTPProxyToWSGI", chain, settings.conf)
+        )
     if settings.cors:
-        chain = _when(_has_origin, chain, _lazy("cors", "CORS", chain, settings.conf))
+        chain = _apply_if(_has_origin, chain, _create_lazy_layer("cors", "CORS", chain, settings.conf))
     return chain
 
 
-def _proxied(environ: dict[str, Any]) -> bool:
+def _is_proxied(environ: dict[str, Any]) -> bool:
     return any(name in environ for name in _FORWARDED)
 
 
@@ -103,26 +105,26 @@ def _has_origin(environ: dict[str, Any]) -> bool:
     return "HTTP_ORIGIN" in environ
 
 
-def _when(test: Callable[[dict[str, Any]], bool], bypass: WsgiApp, layered: WsgiApp) -> WsgiApp:
+def _apply_if(test: Callable[[dict[str, Any]], bool], bypass: WsgiApp, layered: WsgiApp) -> WsgiApp:
     def choose(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         return (layered if test(environ) else bypass)(environ, start_response)
 
     return choose
 
 
-def _lazy(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
+def _create_lazy_layer(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
     """Return a layer of oslo.middleware, imported when the first request needs it."""
     cache: list[WsgiApp] = []
 
     def call(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         if not cache:
-            cache.append(_layer(module, name, app, conf))
+            cache.append(_create_layer(module, name, app, conf))
         return cache[0](environ, start_response)
 
     return call
 
 
-def _layer(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
+def _create_layer(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
     """Create an oslo.middleware layer. It registers its own options, so it gets a copy of the configuration."""
     from importlib import import_module
 
@@ -142,7 +144,7 @@ def _layer(module: str, name: str, app: WsgiApp, conf: Any) -> WsgiApp:
 _OWN_ID_HEADERS = {"compute": ("x-compute-request-id",)}
 
 
-class _Core:
+class _CoreMiddleware:
     """One middleware layer for request id, access log, metrics, size limit, authentication and context."""
 
     def __init__(
@@ -150,7 +152,7 @@ class _Core:
         app: WsgiApp,
         service: str,
         settings: MiddlewareSettings,
-        auth: Authenticates | None,
+        auth: Authenticator | None,
         policy: AdminRule | None,
     ) -> None:
         self._app = app
@@ -178,39 +180,39 @@ class _Core:
 
         try:
             try:
-                body = self._answer(environ, start)
+                body = self._handle(environ, start)
             except Exception as error:
-                body = _busy(environ, start, error)
+                body = _send_unavailable(environ, start, error)
             seconds = clock.monotonic() - started
-            operation, kind = environ.get(OPERATION, NO_OPERATION), _CLASSES.get(response_head[0][0], "5xx")
+            operation, kind = environ.get(OPERATION, NO_OPERATION), _STATUS_CLASSES.get(response_head[0][0], "5xx")
             self._meters.record(REQUESTS, seconds, self._service, operation, kind)
             if ACCESS.isEnabledFor(logging.INFO):
-                _access(environ, response_head, seconds)
+                _log_access(environ, response_head, seconds)
             return body
         finally:
-            _restore(before)
+            _restore_context(before)
             log.leave(service)
 
-    def _answer(self, environ: dict[str, Any], start: Any) -> Iterable[bytes]:
+    def _handle(self, environ: dict[str, Any], start: Any) -> Iterable[bytes]:
         fault = self._check_body(environ)
         if fault is not None:
-            anonymous(environ)
-            return _refuse(environ, start, *fault)
+            set_anonymous_context(environ)
+            return _send_error(environ, start, *fault)
         ctx: Context | None = None
         if self._auth is not None:
             error_response = self._auth.authenticate(environ)
             if error_response is not None:
-                anonymous(environ)
+                set_anonymous_context(environ)
                 start(error_response.status, error_response.headers)
                 return error_response.body
             if environ.get("HTTP_X_IDENTITY_STATUS") == "Confirmed":
                 if not environ.get("HTTP_X_USER_ID"):
-                    return _refuse(environ, start, 401, "The token belongs to no user.")
+                    return _send_error(environ, start, 401, "The token belongs to no user.")
                 ctx = Context.from_environ(environ)
                 if self._policy is not None:
                     ctx.is_admin = self._policy.is_admin(ctx)
         if ctx is None:
-            anonymous(environ)
+            set_anonymous_context(environ)
         environ["kilonova.context"] = ctx
         return self._app(environ, start)
 
@@ -228,28 +230,28 @@ class _Core:
         if self._streamed.has(environ["REQUEST_METHOD"], environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", "")):
             return None
         if length:
-            return _too_large(self._max_body)
+            return _format_too_large(self._max_body)
         data = environ["wsgi.input"].read(self._max_body + 1)
         if len(data) > self._max_body:
-            return _too_large(self._max_body)
+            return _format_too_large(self._max_body)
         environ["wsgi.input"] = io.BytesIO(data)
         environ["CONTENT_LENGTH"] = str(len(data))
         del environ["HTTP_TRANSFER_ENCODING"]
         return None
 
 
-def _too_large(limit: int) -> tuple[int, str]:
+def _format_too_large(limit: int) -> tuple[int, str]:
     return 413, f"Request is too large. Larger than max_request_body_size ({limit})."
 
 
-def _busy(environ: dict[str, Any], start: Any, error: Exception) -> Iterable[bytes]:
+def _send_unavailable(environ: dict[str, Any], start: Any, error: Exception) -> Iterable[bytes]:
     """Send 503 for a transient error (unavailable database, exhausted system resource); re-raise other errors."""
-    retry_error = database_unavailable.come_again(
-        error, log.shortened(f"{environ['REQUEST_METHOD']} {environ.get('PATH_INFO', '')!r}")
+    retry_error = database_unavailable.to_retry_error(
+        error, log.truncate(f"{environ['REQUEST_METHOD']} {environ.get('PATH_INFO', '')!r}")
     )
     if retry_error is None:
         raise error
-    return _refuse(
+    return _send_error(
         environ,
         lambda *args: start(*args, sys.exc_info()),
         retry_error.status,
@@ -258,18 +260,18 @@ def _busy(environ: dict[str, Any], start: Any, error: Exception) -> Iterable[byt
     )
 
 
-def _refuse(
+def _send_error(
     environ: dict[str, Any], start: Any, status: int, text: str, extra_headers: Headers = ()
 ) -> Iterable[bytes]:
-    number, headers, body = plain(status, text, environ)
+    number, headers, body = format_plain_error(status, text, environ)
     start(f"{number} {REASONS[number]}", [*headers, *extra_headers, ("Content-Length", str(len(body)))])
     return () if environ["REQUEST_METHOD"] == "HEAD" else (body,)
 
 
-_CLASSES = {digit: f"{digit}xx" for digit in "12345"}
+_STATUS_CLASSES = {digit: f"{digit}xx" for digit in "12345"}
 
 
-def _restore(before: Any) -> None:
+def _restore_context(before: Any) -> None:
     """Restore the thread's earlier context, for the caller of an in-process request."""
     if before is not None:
         before.update_store()
@@ -277,7 +279,7 @@ def _restore(before: Any) -> None:
         del oslo._request_store.context
 
 
-def _access(environ: dict[str, Any], response_head: list[Any], seconds: float) -> None:
+def _log_access(environ: dict[str, Any], response_head: list[Any], seconds: float) -> None:
     """Write the access log line. With `use_json`, its parts are logged as separate fields."""
     status, headers = response_head
     length = version = "-"
@@ -286,9 +288,9 @@ def _access(environ: dict[str, Any], response_head: list[Any], seconds: float) -
             length = value
         elif name == "OpenStack-API-Version":
             version = value.rpartition(" ")[2]
-    sent = (environ.get("REMOTE_ADDR", "-"), environ["REQUEST_METHOD"], _raw_uri(environ))
-    address, method, uri = map(log.shortened, sent)
-    extra_fields = environ.get(SAID, {})
+    sent = (environ.get("REMOTE_ADDR", "-"), environ["REQUEST_METHOD"], _get_raw_uri(environ))
+    address, method, uri = map(log.truncate, sent)
+    extra_fields = environ.get(LOG_FIELDS, {})
     fields = {
         "address": address,
         "method": method,
@@ -313,7 +315,7 @@ def _access(environ: dict[str, Any], response_head: list[Any], seconds: float) -
     )
 
 
-def _raw_uri(environ: dict[str, Any]) -> str:
+def _get_raw_uri(environ: dict[str, Any]) -> str:
     """Return the URI as the client sent it. Decoding it would let a line feed forge a log line."""
     uri = environ.get("REQUEST_URI") or environ.get("RAW_URI")
     if uri:

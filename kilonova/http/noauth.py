@@ -10,7 +10,7 @@ import ipaddress
 from typing import Any, Final
 
 from kilonova.core.errors import Invalid
-from kilonova.http.auth import Refusal
+from kilonova.http.auth import AuthErrorResponse
 
 NOAUTH: Final = "noauth2"
 
@@ -18,7 +18,7 @@ _ADMIN: Final = "admin"
 _WHY: Final = "believes whatever a client says of itself, so it serves loopback addresses only"
 
 
-class NoAuthElsewhere(Invalid):
+class NoAuthAddressInvalid(Invalid):
     """The `noauth2` strategy is configured for a listen address that other machines can reach."""
 
     code, message = "noauth_elsewhere", f"[api] auth_strategy = {NOAUTH} {_WHY}, not {{address}}."
@@ -27,10 +27,10 @@ class NoAuthElsewhere(Invalid):
 class NoAuth:
     """An authenticator that trusts any token; it replaces `http.auth.Auth` under `auth_strategy = noauth2`."""
 
-    def authenticate(self, environ: dict[str, Any]) -> Refusal | None:
+    def authenticate(self, environ: dict[str, Any]) -> AuthErrorResponse | None:
         """Set the identity headers from the token's text. Returns a 403 response for a client on another machine."""
         if not _is_local(environ):
-            return _refusal()
+            return _build_forbidden_response()
         token = environ.get("HTTP_X_AUTH_TOKEN", "")
         environ["HTTP_X_IDENTITY_STATUS"] = "Confirmed" if token else "Invalid"
         if token:
@@ -59,7 +59,7 @@ def _is_local(environ: dict[str, Any]) -> bool:
     )
 
 
-def _refusal() -> Refusal:
+def _build_forbidden_response() -> AuthErrorResponse:
     text = f"The authentication strategy {NOAUTH} {_WHY}.".encode()
     headers = [("Content-Type", "text/plain; charset=UTF-8"), ("Content-Length", str(len(text)))]
-    return Refusal("403 Forbidden", headers, [text])
+    return AuthErrorResponse("403 Forbidden", headers, [text])

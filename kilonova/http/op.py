@@ -14,9 +14,9 @@ from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.http.error_format import ErrorFormat
 from kilonova.http.fields import Query, Type
-from kilonova.http.links import link_base
-from kilonova.http.validate import Body, QueryReader
-from kilonova.http.versions import ALWAYS, Negotiated, Since, Span, Version, at, between, span
+from kilonova.http.links import get_link_base
+from kilonova.http.validate import BodyReader, QueryReader
+from kilonova.http.versions import ALWAYS, NegotiationResult, Since, Version, VersionRange, at, between, span
 
 Api = TypeVar("Api")
 """The type of a service's context: its databases, clients and settings."""
@@ -26,13 +26,13 @@ Target_co = TypeVar("Target_co", covariant=True)
 
 Headers = tuple[tuple[str, str], ...]
 
-IMPLICIT = frozenset((400, 401, 403, 404, 406, 413, 415, 501))
+IMPLICIT_STATUSES = frozenset((400, 401, 403, 404, 406, 413, 415, 501))
 """Statuses that every operation may return without declaring them."""
 
 NO_DOCUMENT: Final[Any] = object()
 """Sentinel for a request without a body; None cannot be used because JSON null is a valid body."""
 
-OPERATION, SAID = "kilonova.operation", "kilonova.said"
+OPERATION, LOG_FIELDS = "kilonova.operation", "kilonova.said"
 """WSGI environ keys: the operation's method and path, and extra fields for the access log line."""
 SERVICE, BODY = "kilonova.service", "kilonova.body"
 """WSGI environ keys: the name of the service, and the bytes of the JSON body once they are read."""
@@ -41,7 +41,7 @@ INTERCEPT = "kilonova.intercept"
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     """A handler's result when it needs more than a JSON document, such as a status or headers.
 
     body: a document, bytes, an iterator of bytes, or None. status: overrides the operation's `ok`. content_type: an
@@ -99,7 +99,7 @@ class Op(Generic[Api, Target]):
     summary: str = ""
 
     @property
-    def range(self) -> Span:
+    def range(self) -> VersionRange:
         """The versions that have the operation."""
         if self.when:
             return span(self.when)
@@ -115,8 +115,8 @@ class CompiledOp:
     """
 
     ok: int = 200
-    statuses: frozenset[int] = IMPLICIT
-    body: Body | None = None
+    statuses: frozenset[int] = IMPLICIT_STATUSES
+    body: BodyReader | None = None
     query: QueryReader | None = None
     flags: Mapping[str, bool] = field(default_factory=dict)
 
@@ -129,8 +129,8 @@ def compile_op(op: AnyOp, version: Version | None, *, relaxed: bool = False) -> 
     ok, kind = at(op.ok, version), at(op.body, version)
     return CompiledOp(
         ok=ok,
-        statuses=IMPLICIT | {ok, *at(op.errors, version), *op.faults.values()},
-        body=None if kind is None else Body(kind, version, relaxed=relaxed, action=op.action),
+        statuses=IMPLICIT_STATUSES | {ok, *at(op.errors, version), *op.faults.values()},
+        body=None if kind is None else BodyReader(kind, version, relaxed=relaxed, action=op.action),
         query=None if op.query is None else QueryReader(op.query, version),
         flags={name: version is None or version in span(text) for name, text in op.flags.items()},
     )
@@ -176,12 +176,12 @@ class Service(Protocol):
 class Application(Protocol):
     """The interface of `app.App` that request processing needs."""
 
-    negotiate: Callable[[Mapping[str, Any]], Negotiated]
+    negotiate: Callable[[Mapping[str, Any]], NegotiationResult]
 
     @property
     def service(self) -> Service: ...
 
-    def compiled(self, op: AnyOp, version: Version | None) -> CompiledOp | None: ...
+    def get_compiled(self, op: AnyOp, version: Version | None) -> CompiledOp | None: ...
 
 
 class Request(Generic[Api, Target_co]):
@@ -227,9 +227,9 @@ class Request(Generic[Api, Target_co]):
         value: str | None = self.environ.get(key if key in ("CONTENT_TYPE", "CONTENT_LENGTH") else "HTTP_" + key)
         return value
 
-    def say(self, **fields: object) -> None:
+    def add_log_fields(self, **fields: object) -> None:
         """Add fields to the request's access log line."""
-        self.environ.setdefault(SAID, {}).update(fields)
+        self.environ.setdefault(LOG_FIELDS, {}).update(fields)
 
     @property
     def stream(self) -> Any:
@@ -268,7 +268,7 @@ class Request(Generic[Api, Target_co]):
     def base_url(self) -> str:
         """The application's URL for links, `scheme://host/prefix`, without a trailing slash."""
         if not self._base_url:
-            self._base_url = link_base(self.environ) + str(self.environ.get("SCRIPT_NAME", ""))
+            self._base_url = get_link_base(self.environ) + str(self.environ.get("SCRIPT_NAME", ""))
         return self._base_url
 
     @property
@@ -287,6 +287,6 @@ AnyRequest = Request[Any, Any]
 """Operations and requests of any service, for service-independent code."""
 
 
-def all_rules(ops: Iterable[AnyOp]) -> set[str]:
+def list_policy_rules(ops: Iterable[AnyOp]) -> set[str]:
     """Return the names of all policy rules that the operations use."""
     return {rule for op in ops for rule in (op.policy, *op.also) if rule}

@@ -12,8 +12,8 @@ from typing import Any, Final
 from kilonova.http import formats
 from kilonova.http.error_format import REASONS
 from kilonova.http.fields import Param, Schema
-from kilonova.http.op import IMPLICIT, AnyOp
-from kilonova.http.versions import ALWAYS, Version, Versions, at, show
+from kilonova.http.op import IMPLICIT_STATUSES, AnyOp
+from kilonova.http.versions import ALWAYS, Version, Versions, at, format_version
 
 Document = dict[str, Any]
 
@@ -21,7 +21,7 @@ _KNOWN_FORMATS: Final = frozenset(("uuid", "ipv4", "ipv6", "date-time", "regex")
 """Formats that JSON Schema defines. The others become descriptions."""
 
 
-def document(
+def build_document(
     title: str,
     server: str,
     ops: Iterable[AnyOp],
@@ -42,53 +42,57 @@ def document(
             grouped.setdefault((op.path, op.method), []).append(op)
     paths: dict[str, Document] = {}
     for (path, method), variants in sorted(grouped.items(), key=lambda entry: entry[0]):
-        paths.setdefault(path, {})[method.lower()] = _operation(variants, version, in_path or {})
+        paths.setdefault(path, {})[method.lower()] = _build_operation(variants, version, in_path or {})
     return {
         "openapi": "3.1.0",
-        "info": {"title": title, "version": show(version)},
+        "info": {"title": title, "version": format_version(version)},
         "servers": [{"url": server}],
         "paths": paths,
         "components": {
             "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Auth-Token"}},
-            "parameters": {"version": _version_header(versions, version)},
-            "schemas": {"fault": plain(fault)},
+            "parameters": {"version": _build_version_header(versions, version)},
+            "schemas": {"fault": convert_schema(fault)},
         },
         "security": [{"token": []}],
     }
 
 
-def _version_header(versions: Versions, version: Version) -> Document:
+def _build_version_header(versions: Versions, version: Version) -> Document:
     return {
         "name": "OpenStack-API-Version",
         "in": "header",
         "required": True,
-        "description": f"From {show(versions.minimum)} to {show(versions.maximum)}. "
-        f"This document describes {show(version)}.",
-        "schema": {"const": f"{versions.service} {show(version)}"},
+        "description": f"From {format_version(versions.minimum)} to {format_version(versions.maximum)}. "
+        f"This document describes {format_version(version)}.",
+        "schema": {"const": f"{versions.service} {format_version(version)}"},
     }
 
 
-def _operation(ops: list[AnyOp], version: Version, in_path: Mapping[str, Schema]) -> Document:
+def _build_operation(ops: list[AnyOp], version: Version, in_path: Mapping[str, Schema]) -> Document:
     """Build the OpenAPI entry for one method of a path: a single operation, or all actions that share it."""
     first = ops[0]
-    parameters = [*_path_parameters(first, in_path), *_query_parameters(first, version)]
+    parameters = [*_build_path_parameters(first, in_path), *_build_query_parameters(first, version)]
     entry: Document = {
-        "operationId": _identifier(first),
+        "operationId": _get_operation_id(first),
         "parameters": [*parameters, {"$ref": "#/components/parameters/version"}],
-        "responses": _responses(ops, version),
+        "responses": _build_responses(ops, version),
     }
-    summary = _words(first.handler.__doc__) if first.action is None else "One of: " + ", ".join(map(_action, ops)) + "."
+    summary = (
+        _get_summary(first.handler.__doc__)
+        if first.action is None
+        else "One of: " + ", ".join(map(_get_action, ops)) + "."
+    )
     if summary:
         entry["summary"] = summary
     description = at(first.query.words, version) if first.query else ""
     if description:
         entry["description"] = description
-    body = _body(ops, version)
+    body = _build_body(ops, version)
     if body is not None:
         entry["requestBody"] = {"required": True, "content": {"application/json": {"schema": body}}}
     if not first.auth:
         entry["security"] = []
-    rules = {_action(op) or "": op.policy for op in ops if op.policy}
+    rules = {_get_action(op) or "": op.policy for op in ops if op.policy}
     if rules:
         entry["x-policy"] = rules.get("") or rules
     if first.action is None and first.range is not ALWAYS:
@@ -96,86 +100,86 @@ def _operation(ops: list[AnyOp], version: Version, in_path: Mapping[str, Schema]
     return entry
 
 
-def _identifier(op: AnyOp) -> str:
+def _get_operation_id(op: AnyOp) -> str:
     return re.sub(r"[^a-zA-Z0-9]+", "_", f"{op.method.lower()}{op.path}").strip("_")
 
 
-def _action(op: AnyOp) -> str:
+def _get_action(op: AnyOp) -> str:
     return op.action or ""
 
 
-def _words(docstring: str | None) -> str:
+def _get_summary(docstring: str | None) -> str:
     return (docstring or "").partition("\n")[0].strip()
 
 
-def _path_parameters(op: AnyOp, schemas: Mapping[str, Schema]) -> list[Document]:
+def _build_path_parameters(op: AnyOp, schemas: Mapping[str, Schema]) -> list[Document]:
     return [
-        {"name": name, "in": "path", "required": True, "schema": plain(schemas.get(name, {"type": "string"}))}
+        {"name": name, "in": "path", "required": True, "schema": convert_schema(schemas.get(name, {"type": "string"}))}
         for name in re.findall(r"{([^}]*)}", op.path)
     ]
 
 
-def _query_parameters(op: AnyOp, version: Version) -> list[Document]:
+def _build_query_parameters(op: AnyOp, version: Version) -> list[Document]:
     if op.query is None:
         return []
-    return [_query_parameter(name, row, version) for name, row in op.query.known(version).items()]
+    return [_build_query_parameter(name, row, version) for name, row in op.query.get_params(version).items()]
 
 
-def _query_parameter(name: str, param: Param, version: Version) -> Document:
+def _build_query_parameter(name: str, param: Param, version: Version) -> Document:
     base = {"name": name, "in": "query"} | ({"description": param.words} if param.words else {})
-    schema = plain(param.type.schema(version))
+    schema = convert_schema(param.type.schema(version))
     if param.many:
         return {**base, "explode": True, "schema": {"type": "array", "items": schema}}
     return {**base, "schema": schema}
 
 
-def _body(ops: list[AnyOp], version: Version) -> Schema | None:
+def _build_body(ops: list[AnyOp], version: Version) -> Schema | None:
     if ops[0].action is None:
         kind = at(ops[0].body, version)
-        return None if kind is None else plain(kind.schema(version))
-    return {"oneOf": [_action_body(op, version) for op in ops]}
+        return None if kind is None else convert_schema(kind.schema(version))
+    return {"oneOf": [_build_action_body(op, version) for op in ops]}
 
 
-def _action_body(op: AnyOp, version: Version) -> Schema:
+def _build_action_body(op: AnyOp, version: Version) -> Schema:
     kind = at(op.body, version)
     return {
         "title": op.action,
-        "description": _words(op.handler.__doc__),
+        "description": _get_summary(op.handler.__doc__),
         "type": "object",
         "required": [op.action],
-        "properties": {_action(op): {} if kind is None else plain(kind.schema(version))},
+        "properties": {_get_action(op): {} if kind is None else convert_schema(kind.schema(version))},
         "additionalProperties": False,
     }
 
 
-def _responses(ops: list[AnyOp], version: Version) -> Document:
+def _build_responses(ops: list[AnyOp], version: Version) -> Document:
     """Build the responses by status, successes first. A status that only some actions return names them."""
     successes: dict[int, list[str]] = {}
     failures: dict[int, list[str]] = {}
     for op in ops:
         for status in (at(op.ok, version), *op.or_ok):
-            successes.setdefault(status, []).append(_action(op))
-        errors = {*at(op.errors, version), *op.faults.values(), *(IMPLICIT if op.auth else ())}
+            successes.setdefault(status, []).append(_get_action(op))
+        errors = {*at(op.errors, version), *op.faults.values(), *(IMPLICIT_STATUSES if op.auth else ())}
         for status in sorted(errors - {at(op.ok, version)}):
-            failures.setdefault(status, []).append(_action(op))
+            failures.setdefault(status, []).append(_get_action(op))
     responses: Document = {
-        str(status): {"description": _told(status, actions, ops)} | _content(status, ops, version)
+        str(status): {"description": _describe_status(status, actions, ops)} | _build_content(status, ops, version)
         for status, actions in sorted(successes.items())
     }
     for status, actions in sorted(failures.items()):
         if status < 400:
-            responses.setdefault(str(status), {"description": _told(status, actions, ops)})
+            responses.setdefault(str(status), {"description": _describe_status(status, actions, ops)})
             continue
         content = {"application/json": {"schema": {"$ref": "#/components/schemas/fault"}}}
-        responses.setdefault(str(status), {"description": _told(status, actions, ops), "content": content})
+        responses.setdefault(str(status), {"description": _describe_status(status, actions, ops), "content": content})
     return responses
 
 
-def _content(status: int, ops: list[AnyOp], version: Version) -> Document:
+def _build_content(status: int, ops: list[AnyOp], version: Version) -> Document:
     """Build the `content` of a success status. Actions that share the status may have different bodies or none."""
     types = [(op.action, at(op.response, version)) for op in ops if status in (at(op.ok, version), *op.or_ok)]
     schemas = [
-        plain(kind.schema(version)) | ({"title": action} if action else {})
+        convert_schema(kind.schema(version)) | ({"title": action} if action else {})
         for action, kind in types
         if kind is not None and status != 204
     ]
@@ -184,29 +188,29 @@ def _content(status: int, ops: list[AnyOp], version: Version) -> Document:
     return {"content": {"application/json": {"schema": schemas[0] if len(schemas) == 1 else {"anyOf": schemas}}}}
 
 
-def _told(status: int, actions: list[str], ops: list[AnyOp]) -> str:
+def _describe_status(status: int, actions: list[str], ops: list[AnyOp]) -> str:
     reason = REASONS.get(status, "Error")
     return reason if len(actions) == len(ops) else f"{reason}: {', '.join(actions)}"
 
 
-def plain(schema: Any) -> Any:
+def convert_schema(schema: Any) -> Any:
     """Convert a JSON schema from draft 4 to 2020-12 (OpenAPI 3.1). Custom formats become descriptions."""
     if isinstance(schema, list):
-        return [plain(entry) for entry in schema]
+        return [convert_schema(entry) for entry in schema]
     if not isinstance(schema, dict):
         return schema
     converted = {
-        key: {name: plain(inner) for name, inner in value.items()}
+        key: {name: convert_schema(inner) for name, inner in value.items()}
         if key in ("properties", "patternProperties")
         else value
         if key in ("enum", "required")
-        else plain(value)
+        else convert_schema(value)
         for key, value in schema.items()
     }
     format_name = schema.get("format")
     if isinstance(format_name, str) and format_name not in _KNOWN_FORMATS:
         del converted["format"]
-        converted["description"] = formats.words(format_name)
+        converted["description"] = formats.get_error_text(format_name)
     if converted.get("exclusiveMinimum") is True:
         converted["exclusiveMinimum"] = converted.pop("minimum")
     return converted

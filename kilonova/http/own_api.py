@@ -10,7 +10,7 @@ from kilonova.core import json
 from kilonova.core.errors import KilonovaError
 from kilonova.http.error_format import COMPUTE_FAULTS, ErrorResponse
 from kilonova.http.middleware import WsgiApp
-from kilonova.http.versions import Versions, show
+from kilonova.http.versions import Versions, format_version
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,34 +20,38 @@ class OwnErrorFormat:
     wrong_method_is_404: bool = False
     media_types: tuple[str, ...] = ("application/json",)
 
-    def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
+    def format_fault(
+        self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None
+    ) -> ErrorResponse:
         """Return the error response for a failed operation."""
         body = {COMPUTE_FAULTS.get(status, "computeFault"): {"code": status, "message": text}}
         return status, (("Content-Type", "application/json"),), json.dumps(body)
 
-    def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
+    def format_unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
         """Return 404 for an unknown path, or 405 for a method that the path does not support."""
         if not allow:
-            return self.fault(404, f"{environ.get('PATH_INFO') or '/'} is not a path that is served.", environ, None)
+            return self.format_fault(
+                404, f"{environ.get('PATH_INFO') or '/'} is not a path that is served.", environ, None
+            )
         text = f"The method {environ['REQUEST_METHOD']} is not served on this path."
-        status, headers, body = self.fault(405, text, environ, None)
+        status, headers, body = self.format_fault(405, text, environ, None)
         return status, (*headers, ("Allow", ", ".join(allow))), body
 
 
-def with_documents(app: WsgiApp, versions: Versions, openapi: Callable[[], bytes]) -> WsgiApp:
+def with_discovery_documents(app: WsgiApp, versions: Versions, openapi: Callable[[], bytes]) -> WsgiApp:
     """Wrap an application to serve the version list at `/` and `/openapi.json`, both without a token."""
 
     def dispatch(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path = environ.get("PATH_INFO", "")
         if path not in ("", "/", "/openapi.json") or environ["REQUEST_METHOD"] not in ("GET", "HEAD"):
             return app(environ, start_response)
-        body = openapi() if path == "/openapi.json" else _version_document(versions)
+        body = openapi() if path == "/openapi.json" else _build_version_document(versions)
         start_response("200 OK", [("Content-Type", "application/json"), ("Content-Length", str(len(body)))])
         return (body,)
 
     return dispatch
 
 
-def _version_document(versions: Versions) -> bytes:
-    low, high = show(versions.minimum), show(versions.maximum)
+def _build_version_document(versions: Versions) -> bytes:
+    low, high = format_version(versions.minimum), format_version(versions.maximum)
     return json.dumps({"versions": [{"id": "v1.0", "status": "CURRENT", "min_version": low, "max_version": high}]})

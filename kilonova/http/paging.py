@@ -12,13 +12,15 @@ LIMIT = Param("limit", NONNEG)
 MARKER = Param("marker", Str())
 
 
-def page_size(request: AnyRequest, max_limit: int) -> int:
+def get_page_size(request: AnyRequest, max_limit: int) -> int:
     """Return the page size: the request's `limit`, capped at `max_limit`."""
     limit = request.query.get("limit")
     return max_limit if limit is None else min(int(limit), max_limit)
 
 
-def next_link(request: AnyRequest, collection: str, count: int, size: int, marker: str) -> list[dict[str, str]] | None:
+def build_next_link(
+    request: AnyRequest, collection: str, count: int, size: int, marker: str
+) -> list[dict[str, str]] | None:
     """Return a list holding the link to the next page, or None if the current page is not full.
 
     collection: the list's path, such as `servers/detail`.
@@ -31,7 +33,7 @@ def next_link(request: AnyRequest, collection: str, count: int, size: int, marke
     return [{"rel": "next", "href": url}]
 
 
-def with_links(document: dict[str, Any], key: str, links: list[dict[str, str]] | None) -> dict[str, Any]:
+def add_links(document: dict[str, Any], key: str, links: list[dict[str, str]] | None) -> dict[str, Any]:
     """Add the links to a document under `key`, if there are any."""
     if links:
         document[key] = links

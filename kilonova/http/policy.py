@@ -32,7 +32,7 @@ Compiled = Callable[[Context, Target], bool]
 _REASON = "The default now tells readers, members, managers and administrators of a project apart."
 
 
-class PolicyForbids(Forbidden):
+class PolicyNotAuthorized(Forbidden):
     code, message = "policy_forbids", "Policy doesn't allow {rule} to be performed."
 
 
@@ -70,7 +70,7 @@ def read_rules(path: Path) -> tuple[Rule, ...]:
     )
 
 
-def compute_rules() -> tuple[Rule, ...]:
+def load_compute_rules() -> tuple[Rule, ...]:
     """Load the default policy rules of the Compute API, which are the same as Nova's."""
     return read_rules(Path(__file__).with_name("compute_policies.json"))
 
@@ -96,7 +96,7 @@ class Policy:
         self.enforcer.suppress_default_change_warnings = True
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", DeprecationWarning)
-            self.enforcer.register_defaults([_default(rule) for rule in rules])
+            self.enforcer.register_defaults([_to_rule_default(rule) for rule in rules])
         self._lock = threading.Lock()
         self._compiled: dict[str, Compiled] = {}
         self._seen: Any = None
@@ -115,7 +115,7 @@ class Policy:
     def authorize(self, rule: str, ctx: Context, target: Target | None = None) -> None:
         """Raise PolicyNotAuthorized, naming the rule, unless the rule allows the caller to act on the target."""
         if not self.allowed(rule, ctx, target):
-            raise PolicyForbids(rule=rule)
+            raise PolicyNotAuthorized(rule=rule)
 
     def is_admin(self, ctx: Context) -> bool:
         """Return whether the caller is an administrator.
@@ -149,7 +149,7 @@ class Policy:
         self._next_check = clock.monotonic() + RELOAD_SECONDS
 
 
-def _default(rule: Rule) -> policy.RuleDefault:
+def _to_rule_default(rule: Rule) -> policy.RuleDefault:
     deprecated = None
     if rule.deprecated is not None:
         name, check, since = rule.deprecated
@@ -168,11 +168,11 @@ def _default(rule: Rule) -> policy.RuleDefault:
     )
 
 
-def _yes(ctx: Context, target: Target) -> bool:
+def _allow(ctx: Context, target: Target) -> bool:
     return True
 
 
-def _no(ctx: Context, target: Target) -> bool:
+def _deny(ctx: Context, target: Target) -> bool:
     return False
 
 
@@ -185,7 +185,7 @@ _CREDENTIALS = {
 }  # fmt: skip
 
 
-def credentials(ctx: Context) -> dict[str, Any]:
+def to_credentials(ctx: Context) -> dict[str, Any]:
     """Return the caller's credentials in the form that oslo.policy's own checks take."""
     values = {name: getattr(ctx, attribute) for name, attribute in _CREDENTIALS.items()}
     values["roles"] = ctx.roles
@@ -202,13 +202,13 @@ class _Compiler:
         self._enforcer = enforcer
         self._rules = enforcer.rules
         self._done: dict[str, Compiled] = {}
-        self._open: set[str] = set()
+        self._in_progress: set[str] = set()
 
     def compile_all(self) -> dict[str, Compiled]:
         """Compile all registered rules and all rules from policy files, each with its scope check."""
-        return {name: self._scoped(name, self._named(name)) for name in [*self._rules]}
+        return {name: self._add_scope_check(name, self._compile_named(name)) for name in [*self._rules]}
 
-    def _scoped(self, name: str, check: Compiled) -> Compiled:
+    def _add_scope_check(self, name: str, check: Compiled) -> Compiled:
         registered = self._enforcer.registered_rules.get(name)
         options = self._enforcer.conf.oslo_policy
         if registered is None or not registered.scope_types or not getattr(options, "enforce_scope", True):
@@ -221,49 +221,49 @@ class _Compiler:
 
         return scoped
 
-    def _named(self, name: str) -> Compiled:
+    def _compile_named(self, name: str) -> Compiled:
         if name in self._done:
             return self._done[name]
-        if name in self._open:
+        if name in self._in_progress:
             LOG.error("The policy rule %s refers to itself; it allows nobody", name)
-            return _no
-        self._open.add(name)
-        compiled: Compiled = _no  # an undefined rule allows nobody
+            return _deny
+        self._in_progress.add(name)
+        compiled: Compiled = _deny  # an undefined rule allows nobody
         try:
             compiled = self._compile(self._rules[name], name)
         except KeyError:
             LOG.warning("The policy rule %s is referred to and not defined", name)
-        self._open.discard(name)
+        self._in_progress.discard(name)
         self._done[name] = compiled
         return compiled
 
     def _compile(self, check: Any, name: str) -> Compiled:
         kind = type(check)
-        maker = _MAKERS.get(kind)
+        maker = _COMPILERS.get(kind)
         if maker is not None:
             return maker(self, check, name)
-        return self._original(check, name)
+        return self._delegate_to_oslo(check, name)
 
-    def _original(self, check: Any, name: str) -> Compiled:
+    def _delegate_to_oslo(self, check: Any, name: str) -> Compiled:
         enforcer = self._enforcer
-        return lambda ctx, target: bool(_checks._check(check, target, credentials(ctx), enforcer, name))
+        return lambda ctx, target: bool(_checks._check(check, target, to_credentials(ctx), enforcer, name))
 
-    def _and(self, check: Any, name: str) -> Compiled:
+    def _compile_and(self, check: Any, name: str) -> Compiled:
         return _all([self._compile(inner, name) for inner in check.rules])
 
-    def _or(self, check: Any, name: str) -> Compiled:
+    def _compile_or(self, check: Any, name: str) -> Compiled:
         return _any([self._compile(inner, name) for inner in check.rules])
 
-    def _not(self, check: Any, name: str) -> Compiled:
+    def _compile_not(self, check: Any, name: str) -> Compiled:
         inner = self._compile(check.rule, name)
         return lambda ctx, target: not inner(ctx, target)
 
-    def _rule(self, check: Any, name: str) -> Compiled:
-        return self._named(check.match)
+    def _compile_rule(self, check: Any, name: str) -> Compiled:
+        return self._compile_named(check.match)
 
-    def _role(self, check: Any, name: str) -> Compiled:
+    def _compile_role(self, check: Any, name: str) -> Compiled:
         if "%" in check.match:
-            return self._original(check, name)
+            return self._delegate_to_oslo(check, name)
         required_role = check.match.lower()
 
         def has_role(ctx: Context, target: Target) -> bool:
@@ -272,16 +272,16 @@ class _Compiler:
 
         return has_role
 
-    def _generic(self, check: Any, name: str) -> Compiled:
+    def _compile_generic(self, check: Any, name: str) -> Compiled:
         attribute = _CREDENTIALS.get(check.kind)
         if attribute is None:
-            return _constant(check) or self._original(check, name)
+            return _compile_constant(check) or self._delegate_to_oslo(check, name)
         match = check.match
         if "%" not in match:
             return lambda ctx, target: match == str(getattr(ctx, attribute))
         key = match[2:-2]
         if match != f"%({key})s" or "%" in key:
-            return self._original(check, name)
+            return self._delegate_to_oslo(check, name)
 
         def equal(ctx: Context, target: Target) -> bool:
             try:
@@ -292,7 +292,7 @@ class _Compiler:
         return equal
 
 
-def _constant(check: Any) -> Compiled | None:
+def _compile_constant(check: Any) -> Compiled | None:
     """Compile a comparison of a literal with the target, such as `True:%(shared)s`; None for other checks."""
     try:
         literal = str(ast.literal_eval(check.kind))
@@ -322,13 +322,13 @@ def _any(checks: list[Compiled]) -> Compiled:
     return lambda ctx, target: any(check(ctx, target) for check in checks)
 
 
-_MAKERS: dict[type, Callable[[_Compiler, Any, str], Compiled]] = {
-    _checks.TrueCheck: lambda compiler, check, name: _yes,
-    _checks.FalseCheck: lambda compiler, check, name: _no,
-    _checks.AndCheck: _Compiler._and,
-    _checks.OrCheck: _Compiler._or,
-    _checks.NotCheck: _Compiler._not,
-    _checks.RuleCheck: _Compiler._rule,
-    _checks.RoleCheck: _Compiler._role,
-    _checks.GenericCheck: _Compiler._generic,
+_COMPILERS: dict[type, Callable[[_Compiler, Any, str], Compiled]] = {
+    _checks.TrueCheck: lambda compiler, check, name: _allow,
+    _checks.FalseCheck: lambda compiler, check, name: _deny,
+    _checks.AndCheck: _Compiler._compile_and,
+    _checks.OrCheck: _Compiler._compile_or,
+    _checks.NotCheck: _Compiler._compile_not,
+    _checks.RuleCheck: _Compiler._compile_rule,
+    _checks.RoleCheck: _Compiler._compile_role,
+    _checks.GenericCheck: _Compiler._compile_generic,
 }

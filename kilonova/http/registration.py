@@ -9,7 +9,7 @@ from types import ModuleType
 from kilonova.http.op import AnyOp
 
 
-def operations_in(package: ModuleType, *, besides: tuple[str, ...] = ()) -> tuple[AnyOp, ...]:
+def collect_operations(package: ModuleType, *, besides: tuple[str, ...] = ()) -> tuple[AnyOp, ...]:
     """Collect the `OPS` of every module below a package.
 
     besides: modules to skip because they import the result. Modules are visited in name order, which does not affect

@@ -14,20 +14,20 @@ from typing import Any, Final
 from kilonova.clients.rest import Response, parse_error
 from kilonova.core import clock
 from kilonova.core.context import Context
-from kilonova.http.delayed_response import LATE
-from kilonova.http.exchange import Exchange, observed
-from kilonova.http.masking import MASK, masked_json
+from kilonova.http.delayed_response import DELAY_KEY
+from kilonova.http.exchange import Exchange, with_observers
+from kilonova.http.masking import MASK, mask_json
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.op import OPERATION, SERVICE
 from kilonova.sql.trace import StatementTrace
 
 REQUEST_LOG: Final = "kilonova.request_log"
 """WSGI environ key: the `RequestLog` of the application that serves the request."""
-KEPT: Final = 500
-_LONGEST_PATH: Final = 2000
-_LONGEST_BODY: Final = 8000
-_LONGEST_ERROR: Final = 500
-_BODY_NOT_KEPT: Final = b"@body"  # curl reads the file of this name
+MAX_ENTRIES: Final = 500
+_MAX_PATH_LENGTH: Final = 2000
+_MAX_BODY_LENGTH: Final = 8000
+_MAX_ERROR_LENGTH: Final = 500
+_BODY_PLACEHOLDER: Final = b"@body"  # curl reads the file of this name
 _PERSONAL: Final = re.compile(r"^/+identity/|/os-keypairs")
 """Paths of resources that belong to a user, not to a project."""
 
@@ -55,7 +55,7 @@ class LoggedRequest:
     by_admin: bool
     number: int = 0
 
-    def curl(self, base_url: str) -> str:
+    def to_curl(self, base_url: str) -> str:
         """Return a shell command that repeats the call with the token in $OS_TOKEN."""
         words = ["curl", "-g", *{"GET": (), "HEAD": ("-I",)}.get(self.method, ("-X", self.method))]
         words.append(base_url + self.path)
@@ -63,7 +63,7 @@ class LoggedRequest:
             words += ["-H", f"{name}: {value}"]
         if self.body:
             words += ["--data-binary", self.body.decode()]
-        return " ".join(map(_quoted, words)) + (' -H "X-Auth-Token: $OS_TOKEN"' if self.has_token else "")
+        return " ".join(map(_quote, words)) + (' -H "X-Auth-Token: $OS_TOKEN"' if self.has_token else "")
 
     def is_visible_to(self, ctx: Context) -> bool:
         """Return whether the caller may see this log entry.
@@ -83,17 +83,17 @@ class RequestLog:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._requests: deque[LoggedRequest] = deque(maxlen=KEPT)
+        self._requests: deque[LoggedRequest] = deque(maxlen=MAX_ENTRIES)
 
     def add(self, exchange: Exchange) -> None:
         """Store an API call, unless it is a request for this log itself."""
-        request = _logged(exchange)
+        request = _to_logged_request(exchange)
         if (request.service, request.operation) != ("scheduler", "GET /requests"):
             with self._lock:
                 request.number = self._requests[-1].number + 1 if self._requests else 1
                 self._requests.append(request)
 
-    def latest(self, ctx: Context, after: int, limit: int) -> list[LoggedRequest]:
+    def list_latest(self, ctx: Context, after: int, limit: int) -> list[LoggedRequest]:
         """Return the calls that the caller may see and whose number is above `after`, newest first."""
         with self._lock:
             requests = list(reversed(self._requests))
@@ -103,7 +103,7 @@ class RequestLog:
 def with_request_log(app: WsgiApp, *observers: Callable[[Exchange], None]) -> WsgiApp:
     """Wrap a process's WSGI application with a new request log. observers: also receive each API call."""
     log = RequestLog()
-    inner = observed(app, log.add, *observers)
+    inner = with_observers(app, log.add, *observers)
 
     def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         environ[REQUEST_LOG] = log
@@ -112,25 +112,25 @@ def with_request_log(app: WsgiApp, *observers: Callable[[Exchange], None]) -> Ws
     return call
 
 
-def _quoted(word: str) -> str:
+def _quote(word: str) -> str:
     """Quote a word for POSIX shells and for fish, where a backslash escapes a quote or a backslash even in quotes."""
     return r"\\".join(shlex.quote(part) for part in re.split(r"\\(?=['\\]|\Z)", word))
 
 
-def _logged(exchange: Exchange) -> LoggedRequest:
+def _to_logged_request(exchange: Exchange) -> LoggedRequest:
     environ, caller = exchange.environ, exchange.caller
     return LoggedRequest(
         request_id=environ["openstack.request_id"],
         at=clock.utcnow(),
         service=environ[SERVICE],
         method=environ["REQUEST_METHOD"],
-        path=exchange.path[:_LONGEST_PATH],
+        path=exchange.path[:_MAX_PATH_LENGTH],
         operation=environ.get(OPERATION),
         headers=exchange.headers,
-        body=_body(exchange),
+        body=_get_masked_body(exchange),
         status=exchange.status,
-        error=_error(exchange),
-        seconds=exchange.seconds + (environ[LATE].seconds if LATE in environ else 0),
+        error=_get_error_message(exchange),
+        seconds=exchange.seconds + (environ[DELAY_KEY].seconds if DELAY_KEY in environ else 0),
         statements=exchange.statements,
         has_token="HTTP_X_AUTH_TOKEN" in environ,
         project_id=caller.project_id if caller else None,
@@ -140,20 +140,20 @@ def _logged(exchange: Exchange) -> LoggedRequest:
     )
 
 
-def _error(exchange: Exchange) -> str | None:
+def _get_error_message(exchange: Exchange) -> str | None:
     """Return the message of an error response, or None if it could quote a secret from the request."""
     if exchange.status < 400 or not isinstance(exchange.response, list | tuple):
         return None
     if exchange.environ[SERVICE] == "identity" or MASK in exchange.path:
         return None
-    if exchange.status == 400 and ((body := _body(exchange)) == _BODY_NOT_KEPT or MASK.encode() in body):
+    if exchange.status == 400 and ((body := _get_masked_body(exchange)) == _BODY_PLACEHOLDER or MASK.encode() in body):
         return None
-    return parse_error(Response(exchange.status, {}, b"".join(exchange.response)))[1][:_LONGEST_ERROR] or None
+    return parse_error(Response(exchange.status, {}, b"".join(exchange.response)))[1][:_MAX_ERROR_LENGTH] or None
 
 
-def _body(exchange: Exchange) -> bytes:
+def _get_masked_body(exchange: Exchange) -> bytes:
     environ = exchange.environ
     if environ.get("CONTENT_LENGTH", "") in ("", "0") and "HTTP_TRANSFER_ENCODING" not in environ:
         return b""
     body = exchange.body
-    return (masked_json(body) if len(body) <= _LONGEST_BODY else None) or _BODY_NOT_KEPT
+    return (mask_json(body) if len(body) <= _MAX_BODY_LENGTH else None) or _BODY_PLACEHOLDER

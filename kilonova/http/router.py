@@ -56,7 +56,7 @@ class Router:
         match = self.find(path.split("/")[1:])
         return match is not None and method in match[0].methods
 
-    def starts(self, segment: str) -> bool:
+    def has_first_segment(self, segment: str) -> bool:
         """Return whether any route starts with this literal segment."""
         return segment in self._root.literals
 

@@ -17,13 +17,13 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
 from kilonova.core import clock
-from kilonova.http.op import SAID, AnyRequest
+from kilonova.http.op import LOG_FIELDS, AnyRequest
 
 T = TypeVar("T")
 
 _WAITS: Final = "kilonova.task_waits"
 """WSGI environ key, set for requests that may wait: the server's `TaskWaits`."""
-_REMEMBERED: Final = 1000  # tasks
+_MAX_TRACKED_TASKS: Final = 1000  # tasks
 
 
 class TaskPending(BaseException):
@@ -38,7 +38,7 @@ class TaskPending(BaseException):
 
 
 @dataclass(eq=False, slots=True)
-class _Running:
+class _ActiveRequest:
     """The state of a GET request that is running or waiting for a task.
 
     ended: the objects whose tasks finished since the request began, possibly after it read them. awaited: the object
@@ -58,10 +58,10 @@ class TaskWaits:
     maximum wait in seconds.
     """
 
-    def __init__(self, max_waiting: int, longest: float = 1.0) -> None:
-        self._most, self._longest = max_waiting, longest
+    def __init__(self, max_waiting: int, timeout: float = 1.0) -> None:
+        self._max_waiting, self._timeout = max_waiting, timeout
         self._lock = threading.Lock()
-        self._running: set[_Running] = set()
+        self._running: set[_ActiveRequest] = set()
         self._waiting = 0
         self._users: OrderedDict[str, set[str]] = OrderedDict()  # who has waited for an object's unfinished task
 
@@ -70,12 +70,12 @@ class TaskWaits:
 
         call: runs the request, with the given additions to its WSGI environ.
         """
-        with self._noted() as request:
+        with self._track_request() as request:
             try:
                 return await call({_WAITS: self})
             except TaskPending as pending:
-                seconds = await self._until_ended(request, pending.uuid)
-        return await call({SAID: {"waited": round(seconds, 6)}})
+                seconds = await self._wait_until_ended(request, pending.uuid)
+        return await call({LOG_FIELDS: {"waited": round(seconds, 6)}})
 
     def admit(self, uuid: str, user: str) -> bool:
         """Return whether a user's request may wait for an object's task. If so, the caller must raise TaskPending.
@@ -83,15 +83,15 @@ class TaskWaits:
         Each user waits at most once per task.
         """
         with self._lock:
-            if user in self._users.get(uuid, ()) or self._waiting >= self._most:
+            if user in self._users.get(uuid, ()) or self._waiting >= self._max_waiting:
                 return False
             self._users.setdefault(uuid, set()).add(user)
-            if len(self._users) > _REMEMBERED:
+            if len(self._users) > _MAX_TRACKED_TASKS:
                 self._users.popitem(last=False)
             self._waiting += 1
             return True
 
-    def task_ended(self, uuids: Collection[str]) -> None:
+    def notify_task_ended(self, uuids: Collection[str]) -> None:
         """Wake the requests that wait for a task on one of these objects."""
         with self._lock:
             for uuid in uuids:
@@ -104,8 +104,8 @@ class TaskWaits:
                 request.loop.call_soon_threadsafe(request.wake.set)
 
     @contextmanager
-    def _noted(self) -> Iterator[_Running]:
-        request = _Running(asyncio.get_running_loop())
+    def _track_request(self) -> Iterator[_ActiveRequest]:
+        request = _ActiveRequest(asyncio.get_running_loop())
         with self._lock:
             self._running.add(request)
         try:
@@ -115,7 +115,7 @@ class TaskWaits:
                 self._running.discard(request)
                 self._waiting -= request.awaited is not None
 
-    async def _until_ended(self, request: _Running, uuid: str) -> float:
+    async def _wait_until_ended(self, request: _ActiveRequest, uuid: str) -> float:
         """Wait for the end of the task on an object. Returns the seconds that passed."""
         started_at = clock.monotonic()
         with self._lock:
@@ -123,21 +123,21 @@ class TaskWaits:
             has_ended = uuid in request.ended
         if not has_ended:
             with suppress(TimeoutError):
-                await asyncio.wait_for(request.wake.wait(), self._longest)
+                await asyncio.wait_for(request.wake.wait(), self._timeout)
         return clock.monotonic() - started_at
 
 
 def wait_for_task(request: AnyRequest) -> None:
     """Raise TaskPending if the request may wait and its target has a task in progress. Runs as the last check."""
     waits: TaskWaits | None = request.environ.get(_WAITS)
-    if waits is None or request.op.task_on is None or _wants_no_wait(request):
+    if waits is None or request.op.task_on is None or _prefers_no_wait(request):
         return
     uuid = request.op.task_on(request)
     if uuid is not None and waits.admit(uuid, request.ctx.user_id or ""):
         raise TaskPending(uuid)
 
 
-def _wants_no_wait(request: AnyRequest) -> bool:
+def _prefers_no_wait(request: AnyRequest) -> bool:
     """Return whether the request has the header `Prefer: wait=0` (RFC 7240)."""
     preferences = (request.header("Prefer") or "").lower().replace(" ", "").split(",")
     return "wait=0" in preferences

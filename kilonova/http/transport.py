@@ -15,17 +15,17 @@ from urllib.parse import unquote_to_bytes, urlsplit
 from kilonova.clients.rest import Body, Transport, TransportError
 from kilonova.core.context import preserved
 from kilonova.http.client_address import IN_PROCESS
-from kilonova.http.server.environ import LogErrors
+from kilonova.http.server.environ import ErrorLogStream
 from kilonova.sql import deadlocks
 from kilonova.sql.engine import in_transaction
 
 LOG = logging.getLogger(__name__)
 
 WsgiApp = Any  # (environ, start_response) -> Iterable[bytes]
-Answer = tuple[int, dict[str, str], bytes]
-StreamedAnswer = tuple[int, dict[str, str], Iterator[bytes]]
+RawResponse = tuple[int, dict[str, str], bytes]
+StreamedResponse = tuple[int, dict[str, str], Iterator[bytes]]
 
-_SPOOL = 1 << 20  # bytes of an upload kept in memory, as an HTTP server would
+_MAX_SPOOL_MEMORY = 1 << 20  # bytes of an upload kept in memory, as an HTTP server would
 _NO_INPUT = b""
 
 
@@ -46,13 +46,13 @@ class WsgiTransport:
     def __init__(self, app: WsgiApp) -> None:
         self.app = app
 
-    def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> Answer:
+    def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> RawResponse:
         status, response_headers, chunks = self.open(method, url, headers, body)
         return status, response_headers, b"".join(chunks)
 
-    def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedAnswer:
+    def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedResponse:
         _before_call(method)
-        environ = _environ(method, url, headers, body)
+        environ = _build_environ(method, url, headers, body)
         started: list[Any] = []
         written: list[bytes] = []
 
@@ -63,15 +63,15 @@ class WsgiTransport:
         with preserved():
             try:
                 result = self.app(environ, start_response)
-                chunks = _pieces(result, written, started)
+                chunks = _iter_body(result, written, started)
             except Exception as error:
                 LOG.exception("The application broke on %s %s", method, url)
                 raise TransportError(f"{type(error).__name__} in the application") from error
         status, fields = started
-        return int(status[:3]), _lowered(fields), chunks
+        return int(status[:3]), _normalize_headers(fields), chunks
 
 
-def _pieces(result: Iterable[bytes], written: list[bytes], started: list[Any]) -> Iterator[bytes]:
+def _iter_body(result: Iterable[bytes], written: list[bytes], started: list[Any]) -> Iterator[bytes]:
     """Return an iterator over the chunks of a WSGI response body.
 
     A list or tuple is used as it is. Any other iterable is advanced once so that the response starts, and is closed
@@ -83,10 +83,10 @@ def _pieces(result: Iterable[bytes], written: list[bytes], started: list[Any]) -
     first = next(iterator, b"")
     if not started:
         raise RuntimeError("The application did not start a response.")
-    return _drained(result, iterator, [*written, first])
+    return _iter_and_close(result, iterator, [*written, first])
 
 
-def _drained(result: Any, iterator: Iterator[bytes], before: list[bytes]) -> Iterator[bytes]:
+def _iter_and_close(result: Any, iterator: Iterator[bytes], before: list[bytes]) -> Iterator[bytes]:
     try:
         yield from before
         yield from iterator
@@ -96,7 +96,7 @@ def _drained(result: Any, iterator: Iterator[bytes], before: list[bytes]) -> Ite
             close()
 
 
-def _lowered(fields: Iterable[tuple[str, str]]) -> dict[str, str]:
+def _normalize_headers(fields: Iterable[tuple[str, str]]) -> dict[str, str]:
     headers: dict[str, str] = {}
     for name, value in fields:
         key = name.lower()
@@ -104,7 +104,7 @@ def _lowered(fields: Iterable[tuple[str, str]]) -> dict[str, str]:
     return headers
 
 
-def _environ(method: str, url: str, headers: Mapping[str, str], body: Body) -> dict[str, Any]:
+def _build_environ(method: str, url: str, headers: Mapping[str, str], body: Body) -> dict[str, Any]:
     parts = urlsplit(url)
     path = parts.path or "/"
     scheme = parts.scheme or "http"
@@ -122,7 +122,7 @@ def _environ(method: str, url: str, headers: Mapping[str, str], body: Body) -> d
         "HTTP_HOST": parts.netloc,
         "wsgi.version": (1, 0),
         "wsgi.url_scheme": scheme,
-        "wsgi.errors": LogErrors(),
+        "wsgi.errors": ErrorLogStream(),
         "wsgi.multithread": True,
         "wsgi.multiprocess": False,
         "wsgi.run_once": False,
@@ -135,18 +135,18 @@ def _environ(method: str, url: str, headers: Mapping[str, str], body: Body) -> d
     environ.pop("HTTP_TRANSFER_ENCODING", None)
     if content_type is not None:
         environ["CONTENT_TYPE"] = content_type
-    length, environ["wsgi.input"] = _input(body)
+    length, environ["wsgi.input"] = _build_input(body)
     if length is not None:
         environ["CONTENT_LENGTH"] = str(length)
     return environ
 
 
-def _input(body: Body) -> tuple[int | None, Any]:
+def _build_input(body: Body) -> tuple[int | None, Any]:
     if body is None:
         return None, io.BytesIO(_NO_INPUT)
     if isinstance(body, (bytes, bytearray)):
         return len(body), io.BytesIO(body)
-    spool = tempfile.SpooledTemporaryFile(max_size=_SPOOL)  # noqa: SIM115  the application reads it after this frame
+    spool = tempfile.SpooledTemporaryFile(max_size=_MAX_SPOOL_MEMORY)  # noqa: SIM115  the application reads it after this frame
     length = 0
     for chunk in body:
         length += len(chunk)
@@ -202,15 +202,15 @@ class SocketTransport:
             key_file=keyfile,
         )
 
-    def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> Answer:
+    def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> RawResponse:
         _before_call(method)
         try:
             response = self._pool.request(method, url, body=body, headers=headers, redirect=False)
-            return response.status, _lowered(response.headers.iteritems()), response.data
+            return response.status, _normalize_headers(response.headers.iteritems()), response.data
         except self._failures as error:
             raise TransportError(str(error)) from error
 
-    def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedAnswer:
+    def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedResponse:
         _before_call(method)
         try:
             response = self._pool.request(
@@ -218,7 +218,7 @@ class SocketTransport:
             )
         except self._failures as error:
             raise TransportError(str(error)) from error
-        return response.status, _lowered(response.headers.iteritems()), self._read(response)
+        return response.status, _normalize_headers(response.headers.iteritems()), self._read(response)
 
     def _read(self, response: Any) -> Iterator[bytes]:
         try:
@@ -229,7 +229,7 @@ class SocketTransport:
             response.release_conn()
 
 
-def socket_transport(options: Any) -> SocketTransport:
+def create_socket_transport(options: Any) -> SocketTransport:
     """Create a socket transport from the timeout and TLS options of a client group, such as `conf.neutron`."""
     return SocketTransport(
         timeout=options.timeout or 60.0,
@@ -244,7 +244,7 @@ class RoutedTransport:
     """A transport that handles URLs with a local prefix in this process, and sends the others over a socket."""
 
     def __init__(self, local: Mapping[str, Transport], remote: Transport | None) -> None:
-        self._local = tuple(sorted(((key.rstrip("/"), value) for key, value in local.items()), key=_longest))
+        self._local = tuple(sorted(((key.rstrip("/"), value) for key, value in local.items()), key=_sort_longest_first))
         self._remote = remote
 
     def _choose(self, url: str) -> Transport:
@@ -255,12 +255,12 @@ class RoutedTransport:
             raise TransportError("the address is not one of this process, and it is set up to call no other")
         return self._remote
 
-    def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> Answer:
+    def send(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> RawResponse:
         return self._choose(url).send(method, url, headers, body)
 
-    def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedAnswer:
+    def open(self, method: str, url: str, headers: Mapping[str, str], body: Body) -> StreamedResponse:
         return self._choose(url).open(method, url, headers, body)
 
 
-def _longest(row: tuple[str, Transport]) -> tuple[int, str]:
+def _sort_longest_first(row: tuple[str, Transport]) -> tuple[int, str]:
     return (-len(row[0]), row[0])

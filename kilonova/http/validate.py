@@ -31,18 +31,18 @@ class QueryInvalid(Invalid):
     code = "query_invalid"
 
 
-def _formats_in(schema: Any) -> Iterator[str]:
+def _iter_formats(schema: Any) -> Iterator[str]:
     if isinstance(schema, Mapping):
         if isinstance(schema.get("format"), str):
             yield schema["format"]
         for value in schema.values():
-            yield from _formats_in(value)
+            yield from _iter_formats(value)
     elif isinstance(schema, list | tuple):
         for value in schema:
-            yield from _formats_in(value)
+            yield from _iter_formats(value)
 
 
-_MOST_ERRORS = 100
+_MAX_ERRORS = 100
 """Maximum number of errors compared to find the most relevant one. A large body can have tens of thousands."""
 
 
@@ -56,44 +56,46 @@ class Validator:
         self._gate: Callable[[Any], bool] | None = None
         self._words: jsonschema.Draft4Validator | None = None
 
-    def fits(self, value: Any) -> bool:
+    def is_valid(self, value: Any) -> bool:
         """Return whether the value matches the schema."""
         if self._gate is None:
             import jsonschema_rs
 
-            checks = {format_name: formats.checker(format_name) for format_name in set(_formats_in(self.schema))}
+            checks = {
+                format_name: formats.get_validator(format_name) for format_name in set(_iter_formats(self.schema))
+            }
             self._gate = jsonschema_rs.Draft4Validator(self.schema, formats=checks, validate_formats=True).is_valid
-        return self._gate(value) or not any(True for _ in self._python().iter_errors(value))
+        return self._gate(value) or not any(True for _ in self._get_python_validator().iter_errors(value))
 
-    def why_not(self, value: Any) -> tuple[list[Any], Any, str, Exception]:
+    def find_best_error(self, value: Any) -> tuple[list[Any], Any, str, Exception]:
         """Return the most relevant error of an invalid value, as (path, value, short message, full error)."""
         from jsonschema.exceptions import best_match
 
-        error = best_match(islice(self._python().iter_errors(value), _MOST_ERRORS))
+        error = best_match(islice(self._get_python_validator().iter_errors(value), _MAX_ERRORS))
         assert error is not None
-        return list(error.absolute_path), error.instance, _short(_words(error)), error
+        return list(error.absolute_path), error.instance, _truncate(_get_message(error)), error
 
-    def _python(self) -> jsonschema.Draft4Validator:
+    def _get_python_validator(self) -> jsonschema.Draft4Validator:
         if self._words is None:
             import jsonschema
 
             checker = jsonschema.FormatChecker(formats=())
-            for format_name in set(_formats_in(self.schema)):
-                checker.checkers[format_name] = (_strings_only(formats.checker(format_name)), ())
+            for format_name in set(_iter_formats(self.schema)):
+                checker.checkers[format_name] = (_skip_non_strings(formats.get_validator(format_name)), ())
             self._words = jsonschema.Draft4Validator(self.schema, format_checker=checker)
         return self._words
 
 
-def _words(error: jsonschema.ValidationError) -> str:
+def _get_message(error: jsonschema.ValidationError) -> str:
     """Return a validation error's message. If a value matches none of several schemas, list what each expects."""
     if error.validator == "format":
-        return formats.words(str(error.validator_value))
+        return formats.get_error_text(str(error.validator_value))
     if error.context:
-        return " and ".join(dict.fromkeys(_words(inner) for inner in error.context))
+        return " and ".join(dict.fromkeys(_get_message(inner) for inner in error.context))
     return str(error.message)
 
 
-def _strings_only(check: Callable[[str], bool]) -> Callable[[object], bool]:
+def _skip_non_strings(check: Callable[[str], bool]) -> Callable[[object], bool]:
     return lambda value: check(value) if isinstance(value, str) else True
 
 
@@ -105,26 +107,26 @@ _MAY_BE_NULL = frozenset(("base64",))
 """Formats of optional members, such as a server's user data, that may be null in the legacy API."""
 
 
-def tolerated(schema: Schema, value: Any) -> Any:
+def clean_legacy_body(schema: Schema, value: Any) -> Any:
     """Clean up a body for the legacy API `/v2`, which ignores unknown members and whitespace around names."""
     for alternative in schema.get("anyOf", ()):  # at most one of them is an object with members
-        value = tolerated(alternative, value)
+        value = clean_legacy_body(alternative, value)
     if isinstance(value, dict) and "properties" in schema:
         known = schema["properties"]
         closed = schema.get("additionalProperties") is False
         return {
-            key: tolerated(known[key], item) if key in known else item
+            key: clean_legacy_body(known[key], item) if key in known else item
             for key, item in value.items()
             if (key in known or not closed) and not (item is None and known.get(key, {}).get("format") in _MAY_BE_NULL)
         }
     if isinstance(value, list) and "items" in schema:
-        return [tolerated(schema["items"], item) for item in value]
+        return [clean_legacy_body(schema["items"], item) for item in value]
     if isinstance(value, str) and schema.get("format") in _STRIPPED:
         return value.strip()
     return value
 
 
-class Body:
+class BodyReader:
     """The validator and converter for an operation's request body.
 
     relaxed: tolerate the mistakes that the legacy API `/v2` accepts. action: for actions, the name by which error
@@ -144,14 +146,14 @@ class Body:
     def read(self, value: Any) -> Any:
         """Validate a body and return its converted value. Raises BodyInvalid, naming the field, value and reason."""
         if self.relaxed:
-            value = tolerated(self.validator.schema, value)
-        if not self.validator.fits(value):
-            path, offending, message, report = self.validator.why_not(value)
+            value = clean_legacy_body(self.validator.schema, value)
+        if not self.validator.is_valid(value):
+            path, offending, message, report = self.validator.find_best_error(value)
             path = path if self.action is None else [self.action, *path]
             if not path:
                 raise BodyInvalid(message, report=report)
             field = next((part for part in reversed(path) if isinstance(part, str)), path[-1])  # the list, not an index
-            text = f"Invalid input for field/attribute {field}. Value: {_short(offending)}. {message}"
+            text = f"Invalid input for field/attribute {field}. Value: {_truncate(offending)}. {message}"
             raise BodyInvalid(text, report=report)
         return self.convert(value) if self.convert else value
 
@@ -162,8 +164,8 @@ class QueryReader:
     __slots__ = ("_converters", "_known", "_open", "_passed", "_strict", "_validator")
 
     def __init__(self, query: Query, version: Version | None) -> None:
-        self._known = query.known(version)
-        self._strict = query.strict_at(version)
+        self._known = query.get_params(version)
+        self._strict = query.is_strict_at(version)
         self._open = query.open
         self._passed = query.passed or (lambda name: False)
         self._converters = {
@@ -187,9 +189,9 @@ class QueryReader:
                 report = f"Additional properties are not allowed ({names} {verb} unexpected)"
                 raise QueryInvalid(f"Additional query parameters are not allowed ({names} unexpected).", report=report)
         known_values = {name: list(raw_values) for name, raw_values in values.items() if name in self._known}
-        if known_values and not self._validator.fits(known_values):
-            path, offending, message, error = self._validator.why_not(known_values)
-            text = f"Invalid input for query parameters {path[0]}. Value: {_short(offending)}. {message}"
+        if known_values and not self._validator.is_valid(known_values):
+            path, offending, message, error = self._validator.find_best_error(known_values)
+            text = f"Invalid input for query parameters {path[0]}. Value: {_truncate(offending)}. {message}"
             raise QueryInvalid(text, report=error)
         result: dict[str, Any] = {}
         for name, raw_values in known_values.items():
@@ -201,7 +203,7 @@ class QueryReader:
         return result
 
 
-def _short(value: Any) -> str:
+def _truncate(value: Any) -> str:
     """Truncate the middle of a long text, so that an error message does not echo everything a client sent."""
     text = str(value)
     return text if len(text) <= 300 else text[:150] + " … " + text[-150:]

@@ -17,7 +17,7 @@ Version = tuple[int, int]
 T = TypeVar("T")
 
 _NUMBER = re.compile(r"^([1-9]\d*)\.([1-9]\d*|0)$", re.ASCII)
-_LONGEST = 100  # characters of a version; Python refuses to parse numbers of thousands of digits
+_MAX_LENGTH = 100  # characters of a version; Python refuses to parse numbers of thousands of digits
 
 
 class VersionMalformed(KilonovaError):
@@ -37,23 +37,23 @@ class VersionUnsupported(KilonovaError):
 def parse(text: str) -> Version:
     """Parse `2.17` into (2, 17). Raises VersionMalformed for invalid text, including leading zeros and spaces."""
     match = _NUMBER.match(text)
-    if not match or text != match.group(0) or len(text) > _LONGEST:
-        raise VersionMalformed(text=text[:_LONGEST])
+    if not match or text != match.group(0) or len(text) > _MAX_LENGTH:
+        raise VersionMalformed(text=text[:_MAX_LENGTH])
     return int(match.group(1)), int(match.group(2))
 
 
-def _parse_zero(text: str) -> Version:
-    major, _, minor = text[:_LONGEST].partition(".")
+def _parse_allowing_major_zero(text: str) -> Version:
+    major, _, minor = text[:_MAX_LENGTH].partition(".")
     return (0, int(minor)) if major == "0" and minor.isascii() and minor.isdigit() else parse(text)
 
 
-def show(version: Version) -> str:
+def format_version(version: Version) -> str:
     """Format a microversion such as (2, 17) as `2.17`."""
     return f"{version[0]}.{version[1]}"
 
 
 @dataclass(frozen=True, slots=True)
-class Span:
+class VersionRange:
     """A set of microversions, as inclusive intervals. A bound of None is open."""
 
     intervals: tuple[tuple[Version | None, Version | None], ...]
@@ -75,42 +75,44 @@ class Span:
 
     def __str__(self) -> str:
         return ", ".join(
-            show(low) if low == high and low else f"{show(low) if low else ''}–{show(high) if high else ''}"
+            format_version(low)
+            if low == high and low
+            else f"{format_version(low) if low else ''}–{format_version(high) if high else ''}"
             for low, high in self.intervals
         )
 
     @property
-    def words(self) -> str:
+    def phrase(self) -> str:
         """The range as a phrase for messages, such as "up to 2.35" or "at 2.32 and from 2.42 on"."""
-        return " and ".join(_interval_words(low, high) for low, high in self.intervals)
+        return " and ".join(_describe_interval(low, high) for low, high in self.intervals)
 
 
-def _interval_words(low: Version | None, high: Version | None) -> str:
+def _describe_interval(low: Version | None, high: Version | None) -> str:
     if low is None:
-        return "at all microversions" if high is None else f"up to {show(high)}"
+        return "at all microversions" if high is None else f"up to {format_version(high)}"
     if high is None:
-        return f"from {show(low)} on"
-    return f"at {show(low)}" if low == high else f"from {show(low)} to {show(high)}"
+        return f"from {format_version(low)} on"
+    return f"at {format_version(low)}" if low == high else f"from {format_version(low)} to {format_version(high)}"
 
 
-ALWAYS = Span(((None, None),))
+ALWAYS = VersionRange(((None, None),))
 
 
 @cache
-def span(text: str) -> Span:
+def span(text: str) -> VersionRange:
     """Parse a microversion range: `"2.3"` is from 2.3 on, `"-2.35"` up to 2.35, `"2.32-2.32, 2.42-"` two intervals."""
     intervals: list[tuple[Version | None, Version | None]] = []
     for part in text.split(","):
         low, dash, high = part.strip().partition("-")
         intervals.append((parse(low) if low else None, parse(high) if dash and high else None))
-    return Span(tuple(intervals))
+    return VersionRange(tuple(intervals))
 
 
-def between(since: str | None, until: str | None) -> Span:
+def between(since: str | None, until: str | None) -> VersionRange:
     """Return the range from `since` to `until`, both included; None leaves an end open."""
     if since is None and until is None:
         return ALWAYS
-    return Span(((parse(since) if since else None, parse(until) if until else None),))
+    return VersionRange(((parse(since) if since else None, parse(until) if until else None),))
 
 
 class Since(Generic[T]):
@@ -181,7 +183,7 @@ class Versions:
     def maximum(self) -> Version:
         return parse(list(self.lines)[-1])
 
-    def requested(self, environ: Mapping[str, Any]) -> str | None:
+    def get_requested(self, environ: Mapping[str, Any]) -> str | None:
         """Return the version that the request's headers ask for, or None. The last entry for this service wins."""
         version: str | None = None
         for part in str(environ.get("HTTP_OPENSTACK_API_VERSION", "")).split(","):
@@ -197,7 +199,7 @@ class Versions:
 
 
 @dataclass(frozen=True, slots=True)
-class Negotiated:
+class NegotiationResult:
     """The result of microversion negotiation: the version or an error, and the response headers."""
 
     version: Version | None
@@ -211,11 +213,11 @@ class Negotiator:
     def __init__(self, versions: Versions) -> None:
         self.versions = versions
         self._bounds = versions.minimum, versions.maximum
-        self._known: dict[str | None, Negotiated] = {}
+        self._known: dict[str | None, NegotiationResult] = {}
 
-    def negotiate(self, environ: Mapping[str, Any]) -> Negotiated:
+    def negotiate(self, environ: Mapping[str, Any]) -> NegotiationResult:
         """Choose the version of a request."""
-        text = self.versions.requested(environ)
+        text = self.versions.get_requested(environ)
         result = self._known.get(text)
         if result is None:
             result = self._decide(text)
@@ -223,7 +225,7 @@ class Negotiator:
                 self._known[text] = result
         return result
 
-    def _decide(self, text: str | None) -> Negotiated:
+    def _decide(self, text: str | None) -> NegotiationResult:
         low, high = self._bounds
         if text is None:
             version = parse(self.versions.default) if self.versions.default else low
@@ -231,18 +233,20 @@ class Negotiator:
             version = high
         else:
             try:
-                version = _parse_zero(text) if self.versions.zero else parse(text)
+                version = _parse_allowing_major_zero(text) if self.versions.zero else parse(text)
             except VersionMalformed as error:
-                return Negotiated(None, (), error)
-        headers = self.headers(version)
+                return NegotiationResult(None, (), error)
+        headers = self.build_headers(version)
         if not low <= version <= high:
-            unsupported = VersionUnsupported(requested=show(version), minimum=show(low), maximum=show(high))
-            return Negotiated(None, headers, unsupported)
-        return Negotiated(version, headers)
+            unsupported = VersionUnsupported(
+                requested=format_version(version), minimum=format_version(low), maximum=format_version(high)
+            )
+            return NegotiationResult(None, headers, unsupported)
+        return NegotiationResult(version, headers)
 
-    def headers(self, version: Version) -> tuple[tuple[str, str], ...]:
+    def build_headers(self, version: Version) -> tuple[tuple[str, str], ...]:
         """Return the response headers that name the version, and a Vary header for each."""
-        text = show(version)
+        text = format_version(version)
         names = [("OpenStack-API-Version", f"{self.versions.service} {text}")]
         if self.versions.legacy_header:
             names.append((self.versions.legacy_header, text))
@@ -250,9 +254,11 @@ class Negotiator:
         return (*names, *(("Vary", name) for name in vary))
 
 
-def negotiation(versions: Versions | None, *, legacy: bool = False) -> Callable[[Mapping[str, Any]], Negotiated]:
+def build_negotiator(
+    versions: Versions | None, *, legacy: bool = False
+) -> Callable[[Mapping[str, Any]], NegotiationResult]:
     """Return a function that selects a request's microversion. legacy: ignore the headers and use the lowest."""
     if versions is not None and not legacy:
         return Negotiator(versions).negotiate
-    fixed = Negotiated(versions.minimum if versions is not None else None, ())
+    fixed = NegotiationResult(versions.minimum if versions is not None else None, ())
     return lambda environ: fixed

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from kilonova.http.fields import Field, Obj, Schema, Type
 from kilonova.http.response_types import TEXT
-from kilonova.http.versions import Span, Version, between, span
+from kilonova.http.versions import Version, VersionRange, between, span
 
 ABSENT: Final = object()
 Getter = Callable[[Any, Any], Any]
@@ -52,7 +52,7 @@ class Out:
     type: Type = TEXT
     optional: bool = False
 
-    def range(self, shape: str) -> Span | None:
+    def range(self, shape: str) -> VersionRange | None:
         """Return the microversions in which the given shape has this key, or None if it never does."""
         if self.at is not None:
             return span(self.at[shape]) if shape in self.at else None
@@ -102,7 +102,7 @@ class View:
         """Return the schema type of the given shape, plus any extra members that the handler adds."""
         return Shape(self, shape, more)
 
-    def plan(self, version: Version | None, shape: str) -> Plan:
+    def get_plan(self, version: Version | None, shape: str) -> Plan:
         """Return (key, getter, policy rule) for each key of the given shape and microversion. The result is cached."""
         entries = self._plans.get((version, shape))
         if entries is None:
@@ -112,21 +112,21 @@ class View:
 
     def keys(self, version: Version | None, shape: str) -> frozenset[str]:
         """Return the keys of the given shape and microversion, including those restricted by policy."""
-        return frozenset(key for key, _, _ in self.plan(version, shape))
+        return frozenset(key for key, _, _ in self.get_plan(version, shape))
 
-    def one(self, obj: Any, req: Any, shape: str = "show", target: Any = None) -> dict[str, Any]:
+    def render(self, obj: Any, req: Any, shape: str = "show", target: Any = None) -> dict[str, Any]:
         """Render one object. target: the policy target for the keys that a policy rule restricts."""
-        return _render(self._open(req, shape, target), obj, req)
+        return _render(self._get_allowed_getters(req, shape, target), obj, req)
 
-    def many(self, objects: Iterable[Any], req: Any, shape: str = "detail") -> list[dict[str, Any]]:
+    def render_list(self, objects: Iterable[Any], req: Any, shape: str = "detail") -> list[dict[str, Any]]:
         """Render a list of objects. Policy rules on keys are checked once, against the caller's own project."""
-        plan = self._open(req, shape, None)
+        plan = self._get_allowed_getters(req, shape, None)
         return [_render(plan, obj, req) for obj in objects]
 
-    def _open(self, req: Any, shape: str, target: Any) -> list[tuple[str, Getter]]:
+    def _get_allowed_getters(self, req: Any, shape: str, target: Any) -> list[tuple[str, Getter]]:
         gates: dict[str, bool] = {}
         keys = []
-        for key, get, gate in self.plan(req.version, shape):
+        for key, get, gate in self.get_plan(req.version, shape):
             if gate is not None:
                 if gate not in gates:
                     gates[gate] = req.allowed(gate, target)

@@ -14,7 +14,7 @@ from kilonova.http.checks import BODY_FIRST
 from kilonova.http.error_format import COMPUTE_FAULT
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.op import AnyRequest, Op
-from kilonova.http.own_api import OwnErrorFormat, with_documents
+from kilonova.http.own_api import OwnErrorFormat, with_discovery_documents
 from kilonova.http.versions import Versions
 from kilonova.lab import clouds, snapshots
 from kilonova.lab.calls import api as calls
@@ -40,14 +40,14 @@ def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], Wsgi
     """
     checks = (_require_administrator, *BODY_FIRST)
     service = HttpService("lab", OPS, lab, OwnErrorFormat(), VERSIONS, auth_uri=auth_uri, checks=checks)
-    return with_documents(behind(App(service)), VERSIONS, openapi_document)
+    return with_discovery_documents(behind(App(service)), VERSIONS, build_openapi_document)
 
 
 @cache
-def openapi_document() -> bytes:
+def build_openapi_document() -> bytes:
     """Return the OpenAPI 3.1 document of the lab API's newest version, as JSON."""
     return json.dumps(
-        openapi.document("Kilonova Laboratory", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
+        openapi.build_document("Kilonova Laboratory", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
     )
 
 

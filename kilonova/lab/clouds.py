@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.conf.all_in_one import DEFAULT_HOSTS, MAX_SEED
-from kilonova.conf.client_entries import client_entries
+from kilonova.conf.client_entries import build_client_entries
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
 from kilonova.http.fields import AnyOf, Arr, Field, Int, Null, Obj, Raw, Str, wrap
 from kilonova.http.op import Op
-from kilonova.lab.controls import Clouds, LabCloud
+from kilonova.lab.controls import CloudManager, LabCloud
 from kilonova.lab.lab_context import LabRequest
 
 
@@ -20,28 +20,28 @@ class NotMainCloud(Conflict):
 
 def create(req: LabRequest) -> dict[str, Any]:
     options = (req.body or {}).get("cloud", {})
-    return {"cloud": _view(_clouds(req).create(options.get("hosts", DEFAULT_HOSTS), options.get("seed")))}
+    return {"cloud": _to_view(_get_cloud_manager(req).create(options.get("hosts", DEFAULT_HOSTS), options.get("seed")))}
 
 
 def index(req: LabRequest) -> dict[str, Any]:
-    return {"clouds": [_view(cloud) for cloud in _clouds(req).all()]}
+    return {"clouds": [_to_view(cloud) for cloud in _get_cloud_manager(req).list_all()]}
 
 
 def show(req: LabRequest) -> dict[str, Any]:
-    return {"cloud": _view(_clouds(req).get(req.path["id"]))}
+    return {"cloud": _to_view(_get_cloud_manager(req).get(req.path["id"]))}
 
 
 def delete(req: LabRequest) -> None:
-    _clouds(req).delete(req.path["id"])
+    _get_cloud_manager(req).delete(req.path["id"])
 
 
-def _clouds(req: LabRequest) -> Clouds:
+def _get_cloud_manager(req: LabRequest) -> CloudManager:
     if req.api.controls.clouds is None:
         raise NotMainCloud
     return req.api.controls.clouds
 
 
-def _view(cloud: LabCloud) -> dict[str, Any]:
+def _to_view(cloud: LabCloud) -> dict[str, Any]:
     settings = cloud.settings
     authority = settings.certificate.authority if settings.certificate else None
     return {
@@ -50,7 +50,7 @@ def _view(cloud: LabCloud) -> dict[str, Any]:
         "hosts": settings.hosts,
         "seed": settings.seed,
         "created_at": clock.iso_z(cloud.created_at),
-        "credentials": client_entries(settings.base_url, settings.secrets, authority),
+        "credentials": build_client_entries(settings.base_url, settings.secrets, authority),
     }
 
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from kilonova.conf.all_in_one import AllInOne
-from kilonova.lab.state_files import Snapshot
+from kilonova.conf.all_in_one import AllInOneSettings
+from kilonova.lab.state_files import CloudSnapshot
 
 
 class CloudState(Protocol):
@@ -18,9 +18,9 @@ class CloudState(Protocol):
 
     def reset(self) -> None: ...
 
-    def snapshots(self) -> list[Snapshot]: ...
+    def list_snapshots(self) -> list[CloudSnapshot]: ...
 
-    def save(self, name: str, *, replace: bool) -> Snapshot: ...
+    def save(self, name: str, *, replace: bool) -> CloudSnapshot: ...
 
     def restore(self, name: str) -> None: ...
 
@@ -33,15 +33,15 @@ class LabCloud:
 
     id: str
     created_at: datetime
-    settings: AllInOne
+    settings: AllInOneSettings
 
 
-class Clouds(Protocol):
+class CloudManager(Protocol):
     """Operations that create, list and delete the lab clouds of the process."""
 
     def create(self, hosts: int, seed: int | None) -> LabCloud: ...
 
-    def all(self) -> list[LabCloud]: ...
+    def list_all(self) -> list[LabCloud]: ...
 
     def get(self, cloud_id: str) -> LabCloud: ...
 
@@ -49,11 +49,11 @@ class Clouds(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Controls:
+class CloudControls:
     """The whole-cloud operations that one cloud's lab API may use.
 
     clouds: None in a lab cloud, whose administrator must not reach the other clouds.
     """
 
     state: CloudState
-    clouds: Clouds | None
+    clouds: CloudManager | None

@@ -9,7 +9,7 @@ from kilonova.http.op import Request
 from kilonova.lab.calls.recorder import Recorder
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.replay import Replay
-from kilonova.lab.controls import Controls
+from kilonova.lab.controls import CloudControls
 from kilonova.lab.faults.injector import FaultInjector
 
 
@@ -19,7 +19,7 @@ class LabContext:
 
     faults: FaultInjector
     recorder: Recorder
-    controls: Controls
+    controls: CloudControls
     new_replay: Callable[[Recording], Replay]
 
 

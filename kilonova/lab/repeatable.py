@@ -15,13 +15,13 @@ from kilonova.core.concurrency import run_token
 from kilonova.db.queries import workflow_progress
 from kilonova.http.middleware import WsgiApp
 
-_STALLED: Final = 1.0  # seconds without a step after which workflows count as delayed on purpose
-_LONGEST_WAIT: Final = 10.0  # seconds
-_LOOK_EACH: Final = 0.005  # seconds
+_STALL_TIMEOUT: Final = 1.0  # seconds without a step after which workflows count as delayed on purpose
+_MAX_WAIT: Final = 10.0  # seconds
+_POLL_INTERVAL: Final = 0.005  # seconds
 _NEVER_WAIT: Final = ("/identity/", "/lab/", "/scheduler/")
 
 
-class Repeatable:
+class SeededRequestMiddleware:
     """WSGI middleware that seeds each client request, and makes writes wait for running workflows."""
 
     def __init__(self, app: WsgiApp, seed: seeds.Seed, api: ApiContext) -> None:
@@ -31,9 +31,9 @@ class Repeatable:
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         method, path = environ["REQUEST_METHOD"], environ.get("PATH_INFO", "")
         reads = method in ("GET", "HEAD")
-        source = self._seed.source("read" if reads else "write", f"{method} {path}")
+        source = self._seed.derive_source("read" if reads else "write", f"{method} {path}")
         if not reads and not path.startswith(_NEVER_WAIT):
-            with run_token.interrupted():
+            with run_token.release():
                 self._wait_for_workflows()
         with seeds.use(source):
             return self._app(environ, start_response)
@@ -41,15 +41,15 @@ class Repeatable:
     def _wait_for_workflows(self) -> None:
         began = moved = clock.monotonic()
         before: set[tuple[str, int]] = set()
-        while (steps := self._steps()) - self._stalled:
+        while (steps := self._get_current_steps()) - self._stalled:
             now = clock.monotonic()
             if steps != before:
                 before, moved = steps, now
-            if now - moved > _STALLED or now - began > _LONGEST_WAIT:
+            if now - moved > _STALL_TIMEOUT or now - began > _MAX_WAIT:
                 self._stalled = steps
                 return
-            clock.sleep(_LOOK_EACH)
+            clock.sleep(_POLL_INTERVAL)
 
-    def _steps(self) -> set[tuple[str, int]]:
+    def _get_current_steps(self) -> set[tuple[str, int]]:
         api = self._api
         return {step for name in api.databases() for step in workflow_progress.get_current_steps(*api.database(name))}

@@ -7,7 +7,7 @@ from typing import Any, Final
 from kilonova.http.fields import BOOL, Arr, Field, Int, Obj, Str, wrap
 from kilonova.http.op import Op
 from kilonova.lab.lab_context import LabRequest
-from kilonova.lab.state_files import Snapshot
+from kilonova.lab.state_files import CloudSnapshot
 
 
 def reset(req: LabRequest) -> None:
@@ -15,12 +15,12 @@ def reset(req: LabRequest) -> None:
 
 
 def index(req: LabRequest) -> dict[str, Any]:
-    return {"snapshots": [_view(snapshot) for snapshot in req.api.controls.state.snapshots()]}
+    return {"snapshots": [_to_view(snapshot) for snapshot in req.api.controls.state.list_snapshots()]}
 
 
 def save(req: LabRequest) -> dict[str, Any]:
     options = req.body["snapshot"]
-    return {"snapshot": _view(req.api.controls.state.save(options["name"], replace=options.get("replace", False)))}
+    return {"snapshot": _to_view(req.api.controls.state.save(options["name"], replace=options.get("replace", False)))}
 
 
 def restore(req: LabRequest) -> None:
@@ -31,7 +31,7 @@ def delete(req: LabRequest) -> None:
     req.api.controls.state.delete_snapshot(req.path["name"])
 
 
-def _view(snapshot: Snapshot) -> dict[str, Any]:
+def _to_view(snapshot: CloudSnapshot) -> dict[str, Any]:
     return {"name": snapshot.name, "created_at": snapshot.created_at, "size": sum(snapshot.files.values())}
 
 

@@ -35,7 +35,7 @@ _DRAFT: Final = ".draft"
 _NEXT: Final = ".next"  # the complete new state, while the old one is deleted
 _ARRIVING: Final = ".arriving"  # the same, while its files are moved to their places
 _REPLACED: Final = ".replaced"  # a snapshot, until its successor has its name
-_ROOM: Final = 16 * 1024**2  # bytes that must be free for a cloud to start and work
+_MIN_FREE_BYTES: Final = 16 * 1024**2  # bytes that must be free for a cloud to start and work
 _NOT_SAVED: Final = ("identity_tokens",)  # or a crash during a restore would make revoked tokens valid again
 
 
@@ -44,7 +44,7 @@ class SnapshotNameInvalid(Invalid):
     message = "A snapshot's name has up to 64 letters, digits, '.', '_' and '-', and begins with a letter or digit."
 
 
-class NoSuchSnapshot(NotFound):
+class SnapshotNotFound(NotFound):
     code, message = "no_such_snapshot", "There is no snapshot {name}. `kilonova snapshot list` shows the saved ones."
 
 
@@ -56,11 +56,11 @@ class SnapshotUnusable(Conflict):
     code, message = "snapshot_unusable", "The snapshot {name} cannot be restored: {reason}. The cloud is unchanged."
 
 
-class StateNotWritten(Unavailable):
+class StateWriteFailed(Unavailable):
     code, message = "state_not_written", "Kilonova cannot write to {path}: {reason}. Nothing was changed."
 
 
-class Snapshot(msgspec.Struct, frozen=True):
+class CloudSnapshot(msgspec.Struct, frozen=True):
     """The manifest of a cloud snapshot, stored as snapshot.json.
 
     program: the Kilonova version that saved it. files: sizes in bytes by relative path.
@@ -72,7 +72,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     files: dict[str, int]
 
 
-class Starts(msgspec.Struct, frozen=True):
+class StartHistory(msgspec.Struct, frozen=True):
     """A cloud's original random seed and its count of seeded starts, stored as starts.json.
 
     origin: the seed of the ids of the initial users, images and networks, which stay the same after a reset. count: the
@@ -92,33 +92,33 @@ class StateFiles:
     def __init__(self, directory: Path, *, durable: bool = True) -> None:
         self._directory, self._snapshots, self._durable = directory, directory / "snapshots", durable
 
-    def starts(self) -> Starts:
+    def read_start_history(self) -> StartHistory:
         """Return the start history from starts.json, or a new history if the file is missing or unreadable."""
         try:
-            return msgspec.json.decode((self._directory / _STARTS).read_bytes(), type=Starts)
+            return msgspec.json.decode((self._directory / _STARTS).read_bytes(), type=StartHistory)
         except (OSError, msgspec.DecodeError):
-            return Starts(ids.new_hex())
+            return StartHistory(ids.new_hex())
 
-    def count_start(self, before: Starts) -> None:
+    def record_start(self, before: StartHistory) -> None:
         """Write starts.json with the start count increased by one. Raises OSError."""
         draft = self._directory / f".{_STARTS}.new"
-        draft.write_bytes(msgspec.json.encode(Starts(before.origin, before.count + 1)))
+        draft.write_bytes(msgspec.json.encode(StartHistory(before.origin, before.count + 1)))
         self._sync(draft)
         draft.replace(self._directory / _STARTS)
 
-    def require_room(self, size: int = 0) -> None:
+    def require_free_space(self, size: int = 0) -> None:
         """Raise StateWriteFailed unless the disk has room for `size` bytes plus the reserve that a start needs."""
-        if shutil.disk_usage(self._directory).free < (needed := size + _ROOM):
-            raise StateNotWritten(path=str(self._directory), reason=f"less than {needed >> 20} MB are free")
+        if shutil.disk_usage(self._directory).free < (needed := size + _MIN_FREE_BYTES):
+            raise StateWriteFailed(path=str(self._directory), reason=f"less than {needed >> 20} MB are free")
 
     # -- snapshots
 
-    def snapshots(self) -> list[Snapshot]:
+    def list_snapshots(self) -> list[CloudSnapshot]:
         """Return the snapshots, oldest first."""
         manifests = []
         for path in self._snapshots.glob("*"):
-            with suppress(NoSuchSnapshot, SnapshotUnusable):
-                manifests.append(self._manifest(path.name))
+            with suppress(SnapshotNotFound, SnapshotUnusable):
+                manifests.append(self._read_manifest(path.name))
         return sorted(manifests, key=lambda snapshot: (snapshot.created_at, snapshot.name))
 
     def check_name(self, name: str, *, replace: bool) -> None:
@@ -128,17 +128,17 @@ class StateFiles:
         if (self._snapshots / name).exists() and not replace:
             raise SnapshotExists(name=name)
 
-    def save(self, name: str, *, replace: bool) -> Snapshot:
+    def save(self, name: str, *, replace: bool) -> CloudSnapshot:
         """Save a consistent snapshot while the cloud runs. Real guests must not be running.
 
         Raises SnapshotNameInvalid, SnapshotExists, StateWriteFailed or an error of `sql.sqlite_backup`.
         """
         self.check_name(name, replace=replace)
         target = self._snapshots / name
-        with self._draft() as draft:
+        with self._open_draft() as draft:
             self._copy_state(draft)
             files = {str(path.relative_to(draft)): path.stat().st_size for path in draft.rglob("*") if path.is_file()}
-            snapshot = Snapshot(name, str(clock.iso_z(clock.utcnow())), __version__, files)
+            snapshot = CloudSnapshot(name, str(clock.iso_z(clock.utcnow())), __version__, files)
             (draft / _MANIFEST).write_bytes(msgspec.json.encode(snapshot))
             self._sync(*draft.rglob("*"), draft)
             (self._snapshots / _REPLACED).mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -150,8 +150,8 @@ class StateFiles:
 
     def delete(self, name: str) -> None:
         """Delete a snapshot; this works on a full disk. Raises SnapshotNotFound."""
-        self._folder(name).rename(self._directory / _DRAFT)
-        self._tidy()
+        self._get_snapshot_dir(name).rename(self._directory / _DRAFT)
+        self._clean_up()
 
     def _copy_state(self, draft: Path) -> None:
         here = self._directory
@@ -167,16 +167,16 @@ class StateFiles:
         for path in (*(here / HOSTS_DIR).rglob("*"), *(here / VOLUMES_DIR).rglob("*")):
             if path.is_file():
                 _copy_disk(path, draft / path.relative_to(here))
-        (draft / _STARTS).write_bytes(msgspec.json.encode(self.starts()))
+        (draft / _STARTS).write_bytes(msgspec.json.encode(self.read_start_history()))
 
-    def _folder(self, name: str) -> Path:
+    def _get_snapshot_dir(self, name: str) -> Path:
         if not _NAME.fullmatch(name) or not (self._snapshots / name).is_dir():
-            raise NoSuchSnapshot(name=name)
+            raise SnapshotNotFound(name=name)
         return self._snapshots / name
 
-    def _manifest(self, name: str) -> Snapshot:
+    def _read_manifest(self, name: str) -> CloudSnapshot:
         try:
-            manifest = msgspec.json.decode((self._folder(name) / _MANIFEST).read_bytes(), type=Snapshot)
+            manifest = msgspec.json.decode((self._get_snapshot_dir(name) / _MANIFEST).read_bytes(), type=CloudSnapshot)
         except (OSError, msgspec.DecodeError) as error:
             raise SnapshotUnusable(name=name, reason=f"its file {_MANIFEST} cannot be read") from error
         return msgspec.structs.replace(manifest, name=name)
@@ -188,12 +188,12 @@ class StateFiles:
 
         `apply_prepared` then puts it in place. Raises SnapshotNotFound, SnapshotUnusable or StateWriteFailed.
         """
-        with self._draft() as draft:
+        with self._open_draft() as draft:
             if name is None:
-                (draft / _STARTS).write_bytes(msgspec.json.encode(Starts(self.starts().origin)))
+                (draft / _STARTS).write_bytes(msgspec.json.encode(StartHistory(self.read_start_history().origin)))
             else:
-                self._copy_snapshot(self._manifest(name), draft)
-            self.require_room()
+                self._copy_snapshot(self._read_manifest(name), draft)
+            self.require_free_space()
             self._sync(*draft.rglob("*"), draft)
             draft.rename(self._directory / _NEXT)
 
@@ -202,7 +202,7 @@ class StateFiles:
         """Whether a new state is staged, so that `apply_prepared` will delete the current state."""
         return (self._directory / _NEXT).exists()
 
-    def exchange(self) -> None:
+    def apply_prepared(self) -> None:
         """Replace the current state with the staged state, if any, and finish a swap that a crash interrupted.
 
         The cloud must be stopped. Raises OSError, after which the call can be repeated.
@@ -218,15 +218,15 @@ class StateFiles:
                 path.rename(here / path.name)
             (here / _ARRIVING).rmdir()
             self._sync(here)
-        self._tidy()
+        self._clean_up()
 
-    def _copy_snapshot(self, snapshot: Snapshot, draft: Path) -> None:
-        name, folder = snapshot.name, self._folder(snapshot.name)
-        if _numbers(snapshot.program) > _numbers(__version__):
+    def _copy_snapshot(self, snapshot: CloudSnapshot, draft: Path) -> None:
+        name, folder = snapshot.name, self._get_snapshot_dir(snapshot.name)
+        if _parse_version(snapshot.program) > _parse_version(__version__):
             raise SnapshotUnusable(name=name, reason=f"it is from the newer Kilonova {snapshot.program}")
         present = {str(path.relative_to(folder)): path.stat().st_size for path in folder.rglob("*")}
         for file, size in snapshot.files.items():
-            if present.get(file) != size or not _is_sound(folder / file):
+            if present.get(file) != size or not _is_intact(folder / file):
                 raise SnapshotUnusable(name=name, reason=f"its file {file} is missing or damaged")
             if Path(file).parent.name == _IMAGES:
                 _link(folder / file, draft / file)
@@ -238,7 +238,7 @@ class StateFiles:
     # -- drafts
 
     @contextmanager
-    def _draft(self) -> Iterator[Path]:
+    def _open_draft(self) -> Iterator[Path]:
         """Yield an empty temporary state directory for the caller to fill and rename.
 
         An OSError is converted to StateWriteFailed.
@@ -249,11 +249,11 @@ class StateFiles:
                 path.mkdir(mode=0o700)
             yield draft
         except OSError as error:
-            raise StateNotWritten(path=str(self._directory), reason=(error.strerror or str(error)).lower()) from error
+            raise StateWriteFailed(path=str(self._directory), reason=(error.strerror or str(error)).lower()) from error
         finally:
-            self._tidy()
+            self._clean_up()
 
-    def _tidy(self) -> None:
+    def _clean_up(self) -> None:
         """Delete the temporary directory, and put back a replaced snapshot whose replacement was not completed."""
         draft = self._directory / _DRAFT
         shutil.rmtree(draft, ignore_errors=True)
@@ -296,7 +296,7 @@ def _remove(path: Path) -> None:
         path.unlink()
 
 
-def _is_sound(path: Path) -> bool:
+def _is_intact(path: Path) -> bool:
     try:
         if path.suffix == ".db":
             file_integrity.check(path)
@@ -305,5 +305,5 @@ def _is_sound(path: Path) -> bool:
     return True
 
 
-def _numbers(version: str) -> list[int]:
+def _parse_version(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", version)[:3]]

@@ -10,7 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import instance_metadata
 from kilonova.core import log
 from kilonova.core.errors import Invalid, KilonovaError, NotFound
-from kilonova.http.error_format import REASONS, ErrorResponse, plain
+from kilonova.http.error_format import REASONS, ErrorResponse, format_plain_error
 from kilonova.metadata import ec2, openstack
 from kilonova.metadata.lookup import MetadataLookup
 from kilonova.metadata.server_data import LATEST, format_listing
@@ -56,13 +56,13 @@ class MetadataApp:
             return self._dispatch(environ, segments)
         except KilonovaError as error:
             if error.status >= 500:
-                LOG.error("%s failed: %s", log.shortened(environ.get("PATH_INFO", "")), error.text)
-            return plain(error.status, error.text, environ)
+                LOG.error("%s failed: %s", log.truncate(environ.get("PATH_INFO", "")), error.text)
+            return format_plain_error(error.status, error.text, environ)
         except Exception as error:
             if to_try_again(error) or deadlocks.is_deadlock(error):
                 raise  # the middleware responds with 503
             LOG.exception("Unexpected exception in %s", environ.get("PATH_INFO", ""))
-            return plain(500, "The metadata service has failed; try again.", environ)
+            return format_plain_error(500, "The metadata service has failed; try again.", environ)
 
     def _dispatch(self, environ: dict[str, Any], segments: list[str]) -> ErrorResponse:
         method = environ["REQUEST_METHOD"]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kilonova.bus import calls
 from kilonova.bus.bus import Handler
-from kilonova.bus.calls import ConfigDrive, ConfigDriveOf
+from kilonova.bus.calls import ConfigDrive, GetConfigDrive
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import instance_metadata
 from kilonova.core import json
@@ -20,7 +20,7 @@ from kilonova.metadata.settings import MetadataSettings
 def build_handlers(api: ApiContext, settings: MetadataSettings) -> dict[str, Handler]:
     """Return the conductor's RPC handlers for config drives."""
 
-    def handle(_ctx: Context, request: ConfigDriveOf) -> ConfigDrive:
+    def handle(_ctx: Context, request: GetConfigDrive) -> ConfigDrive:
         data = instance_metadata.load(api, request.server)
         return ConfigDrive(build_files(ServerMetadata(api, settings, data, request.admin_password, request.addresses)))
 

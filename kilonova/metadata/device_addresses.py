@@ -6,7 +6,7 @@ import logging
 import threading
 from typing import Final
 
-from kilonova.bus.calls import DiagnosticsOf, guest_diagnostics
+from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import host_agent
@@ -29,7 +29,7 @@ def fetch(api: ApiContext, server: Server) -> tuple[DeviceAddress, ...]:
     addresses: list[DeviceAddress] = []
 
     def call() -> None:
-        request, ctx = DiagnosticsOf(server.host or "", server.uuid), service_context(overwrite=False)
+        request, ctx = GetDiagnostics(server.host or "", server.uuid), service_context(overwrite=False)
         try:
             addresses.extend(host_agent.call_agent(api, ctx, server, guest_diagnostics, request).addresses)
         except Exception as error:

@@ -9,7 +9,7 @@ from typing import Any
 
 from kilonova.core import json
 from kilonova.core.numa import cpus
-from kilonova.core.numa.wire import read_guest
+from kilonova.core.numa.wire import load_guest
 from kilonova.metadata.devices import list_devices
 from kilonova.metadata.dynamic_vendor_data import STATIC
 from kilonova.metadata.network_data import build_network_data
@@ -61,7 +61,7 @@ def _list_keys(source: ServerMetadata, version: str) -> list[dict[str, str]] | N
 
 def _list_dedicated_cpus(source: ServerMetadata, version: str) -> list[int]:
     text = source.data.extra.numa_topology
-    return sorted(cpu for cell in read_guest(text).cells for cpu in cpus.members(cell.pcpuset)) if text else []
+    return sorted(cpu for cell in load_guest(text).cells for cpu in cpus.list_cpus(cell.pcpuset)) if text else []
 
 
 KEYS = (

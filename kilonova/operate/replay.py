@@ -46,7 +46,7 @@ class ReplayOptions:
 
 
 @dataclass(slots=True)
-class Result:
+class ReplayResult:
     """The outcome of a scheduler replay: where servers were placed, failures, and how full the hosts are.
 
     placements: host by (index of the request, index of the server in it). failures: the number of unplaced servers, by
@@ -65,7 +65,7 @@ class Result:
     fullest: float = 0.0
 
 
-def replay(recording: Recording, options: ReplayOptions) -> Result:
+def replay(recording: Recording, options: ReplayOptions) -> ReplayResult:
     """Schedule all requests of the recording in order."""
     ids.seed(options.seed)
     try:
@@ -78,8 +78,8 @@ class _Replay:
     """One replay of a recording, with the simulated state of the hosts."""
 
     def __init__(self, recording: Recording, options: ReplayOptions) -> None:
-        self._requests, self._at, self._terms = recording.requests, recording.at, options
-        rows = [_initial_row(row, options) for row in recording.hosts]
+        self._requests, self._at, self._options = recording.requests, recording.at, options
+        rows = [_build_initial_row(row, options) for row in recording.hosts]
         self._rows = {row.uuid: row for row in rows}
         self._seen: dict[str, datetime] = {}
         self._aggregates = Aggregates(recording.aggregates)
@@ -87,29 +87,29 @@ class _Replay:
         self._guests: dict[str, UnreportedClaims] = {}
         self._groups: dict[str, set[tuple[str, str]]] = {}
         self._pipeline = pipeline_components.build(options.settings, self._placement, lambda snapshot, _: snapshot)
-        self._down_time = liveness.down_after(options.settings.report_interval, options.settings.service_down_time)
+        self._down_time = liveness.get_down_time(options.settings.report_interval, options.settings.service_down_time)
 
-    def run(self) -> Result:
-        result = Result(hosts=len(self._rows))
+    def run(self) -> ReplayResult:
+        result = ReplayResult(hosts=len(self._rows))
         for number, recorded in enumerate(self._requests):
             self._schedule(number, recorded, result)
         self._measure(result)
         return result
 
-    def _schedule(self, number: int, recorded: RecordedRequest, result: Result) -> None:
+    def _schedule(self, number: int, recorded: RecordedRequest, result: ReplayResult) -> None:
         servers = tuple(ids.derived_uuid(_NAMESPACE, f"{number}/{index}") for index in range(recorded.servers))
         trace = Trace(None, servers, recorded.spec)
         result.servers += len(servers)
         group = group_of(recorded.spec, self._groups.get(recorded.spec.group.uuid, ()) if recorded.spec.group else ())
         snapshot = HostSnapshot(self._rows, self._seen, self._aggregates)
-        request = Request(recorded.spec, self._terms.settings, snapshot, group=group)
+        request = Request(recorded.spec, self._options.settings, snapshot, group=group)
         try:
             selections = pipeline.select_destinations(
                 self._pipeline, request, servers, HostActivity(self._guests, self._is_up), trace, alternates=False
             )
         except KilonovaError as error:
             record_failure(trace, error)
-            result.failures[_failure_reason(trace)] += len(servers)
+            result.failures[_get_failure_reason(trace)] += len(servers)
             return
         result.placed += len(servers)
         self._record_placements(recorded.spec, selections, servers)
@@ -121,7 +121,7 @@ class _Replay:
     def _record_placements(self, spec: RequestSpec, selections: Selections, servers: tuple[str, ...]) -> None:
         rows, guest = dict(self._rows), requested_hardware(spec)
         for server, (winner, *_rest) in zip(servers, selections, strict=True):
-            rows[winner.provider_uuid] = _with_server(rows[winner.provider_uuid], spec)
+            rows[winner.provider_uuid] = _add_server(rows[winner.provider_uuid], spec)
             if guest:
                 known = self._guests.get(winner.provider_uuid, UnreportedClaims(self._at))
                 self._guests[winner.provider_uuid] = changed(known, guests=(*known.guests, guest))
@@ -129,7 +129,7 @@ class _Replay:
                 self._groups.setdefault(spec.group.uuid, set()).add((server, winner.host))
         self._rows = rows
 
-    def _measure(self, result: Result) -> None:
+    def _measure(self, result: ReplayResult) -> None:
         fills = []
         for uuid, capacity in self._placement.capacity.items():
             used, total = self._placement.used[uuid], capacity["MEMORY_MB"]
@@ -143,7 +143,7 @@ class _Replay:
             result.fullest = max(fills)
 
 
-def _initial_row(row: HostRow, options: ReplayOptions) -> HostRow:
+def _build_initial_row(row: HostRow, options: ReplayOptions) -> HostRow:
     ratios = {f"{name}_allocation_ratio": ratio for name, ratio in options.ratios.items()}
     row = changed(row, agent=None, **ratios)
     if not options.empty:
@@ -164,7 +164,7 @@ def _initial_row(row: HostRow, options: ReplayOptions) -> HostRow:
     )
 
 
-def _with_server(row: HostRow, spec: RequestSpec) -> HostRow:
+def _add_server(row: HostRow, spec: RequestSpec) -> HostRow:
     flavor = spec.flavor
     disk = flavor.ephemeral_gb + (0 if spec.is_bfv else flavor.root_gb)
     servers = row.stats.get("num_instances")
@@ -181,12 +181,12 @@ def _with_server(row: HostRow, spec: RequestSpec) -> HostRow:
     )
 
 
-def _failure_reason(trace: Trace) -> str:
+def _get_failure_reason(trace: Trace) -> str:
     if not trace.candidates:
         return "no candidates"
     return next((row.name for row in trace.filters if row.before and not row.after), "no room for all of a request")
 
 
-def moved(first: Result, second: Result) -> int:
+def count_moved(first: ReplayResult, second: ReplayResult) -> int:
     """Count the servers that both replays placed, but on different hosts."""
     return sum(second.placements[key] != host for key, host in first.placements.items() if key in second.placements)

@@ -49,10 +49,10 @@ class ReplayPlacement:
     def get_allocation_candidates(self, query: str, version: str = "1.36") -> Candidates | None:
         """Return the hosts with enough free resources, in the order of the recording."""
         parameters = parse_qsl(query)
-        requested = _amounts(parameters)
+        requested = _parse_amounts(parameters)
         limit = next((int(value) for name, value in parameters if name == "limit"), len(self.capacity))
         providers: list[str] = []
-        for uuid in self._allowed(parameters):
+        for uuid in self._filter_providers(parameters):
             if self._fits(uuid, requested):
                 providers.append(uuid)
                 if len(providers) >= limit:
@@ -62,12 +62,12 @@ class ReplayPlacement:
             json.dumps(
                 {
                     "allocation_requests": requests,
-                    "provider_summaries": {uuid: self._summary(uuid) for uuid in providers},
+                    "provider_summaries": {uuid: self._build_summary(uuid) for uuid in providers},
                 }
             )
         )
 
-    def _allowed(self, parameters: list[tuple[str, str]]) -> list[str]:
+    def _filter_providers(self, parameters: list[tuple[str, str]]) -> list[str]:
         allowed = list(self.capacity)
         for name, value in parameters:
             if name.startswith("in_tree"):
@@ -86,7 +86,7 @@ class ReplayPlacement:
         capacity, used = self.capacity[uuid], self.used[uuid]
         return all(amount <= capacity.get(name, 0) - used.get(name, 0) for name, amount in requested.items())
 
-    def _summary(self, uuid: str) -> dict[str, Any]:
+    def _build_summary(self, uuid: str) -> dict[str, Any]:
         resources = {
             name: {"capacity": total, "used": self.used[uuid].get(name, 0)}
             for name, total in self.capacity[uuid].items()
@@ -161,7 +161,7 @@ class ReplayPlacement:
             self.used[uuid][name] = self.used[uuid].get(name, 0) + sign * amount
 
 
-def _amounts(parameters: list[tuple[str, str]]) -> dict[str, int]:
+def _parse_amounts(parameters: list[tuple[str, str]]) -> dict[str, int]:
     """Return the requested amounts by class, summed over all request groups."""
     amounts: dict[str, int] = {}
     for name, value in parameters:

@@ -30,12 +30,12 @@ _ENDED: Final = frozenset(
 )  # "done" (evacuation) still has allocations until the source host has cleaned up
 _FAILED: Final = frozenset(("error", "failed"))
 _OTHER_RESOURCES: Final = ("pci_passthrough:alias", "accel:device_profile")
-_ALWAYS: Final = ("VCPU", "MEMORY_MB", "DISK_GB")
+_STANDARD_CLASSES: Final = ("VCPU", "MEMORY_MB", "DISK_GB")
 _TYPES_SINCE: Final = "1.38"
 
 
 @dataclass(frozen=True, slots=True)
-class Suspect:
+class Mismatch:
     """A mismatch between a server and its allocations, which may be transient until it is confirmed.
 
     ended: the migration's status, if the consumer is a migration that has ended.
@@ -62,14 +62,14 @@ class FirstPass:
     others: number of consumers of other types. too_new: number of consumers and servers that are too new to be checked.
     """
 
-    suspects: list[Suspect] = field(default_factory=list)
+    suspects: list[Mismatch] = field(default_factory=list)
     servers: int = 0
     others: int = 0
     too_new: int = 0
 
 
 @dataclass(frozen=True, slots=True)
-class Cloud:
+class AllocationAuditor:
     """Compares servers with their Placement allocations, and repairs mismatches.
 
     age: consumers and servers younger than this are not checked.
@@ -79,7 +79,7 @@ class Cloud:
     placement: HttpPlacement
     age: timedelta
 
-    def find_suspects(self, pages: Iterable[list[ConsumerAllocations]]) -> FirstPass:
+    def find_mismatches(self, pages: Iterable[list[ConsumerAllocations]]) -> FirstPass:
         """Compare all Placement consumers with all servers, and return the unconfirmed mismatches."""
         result = FirstPass()
         servers = self.servers.list_all()
@@ -90,23 +90,23 @@ class Cloud:
             server = servers.get(allocations.consumer)
             if server is not None:
                 with_allocations.add(allocations.consumer)
-                result.suspects += _mismatches(server, allocations)
+                result.suspects += _compare_allocations(server, allocations)
             elif allocations.consumer_type not in _COMPUTE_TYPES:
                 result.others += 1
             elif allocations.age < self.age:
                 result.too_new += 1
             else:
                 unknown[allocations.consumer] = allocations
-        result.suspects += self._orphans(unknown)
+        result.suspects += self._find_orphans(unknown)
         for server in servers.values():
             if server.id not in with_allocations and server.settled:
                 if self._is_new(server):
                     result.too_new += 1
                 else:
-                    result.suspects.append(_missing(server))
+                    result.suspects.append(_build_missing_mismatch(server))
         return result
 
-    def confirm(self, suspects: Iterable[Suspect]) -> Iterator[Suspect]:
+    def confirm(self, suspects: Iterable[Mismatch]) -> Iterator[Mismatch]:
         """Check each mismatch again, and yield those that persist, with their current state."""
         suspects = list(suspects)
         orphans = {
@@ -114,9 +114,11 @@ class Cloud:
             for suspect in suspects
             if suspect.check == ORPHAN and suspect.allocations
         }
-        for suspect in self._orphans(orphans):
+        for suspect in self._find_orphans(orphans):
             assert suspect.allocations is not None
-            if (suspect.ended or self.servers.show(suspect.consumer) is None) and self._unchanged(suspect.allocations):
+            if (suspect.ended or self.servers.show(suspect.consumer) is None) and self._is_unchanged(
+                suspect.allocations
+            ):
                 yield suspect
         for suspect in suspects:
             if suspect.check == ORPHAN:
@@ -126,15 +128,17 @@ class Cloud:
                 continue
             if suspect.allocations is None:
                 if server.settled and not self.placement.get_allocations(server.id)["allocations"]:
-                    yield _missing(server)
-            elif self._unchanged(suspect.allocations):
-                yield from (again for again in _mismatches(server, suspect.allocations) if again.check == suspect.check)
+                    yield _build_missing_mismatch(server)
+            elif self._is_unchanged(suspect.allocations):
+                yield from (
+                    again for again in _compare_allocations(server, suspect.allocations) if again.check == suspect.check
+                )
 
-    def can_repair(self, suspect: Suspect) -> bool:
+    def can_repair(self, suspect: Mismatch) -> bool:
         """Return whether `repair` can fix this mismatch automatically."""
         return suspect.check in (ORPHAN, MISSING) and suspect.ended not in _FAILED
 
-    def repair(self, suspect: Suspect) -> str:
+    def repair(self, suspect: Mismatch) -> str:
         """Delete orphaned or create missing allocations. Return "" on success, or the reason for not repairing."""
         action = {ORPHAN: self._release, MISSING: self._claim}.get(suspect.check)
         if action is None:
@@ -152,25 +156,25 @@ class Cloud:
     def _is_new(self, server: Server) -> bool:
         return server.created_at is not None and clock.utcnow() - server.created_at < self.age
 
-    def _orphans(self, unknown: dict[str, ConsumerAllocations]) -> Iterator[Suspect]:
+    def _find_orphans(self, unknown: dict[str, ConsumerAllocations]) -> Iterator[Mismatch]:
         """Yield a mismatch for each consumer that is neither a server nor a migration in progress."""
         remaining = dict(unknown)
         for move in self.servers.list_migrations() if remaining else ():
             allocations = remaining.pop(move.uuid, None)
             if allocations is not None and move.status in _ENDED | _FAILED:
                 text = f"held by a migration of server {move.server} that has ended: {move.status}"
-                yield Suspect(ORPHAN, allocations.consumer, text, allocations, ended=move.status)
+                yield Mismatch(ORPHAN, allocations.consumer, text, allocations, ended=move.status)
             if not remaining:
                 break
         for allocations in remaining.values():
-            yield Suspect(
+            yield Mismatch(
                 ORPHAN,
                 allocations.consumer,
                 f"no server has this id, and it holds {_describe(allocations)}",
                 allocations,
             )
 
-    def _unchanged(self, allocations: ConsumerAllocations) -> bool:
+    def _is_unchanged(self, allocations: ConsumerAllocations) -> bool:
         """Return whether Placement's API returns the allocations that were read from the database.
 
         If not, they have changed, or the API uses another database.
@@ -179,7 +183,7 @@ class Cloud:
         current = {uuid: row["resources"] for uuid, row in response["allocations"].items()}
         return current == allocations.by_provider() and response.get("consumer_generation") == allocations.generation
 
-    def _release(self, suspect: Suspect) -> str:
+    def _release(self, suspect: Mismatch) -> str:
         allocations = suspect.allocations
         assert allocations is not None
         if suspect.ended in _FAILED:
@@ -189,10 +193,10 @@ class Cloud:
         )
         return ""
 
-    def _claim(self, suspect: Suspect) -> str:
+    def _claim(self, suspect: Mismatch) -> str:
         server = suspect.server
         assert server is not None
-        amounts = expected_amounts(server)
+        amounts = get_expected_amounts(server)
         if amounts is None:
             return "its flavor asks for more than a host's plain resources: migrate or rebuild it"
         providers = [row for row in self.placement.list_providers(name=server.node) if not row["parent_provider_uuid"]]
@@ -209,19 +213,19 @@ class Cloud:
         return ""
 
 
-def expected_amounts(server: Server) -> dict[str, int] | None:
+def get_expected_amounts(server: Server) -> dict[str, int] | None:
     """Return the amounts by resource class that a server's flavor needs on its host.
 
     Returns None if the flavor also requests other resources, such as PCI devices or accelerators.
     """
-    spec = _spec(server)
+    spec = _build_spec(server)
     if spec is None or any(name in spec.flavor.extra_specs for name in _OTHER_RESOURCES):
         return None
     groups = [(key, value) for key, value in parse_qsl(to_query(spec, Additions())) if key.startswith("resources")]
-    return dict(_amounts(groups[0][1])) if len(groups) == 1 and groups[0][0] == "resources" else None
+    return dict(_parse_amounts(groups[0][1])) if len(groups) == 1 and groups[0][0] == "resources" else None
 
 
-def _spec(server: Server) -> RequestSpec | None:
+def _build_spec(server: Server) -> RequestSpec | None:
     size = server.size
     if size is None or size.extra_specs is None:
         return None
@@ -239,37 +243,37 @@ def _spec(server: Server) -> RequestSpec | None:
     return RequestSpec(server.project_id, server.user_id, flavor, is_bfv=server.from_volume)
 
 
-def _amounts(text: str) -> Iterator[tuple[str, int]]:
+def _parse_amounts(text: str) -> Iterator[tuple[str, int]]:
     for part in text.split(","):
         name, _, amount = part.partition(":")
         yield name, int(amount)
 
 
-def _missing(server: Server) -> Suspect:
-    return Suspect(MISSING, server.id, f"on {server.node} but has no allocations", server=server)
+def _build_missing_mismatch(server: Server) -> Mismatch:
+    return Mismatch(MISSING, server.id, f"on {server.node} but has no allocations", server=server)
 
 
-def _mismatches(server: Server, allocations: ConsumerAllocations) -> Iterator[Suspect]:
+def _compare_allocations(server: Server, allocations: ConsumerAllocations) -> Iterator[Mismatch]:
     """Yield a mismatch if a server's allocations are on another host or differ from its flavor."""
     if not server.settled:
         return
     other = sorted({amount.root for amount in allocations.amounts if amount.root != server.node and not amount.shared})
     if other:
         text = f"on {server.node} but has allocations on {', '.join(other)}"
-        yield Suspect(HOST, server.id, text, allocations, server)
+        yield Mismatch(HOST, server.id, text, allocations, server)
         return
-    expected = expected_amounts(server)
+    expected = get_expected_amounts(server)
     if expected is None:
         return
     allocated, expected = _sum_cpus(allocations.by_class()), _sum_cpus(expected)
-    pairs = {name: (allocated.get(name, 0), expected.get(name, 0)) for name in sorted({*expected, *_ALWAYS})}
+    pairs = {name: (allocated.get(name, 0), expected.get(name, 0)) for name in sorted({*expected, *_STANDARD_CLASSES})}
     differ = [
         f"{actual} {name} but its flavor requires {needed}"
         for name, (actual, needed) in pairs.items()
         if actual != needed
     ]
     if differ:
-        yield Suspect(AMOUNT, server.id, f"holds {', '.join(differ)}", allocations, server)
+        yield Mismatch(AMOUNT, server.id, f"holds {', '.join(differ)}", allocations, server)
 
 
 def _sum_cpus(amounts: dict[str, int]) -> dict[str, int]:

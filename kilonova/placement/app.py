@@ -7,7 +7,7 @@ from kilonova.core.metrics import OFF, Meters
 from kilonova.http.app import App, HttpService
 from kilonova.http.checks import BODY_LAST
 from kilonova.http.policy import Policy
-from kilonova.http.registration import operations_in
+from kilonova.http.registration import collect_operations
 from kilonova.placement import api
 from kilonova.placement.api.common import add_standard_headers
 from kilonova.placement.api.requests import PlacementOp
@@ -18,7 +18,7 @@ from kilonova.placement.policy import make_policy
 from kilonova.placement.versions import VERSIONS
 from kilonova.sql.engine import Database
 
-OPS: tuple[PlacementOp, ...] = tuple(add_standard_headers(op) for op in operations_in(api))
+OPS: tuple[PlacementOp, ...] = tuple(add_standard_headers(op) for op in collect_operations(api))
 _SERVED = (*OPS, build_openapi_op(OPS))
 
 

@@ -11,7 +11,7 @@ from typing import Any
 from kilonova.core import json
 from kilonova.core.errors import KilonovaError
 from kilonova.http import versions
-from kilonova.http.checks import MalformedJson, WrongMediaType
+from kilonova.http.checks import MalformedJson, MediaTypeUnsupported
 from kilonova.http.error_format import REASONS, ErrorResponse
 from kilonova.http.fields import Arr, Field, Int, Obj, Str
 from kilonova.http.validate import BodyInvalid, QueryInvalid
@@ -55,7 +55,9 @@ class PlacementErrorFormat:
     wrong_method_is_404: bool = False
     media_types: tuple[str, ...] = ("application/json",)
 
-    def fault(self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None) -> ErrorResponse:
+    def format_fault(
+        self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None
+    ) -> ErrorResponse:
         """Format an error in the media type that the Accept header prefers."""
         kind = choose_media_type(str(environ.get("HTTP_ACCEPT", "")))
         text = _LINE_END.sub(" ", _translate_message(text, environ, error))  # some clients show only the last line
@@ -70,7 +72,7 @@ class PlacementErrorFormat:
         body = f"{status} {title}\n\n{text}\n\n   ".encode()
         return status, (("Content-Type", "text/plain; charset=UTF-8"),), body
 
-    def unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
+    def format_unmatched(self, environ: dict[str, Any], allow: tuple[str, ...]) -> ErrorResponse:
         """Build the response to a request that matches no operation: 404, or 405 with an Allow header.
 
         An invalid microversion takes precedence over both.
@@ -84,7 +86,7 @@ class PlacementErrorFormat:
             allow_header = (("Allow", ", ".join(allow)),)
         else:
             status, text = 404, "The resource could not be found."
-        status, headers, body = self.fault(status, text, environ, negotiated.error)
+        status, headers, body = self.format_fault(status, text, environ, negotiated.error)
         return status, (*headers, *allow_header, *negotiated.headers), body
 
 
@@ -99,8 +101,8 @@ def _build_entry(
     if ctx is not None and ctx.request_id:
         entry["request_id"] = ctx.request_id
     if isinstance(error, versions.VersionUnsupported):
-        entry["max_version"] = versions.show(VERSIONS.maximum)
-        entry["min_version"] = versions.show(VERSIONS.minimum)
+        entry["max_version"] = versions.format_version(VERSIONS.maximum)
+        entry["min_version"] = versions.format_version(VERSIONS.minimum)
     return entry
 
 
@@ -115,7 +117,7 @@ def _translate_message(text: str, environ: Mapping[str, Any], error: KilonovaErr
     """Translate an error raised by `kilonova.http` into the message that OpenStack's Placement sends for it."""
     if isinstance(error, BodyInvalid) and environ.get("CONTENT_LENGTH") in (None, "", "0"):
         return "Malformed JSON: there is no body"
-    if isinstance(error, WrongMediaType):
+    if isinstance(error, MediaTypeUnsupported):
         return f"The media type {error.details['given']} is not supported, use application/json"
     if isinstance(error, versions.VersionUnsupported):
         return f"Unacceptable version header: {error.details['requested']}"

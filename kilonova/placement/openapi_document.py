@@ -7,7 +7,7 @@ from functools import cache
 
 from kilonova.core import json
 from kilonova.http import openapi
-from kilonova.http.op import Answer, Op
+from kilonova.http.op import Op, Response
 from kilonova.http.versions import Version
 from kilonova.placement.api.common import UUID_PATTERN
 from kilonova.placement.api.requests import PlacementOp, PlacementRequest
@@ -26,13 +26,13 @@ def build_openapi_op(ops: Iterable[PlacementOp]) -> PlacementOp:
 
     @cache
     def encode_document(version: Version) -> bytes:
-        document = openapi.document(
+        document = openapi.build_document(
             "Kilonova Placement", ".", rows, VERSIONS, version, fault=FAULT.schema(version), in_path=_IN_PATH
         )
         return json.dumps(document)
 
-    def describe(req: PlacementRequest) -> Answer:
+    def describe(req: PlacementRequest) -> Response:
         has_version = req.header("OpenStack-API-Version") is not None and req.version is not None
-        return Answer(encode_document(req.version if has_version and req.version else VERSIONS.maximum))
+        return Response(encode_document(req.version if has_version and req.version else VERSIONS.maximum))
 
     return Op("GET", "/openapi.json", describe, auth=False, summary="Description")

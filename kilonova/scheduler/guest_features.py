@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from kilonova.core import aliases
-from kilonova.core.numa.guest_topology import guest_topology
+from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.scheduling.request_spec import RequestSpec
 
 _TRUE = frozenset({"1", "t", "true", "on", "y", "yes"})
@@ -70,7 +70,7 @@ def _get_pinned_cpu_need(spec: RequestSpec) -> Need:
     if setting(spec, "hw:cpu_policy") not in ("dedicated", "mixed"):
         return NOTHING
     flavor = spec.flavor
-    topology = guest_topology(flavor.vcpus, flavor.memory_mb, flavor.extra_specs, spec.image.properties)
+    topology = build_guest_topology(flavor.vcpus, flavor.memory_mb, flavor.extra_specs, spec.image.properties)
     if topology is None:
         return NOTHING
     floating = sum(cell.cpuset.bit_count() for cell in topology.cells)

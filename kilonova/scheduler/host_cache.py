@@ -107,7 +107,7 @@ class HostCache:
             changed, self._interrupted = self._interrupted, True
             changed = self._refresh_aggregates() or changed
             now = clock.monotonic()
-            if now - self._checked >= CHECK_EVERY or seeds.in_use():
+            if now - self._checked >= CHECK_EVERY or seeds.is_seeded():
                 self._checked = float("-inf")  # so that an exception does not put off the next check
                 changed = self._refresh_hosts(now) or changed
                 self._checked = now

@@ -16,11 +16,11 @@ from kilonova.clients.placement import ProviderUsage
 from kilonova.core import aliases
 from kilonova.core.numa.fit import Misfit
 from kilonova.core.numa.topology import Limits
-from kilonova.core.numa.wire import read_host
-from kilonova.core.pci.placement import addresses_of
+from kilonova.core.numa.wire import load_host
+from kilonova.core.pci.placement import to_addresses
 from kilonova.core.pci.pools import NoDevice
-from kilonova.core.pci.pools import from_text as read_pools
-from kilonova.core.scheduling.host_fit import NO_HARDWARE, Fitted, HardwareRequest, Room, fit
+from kilonova.core.pci.pools import from_json as read_pools
+from kilonova.core.scheduling.host_fit import NO_HARDWARE, Fitted, FreeHardware, HardwareRequest, fit
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.queries.host_states import AggregateRow, HostRow
 
@@ -44,7 +44,7 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
     num_instances: int
     num_io_ops: int
     failed_builds: int
-    left: Room | None = None
+    left: FreeHardware | None = None
     offers: tuple[Mapping[str, list[str]], ...] = ()
 
     @property
@@ -73,7 +73,7 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
         return Limits(self.row.cpu_allocation_ratio, self.row.ram_allocation_ratio)
 
     @property
-    def room(self) -> Room:
+    def room(self) -> FreeHardware:
         """The free NUMA cells and PCI devices; parsed from the row on first use."""
         if self.left is not None:
             return self.left
@@ -88,14 +88,14 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
         return {part.strip() for value in self.metadata(key) for part in value.split(",")}
 
 
-_NO_FREE_HARDWARE = Room()
+_NO_FREE_HARDWARE = FreeHardware()
 
 
-def read_room(topology: str | None, pools: str | None) -> Room:
+def read_room(topology: str | None, pools: str | None) -> FreeHardware:
     """Parse a compute node's `numa_topology` and `pci_stats` columns into its free NUMA cells and PCI devices."""
     if topology is None and pools is None:
         return _NO_FREE_HARDWARE
-    return Room(None if topology is None else read_host(topology), () if pools is None else read_pools(pools))
+    return FreeHardware(None if topology is None else load_host(topology), () if pools is None else read_pools(pools))
 
 
 class UnreportedClaims(msgspec.Struct, frozen=True):
@@ -321,7 +321,7 @@ def fit_guest(
     if not state.offers:
         return fit(room, guest, state.limits, pack=pack), 0
     for number, offer in enumerate(state.offers):
-        addresses = addresses_of(state.uuid, offer, room.pools)
+        addresses = to_addresses(state.uuid, offer, room.pools)
         result = fit(room, guest, state.limits, providers=addresses, pack=pack)
         if isinstance(result, Fitted):
             return result, number

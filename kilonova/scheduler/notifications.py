@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from kilonova.bus.calls import SelectDestinations
-from kilonova.bus.notification_parts import flavor_fields, flavor_payload
-from kilonova.bus.notifications import Notifications, versioned
+from kilonova.bus.notification_parts import build_flavor_payload, get_flavor_fields
+from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.core.numa import cpus
@@ -47,7 +47,7 @@ class DecisionNotifications:
 def build_versioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
     """Return the versioned payload. server: uuid of the request's first server."""
     group = spec.group
-    return versioned(
+    return wrap_versioned(
         "RequestSpecPayload",
         "1.1",
         {
@@ -56,23 +56,23 @@ def build_versioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
             "user_id": spec.user_id,
             "num_instances": spec.num_instances,
             "availability_zone": spec.availability_zone,
-            "flavor": flavor_payload(spec.flavor),
-            "image": versioned(
+            "flavor": build_flavor_payload(spec.flavor),
+            "image": wrap_versioned(
                 "ImageMetaPayload",
                 "1.0",
                 _build_image_fields(spec.image)
                 | {
-                    "properties": versioned("ImageMetaPropsPayload", "1.20", spec.image.properties),
+                    "properties": wrap_versioned("ImageMetaPropsPayload", "1.20", spec.image.properties),
                 },
             ),
             "numa_topology": _build_numa_payload(_get_topology(spec), server),
-            "pci_requests": versioned(
+            "pci_requests": wrap_versioned(
                 "InstancePCIRequestsPayload",
                 "1.0",
                 {
                     "instance_uuid": server,
                     "requests": [
-                        versioned("InstancePCIRequestPayload", "1.1", _build_pci_fields(row))
+                        wrap_versioned("InstancePCIRequestPayload", "1.1", _build_pci_fields(row))
                         for row in spec.pci_requests
                     ],
                 },
@@ -83,7 +83,7 @@ def build_versioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
             "ignore_hosts": list(spec.ignore_hosts) or None,
             "instance_group": None
             if group is None
-            else versioned(
+            else wrap_versioned(
                 "ServerGroupPayload",
                 "1.1",
                 {
@@ -112,7 +112,7 @@ def build_unversioned_payload(spec: RequestSpec, server: str) -> dict[str, Any]:
         "request_spec": {
             "num_instances": spec.num_instances,
             "image": _build_image_fields(spec.image) | {"properties": spec.image.properties},
-            "instance_type": {"id": flavor.id} | flavor_fields(flavor),
+            "instance_type": {"id": flavor.id} | get_flavor_fields(flavor),
             "instance_properties": {
                 "uuid": server,
                 "project_id": spec.project_id,
@@ -152,8 +152,8 @@ def _build_destination_payload(destination: Destination | None) -> Mapping[str, 
         return None
     cell = None
     if destination.cell is not None:
-        cell = versioned("CellMappingPayload", "2.0", {"uuid": destination.cell, "name": None, "disabled": False})
-    return versioned(
+        cell = wrap_versioned("CellMappingPayload", "2.0", {"uuid": destination.cell, "name": None, "disabled": False})
+    return wrap_versioned(
         "DestinationPayload",
         "1.0",
         {
@@ -182,8 +182,8 @@ def _build_numa_cells(topology: GuestTopology | None) -> list[dict[str, Any]] | 
     return [
         {
             "id": cell.id,
-            "cpuset": cpus.members(cell.cpuset),
-            "pcpuset": cpus.members(cell.pcpuset),
+            "cpuset": cpus.list_cpus(cell.cpuset),
+            "pcpuset": cpus.list_cpus(cell.pcpuset),
             "memory": cell.memory_mb,
             "pagesize": cell.page_size,
             "cpu_policy": topology.cpu_policy,
@@ -199,12 +199,14 @@ def _build_numa_cells(topology: GuestTopology | None) -> list[dict[str, Any]] | 
 def _build_numa_payload(topology: GuestTopology | None, server: str) -> Mapping[str, Any] | None:
     if topology is None:
         return None
-    return versioned(
+    return wrap_versioned(
         "InstanceNUMATopologyPayload",
         "1.0",
         {
             "instance_uuid": server,
             "emulator_threads_policy": topology.emulator_threads,
-            "cells": [versioned("InstanceNUMACellPayload", "1.2", cell) for cell in _build_numa_cells(topology) or ()],
+            "cells": [
+                wrap_versioned("InstanceNUMACellPayload", "1.2", cell) for cell in _build_numa_cells(topology) or ()
+            ],
         },
     )

@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 import os_resource_classes
 
-from kilonova.core.scheduling.port_resources import groups_of
+from kilonova.core.scheduling.port_resources import get_request_groups
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.scheduler.guest_features import needs
 from kilonova.scheduler.plugins import Additions
@@ -121,7 +121,7 @@ def _add_requested(groups: dict[str, RequestGroupBuilder], spec: RequestSpec) ->
 
     Raises ValueError if a group is empty or its name is missing or already used.
     """
-    rows = [group for entry in spec.requested_networks for group in groups_of(entry)]
+    rows = [group for entry in spec.requested_networks for group in get_request_groups(entry)]
     for row in (*rows, *spec.requested_resources):
         if not row.requester or not (row.resources or row.required or row.forbidden):
             raise ValueError(f"The group of resources {row.requester!r} asks for nothing, or nobody asks for it.")

@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from kilonova.bus.calls import (
-    ComputeBoard,
+    ComputeEligibility,
     Destinations,
     FilterList,
     HostsChanged,
@@ -21,14 +21,14 @@ from kilonova.bus.calls import (
     PlannedMoves,
     SelectDestinations,
     Simulate,
-    Simulated,
+    SimulationResult,
 )
 from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import Databases
 from kilonova.core import clock, liveness
 from kilonova.core.context import Context
 from kilonova.core.scheduling.capacity import Capacity
-from kilonova.core.scheduling.eligibility import Board, Omitted
+from kilonova.core.scheduling.eligibility import EligibilityMatrix, OmittedCounts
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.request_spec import RequestSpec
@@ -85,7 +85,7 @@ class Scheduler:
         self._pipeline = replace(built, lists=HostListCache(placement_client, (*built.filters, *built.weighers)))
         self._context = ContextLoader(databases, services, settings, plugins)
         self._services, self._eligibility_rows = services, eligibility.RowCalculator()
-        self._down_time = liveness.down_after(settings.report_interval, settings.service_down_time)
+        self._down_time = liveness.get_down_time(settings.report_interval, settings.service_down_time)
         self.traces = traces if traces is not None else RecentTraces()
         self._notifications = notifications
 
@@ -198,12 +198,12 @@ class Scheduler:
             self._databases, self._services, settings, pipeline_components.get_plugin_names(changed)
         )
 
-    def simulate(self, ctx: Context, message: Simulate) -> Simulated:
+    def simulate(self, ctx: Context, message: Simulate) -> SimulationResult:
         """Return the decision that the scheduler would make for these servers now. Nothing is claimed or stored."""
         trace = Trace(ctx.request_id, tuple(f"server-{number + 1}" for number in range(message.count)), message.spec)
         dry, loader = self._override_filters(message.filters)
         simulation.simulate(dry, lambda: self._build_request(ctx, message.spec, loader), self._get_activity, trace)
-        return Simulated(build_decision(trace, clock.utcnow()))
+        return SimulationResult(build_decision(trace, clock.utcnow()))
 
     def plan_moves(self, ctx: Context, message: PlanMoves) -> PlannedMoves:
         """Choose destination hosts for a series of server moves, without claiming them."""
@@ -214,7 +214,7 @@ class Scheduler:
         dry, loader = self._override_filters(message.filters)
         return capacity.measure(dry, self._build_request(ctx, message.spec, loader), self._get_activity())
 
-    def compute_board(self, ctx: Context, message: ComputeBoard) -> Board:
+    def compute_board(self, ctx: Context, message: ComputeEligibility) -> EligibilityMatrix:
         """Compute the eligibility matrix: which hosts of each aggregate accept each request.
 
         Raises BoardBusy if another matrix is being computed, and UnknownAggregate or UnknownPlugin for an unknown name.
@@ -227,8 +227,8 @@ class Scheduler:
 
         columns, more = eligibility.build_columns(self._hosts.get_snapshot(), message.aggregates)
         rows = self._eligibility_rows.compute(message.subjects, columns, check)
-        omitted = Omitted(len(message.subjects) - len(rows), more)
-        return Board(
+        omitted = OmittedCounts(len(message.subjects) - len(rows), more)
+        return EligibilityMatrix(
             tuple(column for column, _ in columns), rows, filter_overrides.list_switches(dry, loader.settings), omitted
         )
 

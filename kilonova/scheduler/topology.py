@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from kilonova.core import aliases
-from kilonova.core.pci.placement import groups, providers_of
+from kilonova.core.pci.placement import build_request_groups, get_providers
 from kilonova.core.scheduling.host_fit import HardwareRequest, hardware_request
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.candidates import Candidates
@@ -27,14 +27,14 @@ def with_devices(spec: RequestSpec) -> RequestSpec:
 
     Raises AliasAmbiguous if a PCI alias is ambiguous.
     """
-    return replace(spec, requested_resources=(*spec.requested_resources, *groups(spec.pci_requests)))
+    return replace(spec, requested_resources=(*spec.requested_resources, *build_request_groups(spec.pci_requests)))
 
 
 def with_offers(states: Sequence[HostState], spec: RequestSpec, candidates: Candidates) -> list[HostState]:
     """Return the host states with `offers` set to the device providers of each of their allocation candidates."""
     return [
         replace(
-            state, offers=tuple(providers_of(spec.pci_requests, row) for row in candidates.list_mappings(state.uuid))
+            state, offers=tuple(get_providers(spec.pci_requests, row) for row in candidates.list_mappings(state.uuid))
         )
         for state in states
     ]

@@ -297,7 +297,7 @@ def _prepare_sqlite(connection: Any, _record: object) -> None:
     for pragma in (f"busy_timeout={int(LOCK_TIMEOUT * 1000)}", "foreign_keys=ON"):
         connection.execute(f"PRAGMA {pragma}")
     wal.enable(connection)
-    connection.create_function("regexp", 2, regex.holds, deterministic=True)
+    connection.create_function("regexp", 2, regex.sql_regexp, deterministic=True)
 
 
 def _build_pragma_listener(*pragmas: str) -> Callable[[Any, object], None]:

@@ -14,7 +14,7 @@ from typing import Final
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.core.clock_skew import ClockSkew
+from kilonova.core.clock_skew import ClockSkewMonitor
 from kilonova.core.concurrency import threads
 from kilonova.sql.engine import Database
 
@@ -33,7 +33,7 @@ class SharedClock:
         self._database = database
         self._previous: clock.Clock | None = None
         self._base = _EPOCH  # the database's time when the host's monotonic clock was zero
-        self._skew = ClockSkew("this host", "the database's")
+        self._skew = ClockSkewMonitor("this host", "the database's")
         self._stop = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -79,7 +79,7 @@ class SharedClock:
         base = _EPOCH + timedelta(milliseconds=float(millis), seconds=-(before + after) / 2)
         if abs(base - self._base) > _JITTER + timedelta(seconds=(after - before) / 2):
             self._base = base
-        self._skew.seen((self._previous or _HOST).utcnow() - self.utcnow())
+        self._skew.record((self._previous or _HOST).utcnow() - self.utcnow())
 
     def _loop(self) -> None:
         while not self._stop.wait(SYNC_INTERVAL):

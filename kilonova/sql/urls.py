@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, make_url
 
 from kilonova.core.errors import Invalid
-from kilonova.core.urls import masked_database
+from kilonova.core.urls import mask_database_url
 
 _DRIVERS: Final = {
     "sqlite": "sqlite", "postgresql": "postgresql+psycopg", "mysql": "mysql+pymysql", "mariadb": "mariadb+pymysql",
@@ -32,13 +32,13 @@ def parse(text: str) -> URL:
         url = make_url(text)
     except (sa.exc.ArgumentError, ValueError) as error:
         reason = "it has not the form DIALECT://USER:PASSWORD@HOST/DATABASE"
-        raise DatabaseUrlInvalid(address=masked_database(text), reason=reason) from error
+        raise DatabaseUrlInvalid(address=mask_database_url(text), reason=reason) from error
     kind = url.get_backend_name()
     if kind not in _DRIVERS:
         known = ", ".join(_DRIVERS)
-        raise DatabaseUrlInvalid(address=masked_database(text), reason=f"{kind} is none of {known}")
+        raise DatabaseUrlInvalid(address=mask_database_url(text), reason=f"{kind} is none of {known}")
     if not url.database and kind != "sqlite":
-        raise DatabaseUrlInvalid(address=masked_database(text), reason="it names no database")
+        raise DatabaseUrlInvalid(address=mask_database_url(text), reason="it names no database")
     return url if "+" in url.drivername else url.set(drivername=_DRIVERS[kind])
 
 
@@ -86,7 +86,7 @@ def _parse_prepare_threshold(url: URL) -> int | None:
 
 def mask_password(url: URL) -> str:
     """Return the URL as text without its password, for messages and logs."""
-    return masked_database(url.render_as_string(hide_password=False))
+    return mask_database_url(url.render_as_string(hide_password=False))
 
 
 def derive_url(text: str, ending: str) -> str:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT: Final = 120.0  # seconds
 _TOKEN_SECONDS: Final = 1800.0  # half of the life of a token
-_WATCHING: Final = {"X-Kilonova-Page": "1"}  # keeps the login out of faults and recordings
+_UNRECORDED_HEADERS: Final = {"X-Kilonova-Page": "1"}  # keeps the login out of faults and recordings
 _WITHOUT_PROXY: Final = build_opener(ProxyHandler({}))
 
 
@@ -48,7 +48,7 @@ class Lab:
             import openstack
         except ModuleNotFoundError as error:
             raise LabError("A connection needs openstacksdk: pip install openstacksdk") from error
-        entry = self._entry(user) | options
+        entry = self._get_credentials(user) | options
         connection = openstack.connect(load_yaml_config=False, load_envvars=False, **entry)
         connection.session.session.trust_env = False
         return connection
@@ -56,9 +56,9 @@ class Lab:
     def environ(self, user: str = "demo") -> dict[str, str]:
         """Return a copy of `os.environ` whose OS_* variables point only at this cloud, for programs like Terraform."""
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("OS_")}
-        direct = env.around_proxy(str(urlsplit(self.url).hostname), inherited)
+        direct = env.build_no_proxy(str(urlsplit(self.url).hostname), inherited)
         # Clients prefer OS_CLOUD to the rest. An empty value also protects a caller who merges this into os.environ.
-        return inherited | direct | client_files.variables(self._entry(user)) | {"OS_CLOUD": ""}
+        return inherited | direct | client_files.to_environment(self._get_credentials(user)) | {"OS_CLOUD": ""}
 
     def add_fault(self, kind: str, **parameters: Any) -> int:
         """Inject a fault, with the parameters of `kilonova fault add`, and return its id."""
@@ -101,7 +101,7 @@ class Lab:
             self._token, self._token_until = self._log_in(), clock.monotonic() + _TOKEN_SECONDS
         return _send(method, f"{self.url}/lab{path}", body, {"X-Auth-Token": self._token})[1]
 
-    def _entry(self, user: str) -> dict[str, Any]:
+    def _get_credentials(self, user: str) -> dict[str, Any]:
         if user not in self.credentials:
             raise LabError(f"There are no credentials for {user!r}. Choose one of: {', '.join(self.credentials)}.")
         return deepcopy(self.credentials[user])
@@ -111,7 +111,7 @@ class Lab:
         user = {"name": auth["username"], "password": auth["password"], "domain": {"id": auth["user_domain_id"]}}
         project = {"name": auth["project_name"], "domain": {"id": auth["project_domain_id"]}}
         login = {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": {"project": project}}
-        headers, _ = _send("POST", f"{auth['auth_url']}/v3/auth/tokens?nocatalog", {"auth": login}, _WATCHING)
+        headers, _ = _send("POST", f"{auth['auth_url']}/v3/auth/tokens?nocatalog", {"auth": login}, _UNRECORDED_HEADERS)
         return str(headers["X-Subject-Token"])
 
 

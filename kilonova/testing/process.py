@@ -13,7 +13,7 @@ from pathlib import Path
 
 from kilonova.cmd.main import script
 from kilonova.conf.all_in_one import Secrets
-from kilonova.conf.client_entries import client_entries
+from kilonova.conf.client_entries import build_client_entries
 from kilonova.core.concurrency import threads
 from kilonova.testing.lab import Lab, LabError
 
@@ -47,7 +47,7 @@ def main_cloud(state_dir: Path) -> Lab:
     """Return a `Lab` client for the `kilonova up` process that is running in a state directory."""
     url = json.loads((state_dir / "process.json").read_bytes())["url"]
     secrets = Secrets(**json.loads((state_dir / "secrets.json").read_bytes()))
-    return Lab(url, client_entries(url, secrets, None))
+    return Lab(url, build_client_entries(url, secrets, None))
 
 
 def _end_with_parent() -> None:

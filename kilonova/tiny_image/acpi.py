@@ -18,7 +18,7 @@ _HEADER: Final = struct.Struct("<4sIBB6s8sI4sI")
 _CHECKSUM: Final = 9
 
 
-def table() -> bytes:
+def build_table() -> bytes:
     """Build the ACPI table (an SSDT) that precomputes the PCI interrupt routes, as AML bytecode."""
     branch = _NOT + _EXISTS + b"\\PICF" + _NO_TARGET + _COPY + _ROUTES + _ROUTES
     code = _IF + bytes([1 + len(branch)]) + branch

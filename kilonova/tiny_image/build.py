@@ -27,7 +27,7 @@ _PACKAGES: Final = (
 )
 
 
-def cached() -> Path:
+def get_cache_path() -> Path:
     """Return the path of the cached image, which may not exist yet. Its name has a hash of this package's files."""
     sources = (path for path in Path(__file__).parent.rglob("*") if path.is_file() and path.suffix != ".pyc")
     digest = hashlib.sha256(b"".join(map(Path.read_bytes, sorted(sources)))).hexdigest()

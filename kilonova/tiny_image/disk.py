@@ -20,14 +20,14 @@ _BOOTABLE, _EFI_SYSTEM, _LINUX = 0x80, 0xEF, 0x83
 def write(packages: Packages, root: Path, initrd: Path, disk: Path) -> None:
     """Write the raw disk image with its boot and root partitions. root: a directory with the guest's files."""
     code = (packages.files / "lib/syslinux/mbr/mbr.bin").read_bytes()
-    table = _partition(_BOOTABLE, _EFI_SYSTEM, _BOOT) + _partition(0, _LINUX, _ROOT)
+    table = _pack_partition_entry(_BOOTABLE, _EFI_SYSTEM, _BOOT) + _pack_partition_entry(0, _LINUX, _ROOT)
     disk.write_bytes(struct.pack("<446s64sH", code, table, 0xAA55))
     grow(disk, _ROOT.stop)
     _write_boot(packages, initrd, disk)
     _write_root(packages, root, disk)
 
 
-def _partition(flags: int, kind: int, extent: range) -> bytes:
+def _pack_partition_entry(flags: int, kind: int, extent: range) -> bytes:
     no_geometry = b"\xfe\xff\xff"
     return struct.pack(
         "<B3sB3sII", flags, no_geometry, kind, no_geometry, extent.start // _SECTOR, len(extent) // _SECTOR
@@ -35,10 +35,10 @@ def _partition(flags: int, kind: int, extent: range) -> bytes:
 
 
 def _write_boot(packages: Packages, initrd: Path, disk: Path) -> None:
-    options = kernel.options(packages)
+    options = kernel.build_command_line(packages)
     syslinux = f"CONSOLE 0\nDEFAULT tiny\nLABEL tiny\nLINUX /vmlinuz\nINITRD /initrd\nAPPEND {options}\n"
     contents = {
-        "vmlinuz": kernel.file(packages).read_bytes(),
+        "vmlinuz": kernel.find_vmlinuz(packages).read_bytes(),
         "initrd": initrd.read_bytes(),
         "syslinux.cfg": syslinux.encode(),
         "EFI/BOOT/BOOTX64.EFI": (packages.files / "lib/systemd/boot/efi/systemd-bootx64.efi").read_bytes(),
@@ -65,4 +65,4 @@ def _write_root(packages: Packages, root: Path, disk: Path) -> None:
         if stat.S_ISDIR(path.lstat().st_mode):
             fields["mode"] = stat.S_IFDIR | 0o755
         commands += [f'set_inode_field "{path.relative_to(root)}" {name} {value}\n' for name, value in fields.items()]
-    packages.run("debugfs", "-w", "-f-", f"{disk}?offset={_ROOT.start}", given="".join(commands))
+    packages.run("debugfs", "-w", "-f-", f"{disk}?offset={_ROOT.start}", stdin="".join(commands))

@@ -34,20 +34,20 @@ MODULES: Final = (
 )
 
 
-def file(packages: Packages) -> Path:
+def find_vmlinuz(packages: Packages) -> Path:
     """Return the path of the kernel image (vmlinuz) in the unpacked packages."""
     return max(packages.files.glob("boot/vmlinuz-*"))
 
 
-def options(packages: Packages) -> str:
+def build_command_line(packages: Packages) -> str:
     """Return the kernel's command line."""
-    skipped = [f"initcall_blacklist={','.join(_SKIPPED)}"] if _SKIPPING.match(file(packages).name) else []
+    skipped = [f"initcall_blacklist={','.join(_SKIPPED)}"] if _SKIPPING.match(find_vmlinuz(packages).name) else []
     return " ".join([*_OPTIONS, *skipped])
 
 
 def install_modules(packages: Packages, names: Iterable[str], root: Path) -> None:
     """Copy kernel modules and their dependencies into `root`, uncompressed. Skips built-in and missing modules."""
-    version = file(packages).name.removeprefix("vmlinuz-")
+    version = find_vmlinuz(packages).name.removeprefix("vmlinuz-")
     folder = Path("lib/modules", version)
     (root / folder).mkdir(parents=True)
     available = {
@@ -57,13 +57,13 @@ def install_modules(packages: Packages, names: Iterable[str], root: Path) -> Non
     while pending:
         name = pending.pop().replace("-", "_")
         if name in available:
-            content = _uncompressed(packages, available.pop(name))
+            content = _read_module(packages, available.pop(name))
             (root / folder / f"{name}.ko").write_bytes(content)
             pending += b",".join(re.findall(rb"depends=([-\w,]+)\0", content)).decode().split(",")
-    run(packages.program("busybox"), "depmod", "-b", root, version)
+    run(packages.find_program("busybox"), "depmod", "-b", root, version)
 
 
-def _uncompressed(packages: Packages, module: Path) -> bytes:
+def _read_module(packages: Packages, module: Path) -> bytes:
     if module.suffix == ".zst":
         packages.run("zstd", "--decompress", "--force", module)
         module = module.with_suffix("")

@@ -25,13 +25,13 @@ class ImageNotBuilt(Unavailable):
     message = "The image tiny cannot be built: {reason}. `kilonova image add FILE` takes any cloud image instead."
 
 
-def run(*argv: str | Path, cwd: Path | None = None, given: str = "", env: Mapping[str, str] | None = None) -> str:
+def run(*argv: str | Path, cwd: Path | None = None, stdin: str = "", env: Mapping[str, str] | None = None) -> str:
     """Run a program and return its standard output. Raises ImageNotBuilt if it fails.
 
     stdin: the text for its standard input.
     """
     environment = {**os.environ, "LC_ALL": "C", **(env or {})}
-    result = subprocess.run(argv, cwd=cwd, input=given, env=environment, capture_output=True, text=True)
+    result = subprocess.run(argv, cwd=cwd, input=stdin, env=environment, capture_output=True, text=True)
     if result.returncode:
         stderr = " ".join(result.stderr.splitlines()[-2:]).rstrip(".")
         raise ImageNotBuilt(reason=f"{Path(argv[0]).name} failed: {stderr}")
@@ -61,45 +61,45 @@ class Packages:
             self._download(choices)
         except ImageNotBuilt:  # the system's package lists may be old or missing, and only root can renew those
             self._options += [f"-oDir::State::lists={self._directory}/lists", "-oAcquire::Languages=none"]
-            self._apt("apt-get", "update", "--error-on=any")
+            self._run_apt("apt-get", "update", "--error-on=any")
             self._download(choices)
         for package in (self._directory / "downloads").iterdir():
             script = 'set -o pipefail; dpkg-deb --fsys-tarfile "$0" | tar -x --keep-directory-symlink --no-same-owner'
             run("bash", "-c", script, package, cwd=self.files)
 
-    def _apt(self, program: str, *arguments: str) -> str:
+    def _run_apt(self, program: str, *arguments: str) -> str:
         return run(program, *self._options, *arguments, cwd=self._directory / "downloads")
 
     def _download(self, choices: Iterable[Sequence[str]]) -> None:
-        known = set(self._apt("apt-cache", "pkgnames").split())
+        known = set(self._run_apt("apt-cache", "pkgnames").split())
         new = {next((name for name in choice if name in known), choice[0]) for choice in choices}
         selected: set[str] = set()
         while new:
             selected |= new
-            listing = self._apt("apt-cache", "depends", "--important", "-oAPT::Cache::ShowOnlyFirstOr=1", *new)
+            listing = self._run_apt("apt-cache", "depends", "--important", "-oAPT::Cache::ShowOnlyFirstOr=1", *new)
             new = set(_FOLLOWED.findall(listing)) - selected
-        self._apt("apt-get", "download", *sorted(selected))
+        self._run_apt("apt-get", "download", *sorted(selected))
 
-    def program(self, name: str) -> Path:
+    def find_program(self, name: str) -> Path:
         """Return the path of a program in the unpacked packages."""
         path = shutil.which(name, path=f"{self.files}/bin:{self.files}/sbin:{self.files}/lib/openssh")
         if path is None:
             raise ImageNotBuilt(reason=f"the packages have no program {name} that may run in {self.files}")
         return Path(path)
 
-    def libraries(self, name: str) -> list[Path]:
+    def list_libraries(self, name: str) -> list[Path]:
         """Return the shared libraries that a program needs."""
-        listing = run(*self._loader(), "--list", self.program(name))
+        listing = run(*self._get_loader_command(), "--list", self.find_program(name))
         return [Path(path) for path in re.findall(r"^\s*lib\S+ => (.+) \(0x", listing, re.M)]
 
-    def _loader(self) -> list[str]:
+    def _get_loader_command(self) -> list[str]:
         return [str(self.files / LIBRARIES / LOADER), "--library-path", str(self.files / LIBRARIES)]
 
-    def run(self, name: str, *arguments: str | Path, given: str = "", calls: Sequence[str] = ()) -> str:
+    def run(self, name: str, *arguments: str | Path, stdin: str = "", calls: Sequence[str] = ()) -> str:
         """Run an unpacked program with the unpacked libraries. calls: other unpacked programs that it executes."""
         wrappers = self._directory / "wrappers"
         for program in (name, *calls):
-            command = shlex.join([*self._loader(), str(self.program(program))])
+            command = shlex.join([*self._get_loader_command(), str(self.find_program(program))])
             (wrappers / program).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
             (wrappers / program).chmod(0o700)
         environment = {
@@ -107,4 +107,4 @@ class Packages:
             "GCONV_PATH": str(self.files / LIBRARIES / "gconv"),
             "MKE2FS_CONFIG": str(self.files / "etc/mke2fs.conf"),
         }
-        return run(wrappers / name, *arguments, given=given, env=environment)
+        return run(wrappers / name, *arguments, stdin=stdin, env=environment)

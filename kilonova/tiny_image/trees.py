@@ -34,12 +34,12 @@ def make_root(packages: Packages, root: Path) -> None:
     for source in filter(Path.is_file, (_HERE / "root").rglob("*")):
         _copy(source, root / source.relative_to(_HERE / "root"))
     for name in (name for names in PROGRAMS.values() for name in names):
-        _copy(packages.program(name), root / "bin" / name)
-        for library in packages.libraries(name):
+        _copy(packages.find_program(name), root / "bin" / name)
+        for library in packages.list_libraries(name):
             _copy(library, root / "lib" / library.name)
     _copy(packages.files / LIBRARIES / LOADER, root / "lib" / LOADER)
-    _copy(packages.program("busybox"), root / "bin/busybox")
-    applets = {f"bin/{name}": "busybox" for name in run(packages.program("busybox"), "--list").split()}
+    _copy(packages.find_program("busybox"), root / "bin/busybox")
+    applets = {f"bin/{name}": "busybox" for name in run(packages.find_program("busybox"), "--list").split()}
     for link, target in (applets | _LINKS).items():
         if not (root / link).exists():
             (root / link).symlink_to(target)
@@ -54,12 +54,12 @@ def make_initrd(packages: Packages, root: Path, archive: Path) -> None:
     The archive is not compressed, because an emulator reads it faster than it would decompress it.
     """
     _copy(_HERE / "init", root / "init")
-    _copy(packages.program("busybox"), root / "bin/busybox")
+    _copy(packages.find_program("busybox"), root / "bin/busybox")
     kernel.install_modules(packages, kernel.DISK_MODULES, root)
     (root / acpi.PATH).parent.mkdir(parents=True)
-    (root / acpi.PATH).write_bytes(acpi.table())
+    (root / acpi.PATH).write_bytes(acpi.build_table())
     names = "".join(f"{path.relative_to(root)}\n" for path in sorted(root.rglob("*")))
-    run(packages.program("busybox"), "cpio", "-o", "-Hnewc", "-R0:0", "-F", archive, cwd=root, given=names)
+    run(packages.find_program("busybox"), "cpio", "-o", "-Hnewc", "-R0:0", "-F", archive, cwd=root, stdin=names)
 
 
 def _copy(source: Path, target: Path) -> None:

@@ -9,15 +9,15 @@ from urllib.parse import quote
 
 from kilonova.http import middleware
 from kilonova.http.app import App, HttpService, StartResponse, mount
-from kilonova.http.client_address import client_address
+from kilonova.http.client_address import get_client_address
 from kilonova.http.error_format import ComputeErrorFormat
 from kilonova.http.fields import Field, Obj, Str
-from kilonova.http.op import Answer, Op, Request
+from kilonova.http.op import Op, Request, Response
 from kilonova.webui import files, sign_in
-from kilonova.webui.sign_in import PageContext
+from kilonova.webui.sign_in import WebUiContext
 
 WsgiApp = Callable[[dict[str, Any], StartResponse], Iterable[bytes]]
-PageRequest = Request[PageContext, None]
+PageRequest = Request[WebUiContext, None]
 
 _JAVA: Final = "text/html, image/gif, image/jpeg"
 """The beginning of the Accept header that Java's HTTP client sends by default."""
@@ -28,81 +28,81 @@ def describe(req: PageRequest) -> dict[str, Any]:
     return {"services": req.api.services, "keys": req.api.owner is not None}
 
 
-def with_password(req: PageRequest) -> Answer:
+def sign_in_with_password(req: PageRequest) -> Response:
     """Sign in with a password."""
-    return _secret(sign_in.by_password(req.api, _client(req), **req.body))
+    return _build_session_response(sign_in.by_password(req.api, _get_client_address(req), **req.body))
 
 
-def with_credential(req: PageRequest) -> Answer:
+def sign_in_with_credential(req: PageRequest) -> Response:
     """Sign in with an application credential."""
-    return _secret(sign_in.by_credential(req.api, _client(req), req.body))
+    return _build_session_response(sign_in.by_credential(req.api, _get_client_address(req), req.body))
 
 
-def with_key(req: PageRequest) -> Answer:
+def sign_in_with_key(req: PageRequest) -> Response:
     """Sign in with a one-time key."""
     host = re.sub(r":\d+$", "", req.header("Host") or "").strip("[]")
-    return _secret(sign_in.by_key(req.api, _client(req), host, req.body["key"]))
+    return _build_session_response(sign_in.by_key(req.api, _get_client_address(req), host, req.body["key"]))
 
 
 def sign_out(req: PageRequest) -> None:
     """Revoke the token of the request."""
-    sign_in.revoke(req.api, _client(req), req.header("X-Auth-Token") or "")
+    sign_in.revoke(req.api, _get_client_address(req), req.header("X-Auth-Token") or "")
 
 
-def _client(req: PageRequest) -> str:
-    return (client_address(req.environ) or "127.0.0.1").partition("/")[0]
+def _get_client_address(req: PageRequest) -> str:
+    return (get_client_address(req.environ) or "127.0.0.1").partition("/")[0]
 
 
-def _secret(session: dict[str, Any]) -> Answer:
-    return Answer({"session": session}, headers=(("Cache-Control", "no-store"),))
+def _build_session_response(session: dict[str, Any]) -> Response:
+    return Response({"session": session}, headers=(("Cache-Control", "no-store"),))
 
 
-def _required(*names: str) -> list[Field]:
+def _required_fields(*names: str) -> list[Field]:
     return [Field(name, Str(1, 4096), required=True) for name in names]
 
 
-_PASSWORD = Obj(*_required("user", "password", "project"), Field("domain", Str(1, 255)))
-_CREDENTIAL = Obj(*_required("id", "secret"))
+_PASSWORD = Obj(*_required_fields("user", "password", "project"), Field("domain", Str(1, 255)))
+_CREDENTIAL = Obj(*_required_fields("id", "secret"))
 
 OPS: Final = (
     Op("GET", "/cloud", describe, auth=False),
-    Op("POST", "/sign-in/password", with_password, body=_PASSWORD, auth=False, errors=(503,)),
-    Op("POST", "/sign-in/credential", with_credential, body=_CREDENTIAL, auth=False, errors=(503,)),
-    Op("POST", "/sign-in/key", with_key, body=Obj(*_required("key")), auth=False, errors=(503,)),
+    Op("POST", "/sign-in/password", sign_in_with_password, body=_PASSWORD, auth=False, errors=(503,)),
+    Op("POST", "/sign-in/credential", sign_in_with_credential, body=_CREDENTIAL, auth=False, errors=(503,)),
+    Op("POST", "/sign-in/key", sign_in_with_key, body=Obj(*_required_fields("key")), auth=False, errors=(503,)),
     Op("POST", "/sign-out", sign_out, auth=False, ok=204, errors=(503,)),
 )
 _OPERATION_PATHS: Final = frozenset(f"/page{op.path}" for op in OPS)
 
 
-def make_app(page: PageContext, apis: WsgiApp, settings: middleware.MiddlewareSettings) -> WsgiApp:
+def make_app(page: WebUiContext, apis: WsgiApp, settings: middleware.MiddlewareSettings) -> WsgiApp:
     """Build the WSGI application that serves the web UI and passes all other requests to `apis`."""
     service = HttpService("page", OPS, page, ComputeErrorFormat(media_types=("application/json",)))
-    operations = mount({"page": middleware.pipeline(App(service), service="page", settings=settings)}, apis)
+    operations = mount({"page": middleware.build_pipeline(App(service), service="page", settings=settings)}, apis)
 
     def dispatch(environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
         path = environ.get("PATH_INFO") or "/"
         fallback: WsgiApp = operations if path in _OPERATION_PATHS else apis
         if environ["REQUEST_METHOD"] not in ("GET", "HEAD"):
             return fallback(environ, start)
-        if path.startswith("/page/") and (name := path.removeprefix("/page/")) in files.names():
+        if path.startswith("/page/") and (name := path.removeprefix("/page/")) in files.list_names():
             return files.send(name, page.consoles, environ, start)
         if path.endswith("/openapi.json") and "HTTP_X_KILONOVA_PAGE" in environ:
             return files.send_compressed(apis, environ, start)
         if path == "/" and not _is_browser(environ.get("HTTP_ACCEPT", "")):
             return apis(environ, lambda status, headers, *more: start(status, [*headers, ("Vary", "Accept")], *more))
         if (path.removesuffix("/") or "/") in files.DOCUMENTS:
-            return _document(page, environ, start)
+            return _send_document(page, environ, start)
         return fallback(environ, start)
 
     return dispatch
 
 
 def _is_browser(accept: str) -> bool:
-    types = files.accepted(accept)
+    types = files.parse_accept(accept)
     return "text/html" in types and "application/json" not in types and not accept.startswith(_JAVA)
 
 
-def _document(page: PageContext, environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
+def _send_document(page: WebUiContext, environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
     """Send an HTML page of the web UI. Redirects first if the trailing slash is wrong, because links are relative."""
     path = environ.get("PATH_INFO", "")
     if path in files.DOCUMENTS:

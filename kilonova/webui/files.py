@@ -38,7 +38,7 @@ class _File:
 
 
 @cache
-def names() -> frozenset[str]:
+def list_names() -> frozenset[str]:
     """Return the names of all files that are served."""
     return frozenset(path.relative_to(_FOLDER).as_posix() for path in _FOLDER.rglob("*") if path.suffix in _TYPES)
 
@@ -50,12 +50,12 @@ def _read(name: str) -> _File:
     return _File(f"{_TYPES[Path(name).suffix]}; charset=utf-8", body, gzip.compress(body, mtime=0), etag)
 
 
-def accepted(header: str) -> set[str]:
+def parse_accept(header: str) -> set[str]:
     """Parse an Accept or Accept-Encoding header into the set of accepted values, without their parameters."""
     return {part.partition(";")[0].strip() for part in header.lower().split(",") if not _REFUSED.search(part)}
 
 
-def _security_policy(document: bytes, consoles: Iterable[str]) -> str:
+def _build_security_policy(document: bytes, consoles: Iterable[str]) -> str:
     """Build the Content-Security-Policy: allow own files and requests, the import map, and console frames."""
     digests = [base64.b64encode(hashlib.sha256(text).digest()).decode() for text in _IMPORT_MAP.findall(document)]
     scripts = "".join(f" 'sha256-{digest}'" for digest in digests)
@@ -78,12 +78,12 @@ def send(name: str, consoles: Iterable[str], environ: dict[str, Any], start: Cal
     file = _read(name)
     headers = [*_HEADERS, ("ETag", file.etag)]
     if name in DOCUMENTS.values():
-        headers.append(("Content-Security-Policy", _security_policy(file.plain, consoles)))
+        headers.append(("Content-Security-Policy", _build_security_policy(file.plain, consoles)))
     if file.etag in environ.get("HTTP_IF_NONE_MATCH", ""):
         start("304 Not Modified", headers)
         return ()
     body = file.plain
-    if "gzip" in accepted(environ.get("HTTP_ACCEPT_ENCODING", "")):
+    if "gzip" in parse_accept(environ.get("HTTP_ACCEPT_ENCODING", "")):
         body = file.compressed
         headers.append(("Content-Encoding", "gzip"))
     start("200 OK", [*headers, ("Content-Type", file.content_type), ("Content-Length", str(len(body)))])
@@ -94,7 +94,7 @@ def send_compressed(
     app: Callable[..., Iterable[bytes]], environ: dict[str, Any], start: Callable[..., Any]
 ) -> Iterable[bytes]:
     """Call a WSGI application and gzip its response. The OpenAPI documents shrink to less than a tenth."""
-    if "gzip" not in accepted(environ.get("HTTP_ACCEPT_ENCODING", "")) or environ["REQUEST_METHOD"] != "GET":
+    if "gzip" not in parse_accept(environ.get("HTTP_ACCEPT_ENCODING", "")) or environ["REQUEST_METHOD"] != "GET":
         return app(environ, start)
     started: list[Any] = []
     body = gzip.compress(b"".join(app(environ, lambda *arguments: started.extend(arguments))), 6)

@@ -32,11 +32,11 @@ def issue(state_dir: Path) -> str:
     (state_dir / FOLDER).mkdir(mode=0o700, exist_ok=True)
     _remove_expired(state_dir)
     key = ids.secret_bytes(16).hex()
-    _file(state_dir, key).touch(mode=0o600)
+    _get_path(state_dir, key).touch(mode=0o600)
     return key
 
 
-def page_url(state_dir: Path, base_url: str) -> str:
+def build_sign_in_url(state_dir: Path, base_url: str) -> str:
     """Return the web UI's URL with a new one-time key in the fragment.
 
     Browsers do not send the fragment, so the key appears in no access log.
@@ -47,19 +47,19 @@ def page_url(state_dir: Path, base_url: str) -> str:
 def is_valid(state_dir: Path, key: str) -> bool:
     """Return whether a key was issued, and is neither used nor expired."""
     _remove_expired(state_dir)
-    return _file(state_dir, key).exists()
+    return _get_path(state_dir, key).exists()
 
 
-def use_up(state_dir: Path, key: str) -> bool:
+def consume(state_dir: Path, key: str) -> bool:
     """Invalidate a one-time key. Return False if a concurrent request has already used it."""
     try:
-        _file(state_dir, key).unlink()
+        _get_path(state_dir, key).unlink()
     except FileNotFoundError:
         return False
     return True
 
 
-def _file(state_dir: Path, key: str) -> Path:
+def _get_path(state_dir: Path, key: str) -> Path:
     return state_dir / FOLDER / hashlib.sha256(key.encode()).hexdigest()
 
 

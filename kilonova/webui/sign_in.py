@@ -17,9 +17,9 @@ from kilonova.core import json
 from kilonova.core.errors import TryAgain, Unauthenticated
 from kilonova.webui import keys
 
-_AT_ONCE: Final = 2
+_MAX_CONCURRENT: Final = 2
 """Maximum concurrent requests to the identity service. They are unauthenticated, so they must not take all workers."""
-_WRONG: Final = "The credentials are wrong, or they give no access to this project."
+_WRONG_CREDENTIALS: Final = "The credentials are wrong, or they give no access to this project."
 
 
 class SignInRefused(Unauthenticated):
@@ -31,7 +31,7 @@ class KeyRefused(Unauthenticated):
 
 
 @dataclass(frozen=True, slots=True)
-class Owner:
+class KeySignInSettings:
     """The data needed for sign-in by one-time key: the directory with the keys, and the password of user admin."""
 
     state_dir: Path
@@ -39,7 +39,7 @@ class Owner:
 
 
 @dataclass(frozen=True, slots=True)
-class PageContext:
+class WebUiContext:
     """The web UI's settings and its access to the identity service.
 
     services: the APIs served at the web UI's address. consoles: URLs of the console proxies. tokens_url: returns the
@@ -52,32 +52,34 @@ class PageContext:
     tokens_url: Callable[[], str]
     transport: Callable[[str], Transport]
     service_user: str = ""
-    owner: Owner | None = None
-    slots: threading.Semaphore = field(default_factory=lambda: threading.Semaphore(_AT_ONCE))
+    owner: KeySignInSettings | None = None
+    slots: threading.Semaphore = field(default_factory=lambda: threading.Semaphore(_MAX_CONCURRENT))
 
 
-def by_password(page: PageContext, client: str, user: str, password: str, project: str, domain: str = "Default") -> Doc:
+def by_password(
+    page: WebUiContext, client: str, user: str, password: str, project: str, domain: str = "Default"
+) -> Doc:
     """Sign a user in to a project with a password, and return the session.
 
     client: the browser's address. Raises SignInRefused if the credentials are rejected.
     """
     if user.strip().casefold() == page.service_user.casefold():  # wrong passwords from here would lock this process out
-        raise SignInRefused(reason=_WRONG)
+        raise SignInRefused(reason=_WRONG_CREDENTIALS)
     within = {"domain": {"name": domain}}
     identity = {"methods": ["password"], "password": {"user": {"name": user, "password": password, **within}}}
-    return _session(page, client, {"identity": identity, "scope": {"project": {"name": project, **within}}})
+    return _create_session(page, client, {"identity": identity, "scope": {"project": {"name": project, **within}}})
 
 
-def by_credential(page: PageContext, client: str, credential: Doc) -> Doc:
+def by_credential(page: WebUiContext, client: str, credential: Doc) -> Doc:
     """Sign in with an application credential's id and secret, and return the session.
 
     Raises SignInRefused if the credential is rejected.
     """
     identity = {"methods": ["application_credential"], "application_credential": credential}
-    return _session(page, client, {"identity": identity})
+    return _create_session(page, client, {"identity": identity})
 
 
-def by_key(page: PageContext, client: str, host: str, key: str) -> Doc:
+def by_key(page: WebUiContext, client: str, host: str, key: str) -> Doc:
     """Sign in as administrator with a one-time key; return the session with the next key.
 
     The web UI uses the next key to replace a token that has become invalid. host: the request's Host header, which must
@@ -87,20 +89,20 @@ def by_key(page: PageContext, client: str, host: str, key: str) -> Doc:
     if owner is None or not keys.is_loopback(host) or not keys.is_valid(owner.state_dir, key):
         raise KeyRefused
     session = by_password(page, client, "admin", owner.admin_password, "admin")  # if this fails, the key stays valid
-    if not keys.use_up(owner.state_dir, key):
+    if not keys.consume(owner.state_dir, key):
         raise KeyRefused
     return session | {"next_key": keys.issue(owner.state_dir)}
 
 
-def revoke(page: PageContext, client: str, token: str) -> None:
+def revoke(page: WebUiContext, client: str, token: str) -> None:
     """Revoke a token. An already invalid token is not an error."""
-    _ask(page, client, "DELETE", {"X-Auth-Token": token, "X-Subject-Token": token})
+    _call_identity(page, client, "DELETE", {"X-Auth-Token": token, "X-Subject-Token": token})
 
 
-def _session(page: PageContext, client: str, auth: Doc) -> Doc:
-    response = _ask(page, client, "POST", {"Content-Type": "application/json"}, json.dumps({"auth": auth}))
+def _create_session(page: WebUiContext, client: str, auth: Doc) -> Doc:
+    response = _call_identity(page, client, "POST", {"Content-Type": "application/json"}, json.dumps({"auth": auth}))
     if 400 <= response.status < 500:
-        raise SignInRefused(reason=_WRONG if response.status == 401 else parse_error(response)[1])
+        raise SignInRefused(reason=_WRONG_CREDENTIALS if response.status == 401 else parse_error(response)[1])
     if response.status != 201:
         raise to_exception("identity", response)
     token = response.json()["token"]
@@ -111,7 +113,9 @@ def _session(page: PageContext, client: str, auth: Doc) -> Doc:
     }
 
 
-def _ask(page: PageContext, client: str, method: str, headers: dict[str, Any], body: bytes | None = None) -> Response:
+def _call_identity(
+    page: WebUiContext, client: str, method: str, headers: dict[str, Any], body: bytes | None = None
+) -> Response:
     if not page.slots.acquire(blocking=False):
         raise TryAgain
     all_headers = {"Accept": "application/json", "X-Forwarded-For": client, "X-Kilonova-Page": "1", **headers}

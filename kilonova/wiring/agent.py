@@ -13,11 +13,11 @@ from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
 from kilonova.wiring.broker import open_bus
 from kilonova.wiring.drivers import open_driver
-from kilonova.wiring.parts import Cloud, Part, process
+from kilonova.wiring.parts import Cloud, Part, create_process
 from kilonova.wiring.service_users import ServiceUsers
 
 
-def agent(conf: Any) -> Cloud:
+def create_agent_service(conf: Any) -> Cloud:
     """Assemble an agent process with the configured driver.
 
     The agent talks to its cell's message bus, Placement and the image service.
@@ -26,7 +26,7 @@ def agent(conf: Any) -> Cloud:
     directory.mkdir(parents=True, exist_ok=True)
     bus = open_bus(conf)
     users = ServiceUsers(conf)
-    placement_client, images = users.rest("placement"), HttpImages(users.rest("glance"))
+    placement_client, images = users.create_client("placement"), HttpImages(users.create_client("glance"))
     driver = open_driver(conf, directory, AgentSources(bus, images))
     settings, identity = AgentSettings.from_conf(conf), load_agent_id(directory, conf.host)
     host_agent = Agent(identity, bus, driver, HttpPlacement(placement_client), settings, directory)
@@ -40,4 +40,4 @@ def agent(conf: Any) -> Cloud:
         bus.connect()
         host_agent.start()
 
-    return process([Part(start, stop)], [])
+    return create_process([Part(start, stop)], [])

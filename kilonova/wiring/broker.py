@@ -8,7 +8,7 @@ from kilonova.bus.bus import Bus
 from kilonova.core.errors import Invalid
 
 
-class NeedsSetting(Invalid):
+class RequiredOptionMissing(Invalid):
     """An option without a default is not set, and the service needs it."""
 
     code, message = "needs_setting", "The configuration must set [{group}]{name} for this service."
@@ -22,7 +22,7 @@ def open_bus(conf: Any, url: str | None = None, *, for_clients: bool = False) ->
     """
     address = url or conf.transport_url
     if not address:
-        raise NeedsSetting(group="DEFAULT", name="transport_url")
+        raise RequiredOptionMissing(group="DEFAULT", name="transport_url")
     from kilonova.bus.amqp import AmqpBus
 
     return AmqpBus(conf, address, for_clients=for_clients)

@@ -10,65 +10,65 @@ from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.api.scheduler.policy import make_policy
 from kilonova.cells import derived_tables
-from kilonova.conf.http_server import url
+from kilonova.conf.http_server import build_server_url
 from kilonova.http import middleware
 from kilonova.http.auth import Auth
-from kilonova.http.policy import Policy, compute_rules
+from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.http.request_log import with_request_log
 from kilonova.http.server.server import HttpServer
-from kilonova.http.server.settings import server_settings
+from kilonova.http.server.settings import load_server_settings
 from kilonova.sql import derived_table_checks
-from kilonova.wiring.parts import Cloud, Part, WsgiApp, mounted
-from kilonova.wiring.region import Region, region
-from kilonova.wiring.webui import with_page_beside_keystone
-from kilonova.wiring.www_authenticate import auth_uri
+from kilonova.wiring.parts import Cloud, Part, WsgiApp, mount_apps
+from kilonova.wiring.region import RegionConnections, open_region
+from kilonova.wiring.webui import add_web_ui_with_keystone
+from kilonova.wiring.www_authenticate import get_auth_uri
 
 LOG = logging.getLogger(__name__)
 
 
-def api(conf: Any, host: str, port: int) -> Cloud:
+def create_api_service(conf: Any, host: str, port: int) -> Cloud:
     """Assemble the Compute API process, listening on `host` and `port`."""
-    shared = region(conf, for_clients=True)
+    shared = open_region(conf, for_clients=True)
     try:
         shared.bus.connect()  # before the first request, which may need it
     except BaseException:
         shared.close()
         raise
     return Cloud(
-        url(conf, host, port),
+        build_server_url(conf, host, port),
         [Part(lambda: None, shared.disconnect), Part(lambda: None, shared.notifier.stop)],
         shared.databases,
-        HttpServer(api_app(conf, shared), host, port, server_settings(conf)),
+        HttpServer(create_api_app(conf, shared), host, port, load_server_settings(conf)),
     )
 
 
-def api_app(conf: Any, shared: Region | None = None) -> WsgiApp:
+def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiApp:
     """Create the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
-    shared = shared or region(conf, for_clients=True)
+    shared = shared or open_region(conf, for_clients=True)
     derived_table_checks.correct_at_start(derived_tables.list_all_tables(shared.cells))
-    policy, scheduler_policy = Policy(compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
-    auth, api = Auth(conf), shared.api()
+    policy, scheduler_policy = Policy(load_compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
+    auth, api = Auth(conf), shared.create_api_context()
     shared.notifier.start()  # here, because other WSGI servers start no parts
     if not api.passwords:
         LOG.warning(
             "[DEFAULT] password_keys is not set: new servers get no administrator password, requests create new volumes"
             " themselves, and the limits of users' projects do not apply to uploads of images"
         )
-    options = middleware.settings(conf)
+    options = middleware.load_settings(conf)
 
     def with_middleware(service: str, rules: Policy) -> Callable[[WsgiApp], WsgiApp]:
-        return lambda app: middleware.pipeline(app, service=service, settings=options, auth=auth, policy=rules)
+        return lambda app: middleware.build_pipeline(app, service=service, settings=options, auth=auth, policy=rules)
 
     compute = compute_app(
         api,
         policy,
-        auth_uri=auth_uri(conf),
+        auth_uri=get_auth_uri(conf),
         behind=with_middleware("compute", policy),
         link_prefix=conf.api.compute_link_prefix,
     )
     scheduler = scheduler_api.make_app(
-        api, scheduler_policy, auth_uri=auth_uri(conf), behind=with_middleware("scheduler", scheduler_policy)
+        api, scheduler_policy, auth_uri=get_auth_uri(conf), behind=with_middleware("scheduler", scheduler_policy)
     )
     apps = {"compute": compute, "scheduler": scheduler}
-    apis = with_request_log(mounted(apps, lambda: True, otherwise=compute))
-    return with_page_beside_keystone(apis, apps, conf, shared.clients.identity)
+    apis = with_request_log(mount_apps(apps, lambda: True, otherwise=compute))
+    return add_web_ui_with_keystone(apis, apps, conf, shared.clients.identity)

@@ -13,18 +13,18 @@ from kilonova.conductor.reconcilers.network_cache import NetworkCache
 from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsagePoller
-from kilonova.conf.http_server import url
+from kilonova.conf.http_server import build_server_url
 from kilonova.core.errors import Unavailable
 from kilonova.core.metrics import Meters
 from kilonova.db.schema_sync import require_cell
 from kilonova.http.server.server import HttpServer
-from kilonova.http.server.settings import server_settings
+from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.sql import derived_table_checks
-from kilonova.wiring.metrics import meters
-from kilonova.wiring.parts import Cloud, Part, mounted, process
-from kilonova.wiring.region import Region, own_cell, region
+from kilonova.wiring.metrics import create_meters
+from kilonova.wiring.parts import Cloud, Part, create_process, mount_apps
+from kilonova.wiring.region import RegionConnections, find_own_cell, open_region
 from kilonova.wiring.service_roles import RoleCheck
 from kilonova.workflows.action_notifications import ActionNotifications
 from kilonova.workflows.catalogue import WORKFLOWS
@@ -37,16 +37,16 @@ class CellZeroMissing(Unavailable):
     code, message = "cell0_missing", "The registry has no cell0 yet: run `kilonova cell map_cell0`."
 
 
-def conductor(conf: Any, instance: int = 1) -> Cloud:
+def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     """Assemble a conductor process.
 
     It runs the workflows of its cell, if `[database]` names one, and those of the API database, if it uses the region's
     broker. instance: distinguishes several conductors on one host; each keeps its number across restarts.
     """
-    shared = region(conf, of_cell=True)
+    shared = open_region(conf, of_cell=True)
     try:
-        cell = own_cell(conf, shared.cells)
-        journals = [*(_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
+        cell = find_own_cell(conf, shared.cells)
+        journals = [*(_list_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
         derived_table_checks.correct_at_start(derived_tables.list_api_tables(shared.cells))
         derived_table_checks.correct_at_start(
             derived_tables.list_cell_tables(shared.cells.database(cell)) if cell else []
@@ -54,7 +54,7 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
     except BaseException:
         shared.close()
         raise
-    api = shared.api(journals)
+    api = shared.create_api_context(journals)
     notifier = shared.notifier
     conductor_name = conf.host if instance == 1 else f"{conf.host}:{instance}"
     engine = Conductor(
@@ -86,29 +86,36 @@ def conductor(conf: Any, instance: int = 1) -> Cloud:
             parts.append(UsageAuditor(database, api.settings.usage_audit_period, notifier))
         if conf.volume_usage_poll_interval > 0:
             parts.append(VolumeUsagePoller(api, database, notifier, conf.volume_usage_poll_interval))
-    process_meters = meters(conf)
+    process_meters = create_meters(conf)
     reconcilers = ReconcilerLoop(api, meters=process_meters)
     if API in journals:
         handlers |= reconcilers.handlers()
     parts.append(Part(lambda: engine.start(shared.bus, handlers), engine.close))
     if API in journals:
         parts.append(reconcilers)
-    return _process(conf, instance, [Part(shared.bus.connect, shared.disconnect), *parts], shared, process_meters)
+    return _create_process(
+        conf, instance, [Part(shared.bus.connect, shared.disconnect), *parts], shared, process_meters
+    )
 
 
-def _process(conf: Any, instance: int, parts: list[Any], shared: Region, process_meters: Meters) -> Cloud:
+def _create_process(
+    conf: Any, instance: int, parts: list[Any], shared: RegionConnections, process_meters: Meters
+) -> Cloud:
     """Return the process, with an HTTP server for `/metrics` if `[prometheus] conductor_port` is set."""
     if conf.prometheus.conductor_port is None or not process_meters.on:
-        return process(parts, shared.databases)
+        return create_process(parts, shared.databases)
     host, port = conf.prometheus.conductor_host, conf.prometheus.conductor_port + instance - 1
-    app = mounted({}, lambda: cloud.ready, meters=process_meters)
+    app = mount_apps({}, lambda: cloud.ready, meters=process_meters)
     cloud: Cloud = Cloud(
-        url(conf, host, port), parts, shared.databases, HttpServer(app, host, port, server_settings(conf))
+        build_server_url(conf, host, port),
+        parts,
+        shared.databases,
+        HttpServer(app, host, port, load_server_settings(conf)),
     )
     return cloud
 
 
-def _region_journals(shared: Region) -> list[str]:
+def _list_region_journals(shared: RegionConnections) -> list[str]:
     """Return the names of the region's workflow journals, the API database and cell0, after checking cell0."""
     cell0 = next((cell for cell in shared.cells.list_all() if cell.uuid == CELL0), None)
     if cell0 is None:

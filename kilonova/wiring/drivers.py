@@ -25,14 +25,14 @@ LOG = logging.getLogger(__name__)
 ENTRY_POINTS: Final = public_api.DRIVERS
 
 
-def _simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
+def _create_simulated(conf: Any, directory: Path, sources: Sources) -> Driver:
     from kilonova.virt.simulated.driver import SimulatedDriver
     from kilonova.virt.simulated.settings import SimulatedSettings
 
     return SimulatedDriver(str(directory / "guests.db"), settings=SimulatedSettings.from_conf(conf), sources=sources)
 
 
-def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
+def _create_libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
     """Create the libvirt driver for this host's system libvirtd."""
     from kilonova.virt.libvirt.driver import LibvirtDriver
     from kilonova.virt.libvirt.host import python_binding
@@ -64,13 +64,16 @@ def _libvirt(conf: Any, _directory: Path, sources: Sources) -> Driver:
     return LibvirtDriver([host])
 
 
-OURS: Final[Mapping[str, Factory]] = {"simulated": _simulated, "libvirt.LibvirtDriver": _libvirt}
+BUILTIN_DRIVERS: Final[Mapping[str, Factory]] = {
+    "simulated": _create_simulated,
+    "libvirt.LibvirtDriver": _create_libvirt,
+}
 
 
 def open_driver(conf: Any, directory: Path, sources: Sources) -> Driver:
     """Create the configured driver. Raises ConfigError if it is unknown or cannot be loaded or opened."""
     name = conf.compute_driver or "simulated"
-    factory = _factory(name)
+    factory = _find_factory(name)
     try:
         return factory(conf, directory, sources)
     except KilonovaError:
@@ -80,30 +83,30 @@ def open_driver(conf: Any, directory: Path, sources: Sources) -> Driver:
         raise ConfigError(f"[DEFAULT] compute_driver = {name} failed: {type(error).__name__}: {error}") from error
 
 
-def _factory(name: str) -> Factory:
-    if name in OURS:
-        return OURS[name]
+def _find_factory(name: str) -> Factory:
+    if name in BUILTIN_DRIVERS:
+        return BUILTIN_DRIVERS[name]
     installed = entry_points(group=ENTRY_POINTS)
     try:
         for entry in installed.select(name=name):
-            return _callable(name, entry.load())
+            return _require_callable(name, entry.load())
         module, _, attribute = name.replace(":", ".").rpartition(".")
         if module:
-            return _callable(name, getattr(import_module(module), attribute))
+            return _require_callable(name, getattr(import_module(module), attribute))
     except (ImportError, AttributeError) as error:
         raise ConfigError(
-            f"[DEFAULT] compute_driver = {name} cannot be loaded: {error}. {_known(installed.names)}"
+            f"[DEFAULT] compute_driver = {name} cannot be loaded: {error}. {_describe_choices(installed.names)}"
         ) from error
-    raise ConfigError(f"[DEFAULT] compute_driver = {name} is no driver. {_known(installed.names)}")
+    raise ConfigError(f"[DEFAULT] compute_driver = {name} is no driver. {_describe_choices(installed.names)}")
 
 
-def _callable(name: str, loaded: Any) -> Factory:
+def _require_callable(name: str, loaded: Any) -> Factory:
     if not callable(loaded):
         raise ConfigError(f"[DEFAULT] compute_driver = {name} is a {type(loaded).__name__}, which makes no driver.")
     factory: Factory = loaded
     return factory
 
 
-def _known(installed: set[str]) -> str:
-    names = ", ".join(sorted({*OURS, *installed}))
+def _describe_choices(installed: set[str]) -> str:
+    names = ", ".join(sorted({*BUILTIN_DRIVERS, *installed}))
     return f"There are {names}; the path of a factory, as package.module:name, is taken too."

@@ -40,16 +40,16 @@ from kilonova.embedded.resource.project_limits import DEFAULT_CLASS, UNLIMITED
 from kilonova.embedded.volumes import app as volumes
 from kilonova.embedded.volumes import quotas as volume_quotas
 from kilonova.http import middleware
-from kilonova.http.auth import Auth, Authenticates
+from kilonova.http.auth import Auth, Authenticator
 from kilonova.http.op import AnyOp
 from kilonova.http.policy import Policy
 from kilonova.http.router import Router
 from kilonova.http.transport import SocketTransport
 from kilonova.lab.calls import comparisons
 from kilonova.sql.engine import Database
-from kilonova.wiring.parts import Clients, ComputeForEmbedded, WsgiApp, clients_over
+from kilonova.wiring.parts import Clients, ComputeCallbacks, WsgiApp, build_clients
 from kilonova.wiring.service_users import ServiceUsers
-from kilonova.wiring.www_authenticate import auth_uri
+from kilonova.wiring.www_authenticate import get_auth_uri
 
 
 @dataclass(frozen=True)
@@ -84,7 +84,7 @@ class EmbeddedSettings:
         """The URL of the embedded identity service."""
         return f"{self.base_url}/identity"
 
-    def login(self, username: str) -> dict[str, str]:
+    def get_service_credentials(self, username: str) -> dict[str, str]:
         """Return the Keystone credentials of a service user."""
         return {
             "auth_url": self.identity_url,
@@ -95,7 +95,7 @@ class EmbeddedSettings:
 
 
 @cache
-def streamed_operations(*prefixes: str) -> Router:
+def build_streamed_router(*prefixes: str) -> Router:
     """Return a router of the operations that stream their request body, by full path under each prefix."""
     services: dict[str, tuple[AnyOp, ...]] = {"image": images.OPS, "lab": comparisons.OPS}
     rows = [(f"/{name}{op.path}", op) for name, ops in services.items() for op in ops if op.stream]
@@ -125,54 +125,54 @@ class _EmbeddedIdentity:
             urls=settings.urls,
             limits={"image": IMAGE_LIMITS},
         )
-        self.auth: Authenticates = DirectAuth(self._context) if settings.direct else self._auth_over_http()
+        self.auth: Authenticator = DirectAuth(self._context) if settings.direct else self._create_http_auth()
 
-    def _auth_over_http(self) -> Auth:
+    def _create_http_auth(self) -> Auth:
         options = {
             "auth_type": "password",
             "user_domain_id": "default",
             "project_domain_id": "default",
             "www_authenticate_uri": self.url,
         }
-        auth = Auth(self._conf, self._transport, self._settings.login("nova") | options)
-        self._context.on_revoke(lambda gone: auth.forget(gone.secret) if gone.secret else auth.forget_all())
+        auth = Auth(self._conf, self._transport, self._settings.get_service_credentials("nova") | options)
+        self._context.on_revoke(lambda gone: auth.invalidate(gone.secret) if gone.secret else auth.invalidate_all())
         return auth
 
-    def tokens(self, username: str) -> ServiceAccount:
+    def create_service_account(self, username: str) -> ServiceAccount:
         if self._settings.direct:
             return DirectTokens(self._context, username)
-        return client_auth.create_password_tokens(self._transport, **self._settings.login(username))
+        return client_auth.create_password_tokens(self._transport, **self._settings.get_service_credentials(username))
 
-    def owners(self) -> tuple[str, str]:
+    def get_owner_projects(self) -> tuple[str, str]:
         with self._context.database.read() as connection:
             projects = {row["name"]: row["id"] for row in PROJECTS.find(connection)}
         return projects["admin"], projects["demo"]
 
-    def apps(self) -> dict[str, WsgiApp]:
+    def create_apps(self) -> dict[str, WsgiApp]:
         app = identity.make_app(self._context, self.url)
-        options = middleware.settings(self._conf, meters=self._settings.meters)
-        return {"identity": middleware.pipeline(app, service="identity", settings=options)}
+        options = middleware.load_settings(self._conf, meters=self._settings.meters)
+        return {"identity": middleware.build_pipeline(app, service="identity", settings=options)}
 
 
 class _ExternalIdentity:
     """An external Keystone in place of embedded identity. The service project owns the initial resources."""
 
     def __init__(self, conf: Any) -> None:
-        self.auth, self.url = Auth(conf), auth_uri(conf)
-        self._tokens = ServiceUsers(conf).tokens()
+        self.auth, self.url = Auth(conf), get_auth_uri(conf)
+        self._tokens = ServiceUsers(conf).get_tokens()
 
-    def tokens(self, _username: str) -> ServiceAccount:
+    def create_service_account(self, _username: str) -> ServiceAccount:
         return self._tokens
 
-    def owners(self) -> tuple[str, str]:
+    def get_owner_projects(self) -> tuple[str, str]:
         project = self._tokens.project_id()
         return project, project
 
-    def apps(self) -> dict[str, WsgiApp]:
+    def create_apps(self) -> dict[str, WsgiApp]:
         return {}
 
 
-class Embedded:
+class EmbeddedServices:
     """The embedded services of one process.
 
     Identity works right after construction, because the others need its tokens; `build` creates the rest. route: wraps
@@ -187,25 +187,25 @@ class Embedded:
         self.databases = {service: settings.open(service) for service in settings.services}
         own = self.databases.get("identity")
         self._identity = _EmbeddedIdentity(settings, own, conf, self._transport) if own else _ExternalIdentity(conf)
-        self.auth: Authenticates = self._identity.auth
-        self.streamed = streamed_operations("") if "images" in settings.services else Router(())
+        self.auth: Authenticator = self._identity.auth
+        self.streamed = build_streamed_router("") if "images" in settings.services else Router(())
         """Operations that read their request body themselves, as a stream."""
 
-    def tokens(self, username: str) -> ServiceAccount:
+    def create_service_account(self, username: str) -> ServiceAccount:
         """Return the token source of a service user."""
-        return self._identity.tokens(username)
+        return self._identity.create_service_account(username)
 
-    def clients(self) -> Clients:
+    def create_clients(self) -> Clients:
         """Create the clients with which compute calls other services."""
-        return clients_over(ServiceUsers(self._conf, self._route, self.tokens("nova")).rest)
+        return build_clients(ServiceUsers(self._conf, self._route, self.create_service_account("nova")).create_client)
 
-    def behind(self, service: str, policy: Policy | None = None) -> Callable[[WsgiApp], WsgiApp]:
+    def build_middleware(self, service: str, policy: Policy | None = None) -> Callable[[WsgiApp], WsgiApp]:
         """Return a function that wraps a service's WSGI application in the middleware pipeline.
 
         policy: decides who is an administrator; by default compute's policy.
         """
-        options = middleware.settings(self._conf, meters=self.settings.meters, streamed=self.streamed)
-        return lambda app: middleware.pipeline(
+        options = middleware.load_settings(self._conf, meters=self.settings.meters, streamed=self.streamed)
+        return lambda app: middleware.build_pipeline(
             app, service=service, settings=options, auth=self.auth, policy=policy or self._policy
         )
 
@@ -215,21 +215,21 @@ class Embedded:
         clients: the image service reads project limits from identity, and the volume service reads images. compute_url:
         where network and volumes send events. Raises RemoteUnavailable if an external Keystone is unreachable.
         """
-        admin, demo = self._identity.owners()
-        apps, parts = self._identity.apps(), []
+        admin, demo = self._identity.get_owner_projects()
+        apps, parts = self._identity.create_apps(), []
         if "images" in self.settings.services:
-            apps["image"] = self.behind("image")(self._images(admin, clients.identity))
+            apps["image"] = self.build_middleware("image")(self._create_image_app(admin, clients.identity))
         if "network" in self.settings.services:
-            net, bandwidth = self._network(clients, compute_url, admin, demo)
-            apps["networking"] = self.behind("network")(net)
+            net, bandwidth = self._create_network_app(clients, compute_url, admin, demo)
+            apps["networking"] = self.build_middleware("network")(net)
             parts += [net, bandwidth]
         if "volumes" in self.settings.services:
-            disks = self._volumes(clients.images, compute_url)
-            apps["volume"] = self.behind("volume")(disks)
+            disks = self._create_volume_app(clients.images, compute_url)
+            apps["volume"] = self.build_middleware("volume")(disks)
             parts.append(disks)
         return apps, parts
 
-    def lift_quotas(self) -> None:
+    def remove_quotas(self) -> None:
         """Remove the quotas of volumes, and the quotas of the network service for the projects that exist."""
         with self.databases["identity"].read() as connection:
             projects = PROJECTS.find(connection)
@@ -243,7 +243,7 @@ class Embedded:
                 connection, DEFAULT_CLASS, dict.fromkeys(volume_quotas.DEFAULTS, UNLIMITED)
             )
 
-    def _images(self, owner: str, identity: HttpIdentity) -> WsgiApp:
+    def _create_image_app(self, owner: str, identity: HttpIdentity) -> WsgiApp:
         region = self._conf.keystone.region_name
         context = images.make_context(
             self.databases["images"],
@@ -255,14 +255,16 @@ class Embedded:
         app: WsgiApp = images.make_app(context, self._identity.url)
         return app
 
-    def _network(self, clients: Clients, compute_url: str, admin: str, demo: str) -> tuple[Any, HostBandwidth]:
+    def _create_network_app(
+        self, clients: Clients, compute_url: str, admin: str, demo: str
+    ) -> tuple[Any, HostBandwidth]:
         database, options = self.databases["network"], self._conf.embedded
         bandwidth = HostBandwidth(
             database, clients.placement, bandwidth=options.host_bandwidth, packet_rate=options.host_packet_rate
         )
         net = network.make_app(
             database,
-            notifier=self._compute(compute_url, "neutron"),
+            notifier=self._create_compute_client(compute_url, "neutron"),
             auth_uri=self._identity.url,
             guaranteed=bandwidth.request_sync,
             wired=self.settings.wired,
@@ -277,7 +279,7 @@ class Embedded:
         )
         return net, bandwidth
 
-    def _volumes(self, image_client: HttpImages, compute_url: str) -> AppWithEvents:
+    def _create_volume_app(self, image_client: HttpImages, compute_url: str) -> AppWithEvents:
         files = None
         if self.settings.volume_dir is not None:
             from kilonova.embedded.volumes.file_backend import FileBackend  # a simulated cloud starts without it
@@ -286,13 +288,13 @@ class Embedded:
         return volumes.make_app(
             self.databases["volumes"],
             images=lambda ctx, image: image_client.as_user(ctx).show(image),
-            compute=self._compute(compute_url, "cinder"),
+            compute=self._create_compute_client(compute_url, "cinder"),
             files=files,
             auth_uri=self._identity.url,
         )
 
-    def _compute(self, compute_url: str, username: str) -> ComputeForEmbedded:
-        tokens = self.tokens(username)
-        return ComputeForEmbedded(
+    def _create_compute_client(self, compute_url: str, username: str) -> ComputeCallbacks:
+        tokens = self.create_service_account(username)
+        return ComputeCallbacks(
             HttpCompute(RestClient("compute", compute_url, self._transport, tokens, microversion="compute"))
         )

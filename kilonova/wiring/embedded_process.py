@@ -10,16 +10,16 @@ from urllib.parse import urljoin
 
 from kilonova.conf import databases
 from kilonova.conf.all_in_one import Secrets
-from kilonova.conf.http_server import url
-from kilonova.http.policy import Policy, compute_rules
+from kilonova.conf.http_server import build_server_url
+from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.http.server.server import HttpServer
-from kilonova.http.server.settings import server_settings
+from kilonova.http.server.settings import load_server_settings
 from kilonova.http.transport import RoutedTransport, WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
-from kilonova.wiring.broker import NeedsSetting
-from kilonova.wiring.embedded import Embedded, EmbeddedSettings
-from kilonova.wiring.parts import Cloud, LateApp, WsgiApp, mounted
+from kilonova.wiring.broker import RequiredOptionMissing
+from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
+from kilonova.wiring.parts import Cloud, DeferredApp, WsgiApp, mount_apps
 
 LOG = logging.getLogger(__name__)
 
@@ -31,26 +31,26 @@ HEADER: Final = "X-Kilonova-Embedded"
 """Header added to each response of this process, so that `kilonova doctor` recognises it."""
 
 
-def embedded(conf: Any) -> Cloud:
+def create_embedded_service(conf: Any) -> Cloud:
     """Assemble the process that runs the embedded services listed in `[embedded] services`."""
     options = conf.embedded
     if not options.services:
-        raise NeedsSetting(group="embedded", name="services")
+        raise RequiredOptionMissing(group="embedded", name="services")
     for name in ("admin_password", "service_password"):
         if "identity" in options.services and not getattr(options, name):
-            raise NeedsSetting(group="embedded", name=name)
+            raise RequiredOptionMissing(group="embedded", name=name)
     LOG.warning(WARNING)
-    base = (options.base_url or url(conf, options.listen, options.listen_port)).rstrip("/")
-    root, opened, open_database = LateApp(), [], databases.opener(conf)
+    base = (options.base_url or build_server_url(conf, options.listen, options.listen_port)).rstrip("/")
+    root, opened, open_database = DeferredApp(), [], databases.build_opener(conf)
 
     def database(service: str) -> Database:
-        opened.append(open_database(databases.embedded_address(conf, service)))
+        opened.append(open_database(databases.get_embedded_url(conf, service)))
         return opened[-1]
 
     Path(conf.state_path).mkdir(parents=True, exist_ok=True)
     route = partial(RoutedTransport, {base: WsgiTransport(root)})
     user_password = options.demo_password or options.admin_password
-    services = Embedded(
+    services = EmbeddedServices(
         EmbeddedSettings(
             base_url=base,
             image_dir=Path(options.image_dir or Path(conf.state_path) / "images"),
@@ -67,16 +67,18 @@ def embedded(conf: Any) -> Cloud:
         ),
         conf,
         route,
-        Policy(compute_rules(), conf),
+        Policy(load_compute_rules(), conf),
     )
-    apps, parts = services.build(services.clients(), options.compute_url)
-    server = HttpServer(root, options.listen, options.listen_port, server_settings(conf), streamed=services.streamed)
+    apps, parts = services.build(services.create_clients(), options.compute_url)
+    server = HttpServer(
+        root, options.listen, options.listen_port, load_server_settings(conf), streamed=services.streamed
+    )
     cloud = Cloud(base, [SharedClock(opened[0]), *parts], opened, server)
-    root.app = _marked(mounted(apps, lambda: cloud.ready, base_url=options.base_url))
+    root.app = _add_marker_header(mount_apps(apps, lambda: cloud.ready, base_url=options.base_url))
     return cloud
 
 
-def _marked(app: WsgiApp) -> WsgiApp:
+def _add_marker_header(app: WsgiApp) -> WsgiApp:
     def marked(environ: dict[str, Any], start: Any) -> Any:
         return app(environ, lambda status, headers, *rest: start(status, [*headers, (HEADER, "true")], *rest))
 

@@ -18,7 +18,7 @@ TABLES: Final = {
 }
 
 
-def meters(conf: Any) -> Meters:
+def create_meters(conf: Any) -> Meters:
     """Create a process's metric registry, enabled by `[prometheus]`. Raises MetricsDirectoryMissing."""
     registry = Meters((row for rows in TABLES.values() for row in rows), on=conf.prometheus.enabled)
     registry.watch(process_metrics.read)

@@ -21,7 +21,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.metrics import OFF, Meters
 from kilonova.http.app import mount
 from kilonova.http.error_format import REASONS
-from kilonova.http.links import link_base, with_link_prefix
+from kilonova.http.links import get_link_base, with_link_prefix
 from kilonova.http.server.server import HttpServer
 from kilonova.sql.engine import Database
 
@@ -42,7 +42,7 @@ class Clients:
     shares: HttpShares
 
 
-def clients_over(rest: Callable[[str], RestClient]) -> Clients:
+def build_clients(rest: Callable[[str], RestClient]) -> Clients:
     """Create the clients of all other services.
 
     rest: returns the REST client for an option group such as `glance`.
@@ -111,14 +111,14 @@ class Part:
     stop: Callable[[], Any]
 
 
-def process(parts: list[Any], databases: list[Database], reload: Callable[[], None] | None = None) -> Cloud:
+def create_process(parts: list[Any], databases: list[Database], reload: Callable[[], None] | None = None) -> Cloud:
     """Create a service process that has no HTTP server."""
     service = Cloud("", parts, databases, None)
     service.reload = reload
     return service
 
 
-class LateApp:
+class DeferredApp:
     """A placeholder that forwards to a WSGI application, which is assigned to `app` later."""
 
     def __init__(self) -> None:
@@ -129,7 +129,7 @@ class LateApp:
         return self.app(environ, start_response)
 
 
-class ComputeForEmbedded:
+class ComputeCallbacks:
     """The Compute API calls that the embedded network and volume services make, as Neutron and Cinder do."""
 
     def __init__(self, compute: HttpCompute) -> None:
@@ -148,7 +148,7 @@ class ComputeForEmbedded:
         return self._compute.get_attachment_id(server, volume)
 
 
-def mounted(
+def mount_apps(
     apps: Mapping[str, WsgiApp],
     ready: Callable[[], bool],
     otherwise: WsgiApp | None = None,
@@ -165,16 +165,16 @@ def mounted(
         path = environ.get("PATH_INFO", "")
         if path == "/healthz":
             if ready():
-                return answer(start_response, "200 OK", {"status": "ok"})
-            return answer(start_response, "503 Service Unavailable", {"status": "starting or stopping"})
+                return send_json(start_response, "200 OK", {"status": "ok"})
+            return send_json(start_response, "503 Service Unavailable", {"status": "starting or stopping"})
         if path == "/metrics" and meters.on:
             return meters(environ, start_response)
         if otherwise is not None:
             return otherwise(environ, start_response)
         if path in ("", "/"):
-            host = link_base(environ)
-            return answer(start_response, "200 OK", {"services": {name: f"{host}/{name}" for name in services}})
-        return answer(
+            host = get_link_base(environ)
+            return send_json(start_response, "200 OK", {"services": {name: f"{host}/{name}" for name in services}})
+        return send_json(
             start_response,
             "404 Not Found",
             {
@@ -190,7 +190,7 @@ def mounted(
     return with_link_prefix(mount(dict(apps), fallback), base_url)
 
 
-def below(prefix: str, app: WsgiApp) -> WsgiApp:
+def strip_path_prefix(prefix: str, app: WsgiApp) -> WsgiApp:
     """Wrap a WSGI application to strip a prefix from each request path. Links get it from the base URL."""
     if not prefix:
         return app
@@ -202,13 +202,13 @@ def below(prefix: str, app: WsgiApp) -> WsgiApp:
     return without_prefix
 
 
-def refuse(start_response: Callable[..., Any], error: KilonovaError) -> Iterable[bytes]:
+def send_error(start_response: Callable[..., Any], error: KilonovaError) -> Iterable[bytes]:
     """Send a JSON error response to a request that is rejected before it reaches a service."""
     details = {"code": error.status, "title": REASONS[error.status], "message": error.text}
-    return answer(start_response, f"{error.status} {details['title']}", {"error": details})
+    return send_json(start_response, f"{error.status} {details['title']}", {"error": details})
 
 
-def answer(start_response: Callable[..., Any], status: str, document: dict[str, Any]) -> Iterable[bytes]:
+def send_json(start_response: Callable[..., Any], status: str, document: dict[str, Any]) -> Iterable[bytes]:
     body = json.dumps(document)
     start_response(status, [("Content-Type", "application/json"), ("Content-Length", str(len(body)))])
     return (body,)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.conf import databases
-from kilonova.conf.http_server import url
+from kilonova.conf.http_server import build_server_url
 from kilonova.http import middleware
-from kilonova.http.auth import Auth, Authenticates
-from kilonova.http.noauth import NOAUTH, NoAuth, NoAuthElsewhere, is_loopback
+from kilonova.http.auth import Auth, Authenticator
+from kilonova.http.noauth import NOAUTH, NoAuth, NoAuthAddressInvalid, is_loopback
 from kilonova.http.server.server import HttpServer
-from kilonova.http.server.settings import server_settings
+from kilonova.http.server.settings import load_server_settings
 from kilonova.placement import app as placement
 from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.policy import make_policy
@@ -19,47 +19,47 @@ from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.sql import derived_table_checks
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
-from kilonova.wiring.broker import NeedsSetting
-from kilonova.wiring.metrics import meters
-from kilonova.wiring.parts import Cloud, WsgiApp, mounted
-from kilonova.wiring.www_authenticate import auth_uri
+from kilonova.wiring.broker import RequiredOptionMissing
+from kilonova.wiring.metrics import create_meters
+from kilonova.wiring.parts import Cloud, WsgiApp, mount_apps
+from kilonova.wiring.www_authenticate import get_auth_uri
 
 
-def placement_app(conf: Any, database: Database | None = None) -> WsgiApp:
+def create_placement_app(conf: Any, database: Database | None = None) -> WsgiApp:
     """Create Placement's WSGI application, served at `/` and `/placement`.
 
     conf: the options of the application `placement`. database: Placement's database, with its tables. If omitted, the
     configured database is opened and the process uses that database's clock.
     """
     if database is None:
-        database = _prepared(conf)
+        database = _open_prepared_database(conf)
         SharedClock(database).start()
     policy = make_policy(placement.OPS, conf)
-    process_meters = meters(conf)
+    process_meters = create_meters(conf)
     app = placement.make_app(
-        database, placement_settings(conf.placement), policy=policy, auth_uri=auth_uri(conf), meters=process_meters
+        database, placement_settings(conf.placement), policy=policy, auth_uri=get_auth_uri(conf), meters=process_meters
     )
-    auth: Authenticates = NoAuth() if conf.api.auth_strategy == NOAUTH else Auth(conf)
-    options = middleware.settings(conf, meters=process_meters)
-    inner = middleware.pipeline(app, service="placement", settings=options, auth=auth, policy=policy)
-    return mounted({"placement": inner}, lambda: True, otherwise=inner, meters=process_meters)
+    auth: Authenticator = NoAuth() if conf.api.auth_strategy == NOAUTH else Auth(conf)
+    options = middleware.load_settings(conf, meters=process_meters)
+    inner = middleware.build_pipeline(app, service="placement", settings=options, auth=auth, policy=policy)
+    return mount_apps({"placement": inner}, lambda: True, otherwise=inner, meters=process_meters)
 
 
-def placement_service(conf: Any, host: str, port: int) -> Cloud:
+def create_placement_service(conf: Any, host: str, port: int) -> Cloud:
     """Assemble the Placement process.
 
-    Raises RequiredOptionMissing without a database, and NoAuthElsewhere for noauth on a non-loopback address.
+    Raises RequiredOptionMissing without a database, and NoAuthAddressInvalid for noauth on a non-loopback address.
     """
     if not conf.placement_database.connection:
-        raise NeedsSetting(group="placement_database", name="connection")
+        raise RequiredOptionMissing(group="placement_database", name="connection")
     if conf.api.auth_strategy == NOAUTH and not is_loopback(host):
-        raise NoAuthElsewhere(address=host)
-    database = _prepared(conf)
-    server = HttpServer(placement_app(conf, database), host, port, server_settings(conf))
-    return Cloud(url(conf, host, port), [SharedClock(database)], [database], server)
+        raise NoAuthAddressInvalid(address=host)
+    database = _open_prepared_database(conf)
+    server = HttpServer(create_placement_app(conf, database), host, port, load_server_settings(conf))
+    return Cloud(build_server_url(conf, host, port), [SharedClock(database)], [database], server)
 
 
-def _prepared(conf: Any) -> Database:
+def _open_prepared_database(conf: Any) -> Database:
     database = databases.open_database(conf, "placement_database")
     prepare_placement(database)
     derived_table_checks.correct_at_start(project_usages.derived_tables(database))

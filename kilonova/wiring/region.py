@@ -13,8 +13,8 @@ from functools import cached_property, partial
 from typing import Any
 
 from kilonova.bus import notifications
-from kilonova.bus.address import place
-from kilonova.bus.bus import Bus, NoBroker
+from kilonova.bus.address import parse_location
+from kilonova.bus.bus import BrokerUnavailable, Bus
 from kilonova.cells.bus_routing import CellBuses
 from kilonova.cells.cell_databases import API, CELL0, Cells
 from kilonova.compute import settings as compute_settings
@@ -34,7 +34,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.sql.urls import mask_password, parse
 from kilonova.wiring.broker import open_bus
-from kilonova.wiring.parts import Clients, clients_over
+from kilonova.wiring.parts import Clients, build_clients
 from kilonova.wiring.service_users import ServiceUsers
 
 LOG = logging.getLogger(__name__)
@@ -48,7 +48,7 @@ class CellNotMapped(Invalid):
 
 
 @dataclass(frozen=True)
-class Region:
+class RegionConnections:
     """The open databases, message buses and API clients of a control plane process.
 
     of_region: whether the process's own broker is the region's (top-level) broker rather than only a cell's.
@@ -69,7 +69,7 @@ class Region:
         """The process's notification sender. A process that emits notifications starts and stops it."""
         return notifications.from_conf(self.conf)
 
-    def api(self, journals: Sequence[str] | None = None) -> ApiContext:
+    def create_api_context(self, journals: Sequence[str] | None = None) -> ApiContext:
         """Create the ApiContext that API operations and workflows use.
 
         journals: the databases whose workflows this process runs.
@@ -106,7 +106,7 @@ class Region:
             database.dispose()
 
 
-class RegionUnknown(Unavailable):
+class RegionBrokerUnknown(Unavailable):
     """No process has published the region's broker URL yet.
 
     A conductor needs that URL: it runs the workflows of the API database only if it uses the same broker.
@@ -116,7 +116,7 @@ class RegionUnknown(Unavailable):
     message = "Where the region's broker is, its first API or scheduler process tells, and none has been started yet."
 
 
-def region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> Region:
+def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> RegionConnections:
     """Open the databases, message buses and API clients that the configuration names.
 
     The API database's schema must match this release: raises DatabaseEmpty or DatabaseOlder until `kilonova db sync`
@@ -128,7 +128,7 @@ def region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> Re
     Other processes publish their `transport_url` as the region's; raises RegionBrokerUnknown until one has done so.
     """
     opened: list[Database] = []
-    open_cell = databases.opener(conf)
+    open_cell = databases.build_opener(conf)
 
     def track(database: Database) -> Database:
         opened.append(database)
@@ -138,25 +138,33 @@ def region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> Re
         api = track(databases.open_database(conf, "api_database"))
         require_api(api)
         cells = Cells(api, lambda url: track(open_cell(url)))
-        region_url = _other_region_url(conf, api) if of_cell and conf.database.connection else None
+        region_url = _find_separate_region_url(conf, api) if of_cell and conf.database.connection else None
         if region_url is None and conf.transport_url:
             stored_region.publish_transport_url(api, conf.transport_url)
     except BaseException:
         for database in opened:
             database.dispose()
         raise
-    down_after = liveness.down_after(conf.report_interval, conf.service_down_time)
+    down_after = liveness.get_down_time(conf.report_interval, conf.service_down_time)
     directory = AgentDirectory(lambda: [cell.database for cell in cells], down_after)
     urls = _TransportUrls(cells.api, conf.transport_url, region_url)
     bus = CellBuses(
         open_bus(conf, for_clients=for_clients),
-        lambda url: _connected_bus(conf, url),
-        urls.of,
-        urls.cell_of_agent(cells),
+        lambda url: _connect_bus(conf, url),
+        urls.get_url,
+        urls.build_cell_finder(cells),
     )
     users = ServiceUsers(conf)
-    connections = Region(
-        conf, opened, cells, bus, clients_over(users.rest), directory, SharedClock(api), region_url is None, users
+    connections = RegionConnections(
+        conf,
+        opened,
+        cells,
+        bus,
+        build_clients(users.create_client),
+        directory,
+        SharedClock(api),
+        region_url is None,
+        users,
     )
     try:
         connections.clock.start()
@@ -166,10 +174,10 @@ def region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> Re
     return connections
 
 
-def _connected_bus(conf: Any, url: str) -> Bus:
+def _connect_bus(conf: Any, url: str) -> Bus:
     """Connect to the broker of another cell or of the region.
 
-    Raises NoBroker if it is down, so that callers do not wait.
+    Raises BrokerUnavailable if it is down, so that callers do not wait.
     """
     bus = open_bus(conf, url, for_clients=True)
     try:
@@ -178,19 +186,19 @@ def _connected_bus(conf: Any, url: str) -> Bus:
         bus.close()
         if isinstance(error, ConfigError):  # the caller may be an API request, whose client must not see this
             LOG.error("Nothing can be sent to another cell: %s", error)
-            raise NoBroker from error
+            raise BrokerUnavailable from error
         raise
     return bus
 
 
-def _other_region_url(conf: Any, api: Database) -> str | None:
+def _find_separate_region_url(conf: Any, api: Database) -> str | None:
     """Return the region's transport URL if this process's cell has a different broker, otherwise None."""
     stored = stored_region.get_transport_url(api)
     if stored is None:
         if sum(row.uuid != CELL0 for row in cell_mappings.list_all(api)) > 1:
-            raise RegionUnknown
+            raise RegionBrokerUnknown
         return None  # the first start of a region with one cell
-    return None if place(stored) == place(conf.transport_url or "") else stored
+    return None if parse_location(stored) == parse_location(conf.transport_url or "") else stored
 
 
 class _TransportUrls:
@@ -200,10 +208,10 @@ class _TransportUrls:
     """
 
     def __init__(self, api: Database, own: str, region: str | None) -> None:
-        self._api, self._own, self._region = api, place(own or ""), region
+        self._api, self._own, self._region = api, parse_location(own or ""), region
         self._known: dict[str, str] = {}
 
-    def of(self, database: str) -> str | None:
+    def get_url(self, database: str) -> str | None:
         """Return the transport URL of a cell or of `api`, or None if it is this process's own URL."""
         if database == API:
             return self._region
@@ -212,9 +220,9 @@ class _TransportUrls:
         address = self._known.get(database)
         if address in (None, "", "none:///"):
             return self._region
-        return None if place(address) == self._own else address
+        return None if parse_location(address) == self._own else address
 
-    def cell_of_agent(self, cells: Cells) -> Callable[[str], str | None]:
+    def build_cell_finder(self, cells: Cells) -> Callable[[str], str | None]:
         """Return a function that finds an agent's cell by the agent's id, caching results for a minute."""
         known: dict[str, tuple[str, float]] = {}
 
@@ -230,7 +238,7 @@ class _TransportUrls:
         return find
 
 
-def own_cell(conf: Any, cells: Cells) -> str | None:
+def find_own_cell(conf: Any, cells: Cells) -> str | None:
     """Return the UUID of the cell whose database `[database]` names, or None if the option is not set.
 
     Raises CellNotMapped, or the schema errors of `open_region` if the cell's schema does not match this release.

@@ -12,15 +12,15 @@ from kilonova.conf import databases
 from kilonova.core import liveness
 from kilonova.db.schema_sync import require_cell
 from kilonova.scheduler.request_context import ExternalServices
-from kilonova.wiring.parts import Cloud, Part, process
+from kilonova.wiring.parts import Cloud, Part, create_process
 from kilonova.wiring.placement_preflight import check_placement
-from kilonova.wiring.region import region
-from kilonova.wiring.scheduler_core import make_scheduler
+from kilonova.wiring.region import open_region
+from kilonova.wiring.scheduler_core import create_scheduler
 
 
-def scheduler(conf: Any, instance: int = 1) -> Cloud:
+def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:
     """Assemble a scheduler process. Any number of schedulers can share the work."""
-    shared = region(conf)
+    shared = open_region(conf)
     first_cell = next(iter(shared.cells), None)
     try:
         if first_cell is not None:
@@ -30,25 +30,28 @@ def scheduler(conf: Any, instance: int = 1) -> Cloud:
         raise
     scheduler_name = conf.host if instance == 1 else f"{conf.host}:{instance}"
     external_services = ExternalServices(shared.clients.identity, shared.clients.network, shared.clients.placement)
-    scheduling = make_scheduler(conf, shared.cells, shared.clients.placement, external_services, scheduler_name)
-    serving = _Serving(shared.bus, "scheduler", scheduling.handlers)
+    scheduling = create_scheduler(conf, shared.cells, shared.clients.placement, external_services, scheduler_name)
+    serving = _RpcServer(shared.bus, "scheduler", scheduling.handlers)
     placement = shared.clients.placement
-    parts: list[Any] = [Part(shared.bus.connect, shared.disconnect), Part(lambda: check_placement(placement), _nothing)]
+    parts: list[Any] = [
+        Part(shared.bus.connect, shared.disconnect),
+        Part(lambda: check_placement(placement), _do_nothing),
+    ]
     parts += [*scheduling.parts, serving]
     if first_cell is not None:
         parts.append(Heartbeat(first_cell.database, scheduler_name, SCHEDULER, conf.report_interval))
     if (interval := conf.scheduler.discover_hosts_in_cells_interval) > 0:
-        down_time = liveness.down_after(conf.report_interval, conf.service_down_time)
-        opener = databases.opener(conf)
+        down_time = liveness.get_down_time(conf.report_interval, conf.service_down_time)
+        opener = databases.build_opener(conf)
         parts.append(HostDiscovery(shared.cells, opener, scheduler_name, interval=interval, down_time=down_time))
-    return process(parts, shared.databases, scheduling.reload)
+    return create_process(parts, shared.databases, scheduling.reload)
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     """Do nothing; the stop function of the Placement start-up check."""
 
 
-class _Serving:
+class _RpcServer:
     """A process component that serves an RPC topic on the bus between `start` and `stop`."""
 
     def __init__(self, bus: Bus, topic: str, handlers: dict[str, Any]) -> None:

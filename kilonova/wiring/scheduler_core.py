@@ -30,7 +30,7 @@ class SchedulerCore:
     reload: Callable[[], None]
 
 
-def make_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalServices, me: str) -> SchedulerCore:
+def create_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalServices, me: str) -> SchedulerCore:
     """Assemble a scheduler.
 
     me: the name under which it records its decisions.

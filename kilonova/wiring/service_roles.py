@@ -14,19 +14,19 @@ from kilonova.wiring.service_users import ServiceUsers
 
 LOG = logging.getLogger(__name__)
 
-OF_CALLERS: Final = ("admin", "service")
+REQUIRED_ROLES: Final = ("admin", "service")
 """The roles that a service user needs to call other services."""
 RETRY_SECONDS: Final = 10.0
 
 
-class Lack(NamedTuple):
+class MissingRoles(NamedTuple):
     """A description of the roles that a user lacks, and the commands that grant them."""
 
     details: str
     commands: str
 
 
-def lack(tokens: ServiceTokens, needed: Collection[str]) -> Lack | None:
+def find_missing_roles(tokens: ServiceTokens, needed: Collection[str]) -> MissingRoles | None:
     """Return the needed roles that a user does not have in the project of its token. Raises RemoteUnavailable."""
     user, project, held = tokens.get_role_assignment()
     missing = [role for role in needed if role not in held]
@@ -34,7 +34,7 @@ def lack(tokens: ServiceTokens, needed: Collection[str]) -> Lack | None:
         return None
     project = project or "PROJECT"
     commands = "; ".join(f"openstack role add --user {user} --project {project} {role}" for role in missing)
-    return Lack(f"{user} lacks the role {' and '.join(missing)} in the project {project}.", commands)
+    return MissingRoles(f"{user} lacks the role {' and '.join(missing)} in the project {project}.", commands)
 
 
 class RoleCheck:
@@ -46,7 +46,7 @@ class RoleCheck:
 
     def __init__(self, users: ServiceUsers) -> None:
         self._users = users
-        self._groups = sorted({owner for group in SERVICES if (owner := users.credentials_of(group))})
+        self._groups = sorted({owner for group in SERVICES if (owner := users.find_credentials_group(group))})
         self._stopping = threading.Event()
 
     def start(self) -> None:
@@ -64,7 +64,7 @@ class RoleCheck:
 
     def _check(self, group: str) -> bool:
         try:
-            missing = lack(self._users.tokens(group), OF_CALLERS)
+            missing = find_missing_roles(self._users.get_tokens(group), REQUIRED_ROLES)
         except RemoteUnavailable:
             return False
         if missing:

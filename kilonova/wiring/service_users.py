@@ -14,8 +14,8 @@ from kilonova.clients.auth import (
     load_service_tokens,
 )
 from kilonova.clients.rest import RestClient, Transport
-from kilonova.conf.services import connection_options
-from kilonova.http.transport import socket_transport
+from kilonova.conf.services import get_connection_options
+from kilonova.http.transport import create_socket_transport
 
 LOG = logging.getLogger(__name__)
 
@@ -38,26 +38,26 @@ class ServiceUsers:
     ) -> None:
         self._conf, self._route, self._default = conf, route, default
         self._tokens: dict[str, ServiceTokens] = {}
-        if _refuses_service_tokens(conf):
+        if _is_service_token_disabled(conf):
             LOG.warning("[service_user] send_service_user_token = false has no effect: a service token is always sent.")
 
-    def credentials_of(self, group: str) -> str | None:
+    def find_credentials_group(self, group: str) -> str | None:
         """Return the option group whose credentials `group` uses: its own, a fallback's, or None without any."""
         return next((name for name in (group, *CREDENTIALS) if has_credentials(self._conf, name)), None)
 
-    def transport(self, group: str) -> Transport:
+    def create_transport(self, group: str) -> Transport:
         """Create an HTTP transport with the TLS options and the timeout of an option group."""
-        return self._route(socket_transport(connection_options(self._conf, group)))
+        return self._route(create_socket_transport(get_connection_options(self._conf, group)))
 
-    def tokens(self, group: str = CREDENTIALS[0]) -> ServiceTokens:
+    def get_tokens(self, group: str = CREDENTIALS[0]) -> ServiceTokens:
         """Return the cached token source for an option group's credentials. Raises CredentialsUnusable."""
-        owner = self.credentials_of(group) or group
+        owner = self.find_credentials_group(group) or group
         if owner not in self._tokens:
             groups = tuple(dict.fromkeys((owner, *CREDENTIALS)))
-            self._tokens[owner] = load_service_tokens(self._conf, groups, self.transport(owner))
+            self._tokens[owner] = load_service_tokens(self._conf, groups, self.create_transport(owner))
         return self._tokens[owner]
 
-    def rest(self, group: str) -> RestClient:
+    def create_client(self, group: str) -> RestClient:
         """Create a REST client, which sends a service token, for the service that an option group configures.
 
         Raises CredentialsUnusable.
@@ -65,14 +65,14 @@ class ServiceUsers:
         if self._default is not None:
             service = self._default
             # Without a file there are no credentials, and the start does not need to import keystoneauth.
-            own = self.tokens(group) if self._conf.config_file and has_credentials(self._conf, group) else service
+            own = self.get_tokens(group) if self._conf.config_file and has_credentials(self._conf, group) else service
         else:
-            own = self.tokens(group)
-            service = self.tokens() if self.credentials_of(CREDENTIALS[0]) else own
-        return create_rest_client(self._conf, group, self.transport(group), own, service)
+            own = self.get_tokens(group)
+            service = self.get_tokens() if self.find_credentials_group(CREDENTIALS[0]) else own
+        return create_rest_client(self._conf, group, self.create_transport(group), own, service)
 
 
-def _refuses_service_tokens(conf: Any) -> bool:
+def _is_service_token_disabled(conf: Any) -> bool:
     if "service_user" not in conf or "send_service_user_token" not in conf.service_user:
         return False
     is_set = conf.get_location("send_service_user_token", "service_user").location.is_user_controlled

@@ -8,46 +8,46 @@ from typing import Any
 from urllib.parse import urljoin
 
 from kilonova.clients.identity import HttpIdentity
-from kilonova.conf.all_in_one import AllInOne
+from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.http import middleware
 from kilonova.http.client_address import IN_PROCESS
-from kilonova.http.transport import WsgiTransport, socket_transport
+from kilonova.http.transport import WsgiTransport, create_socket_transport
 from kilonova.webui import keys
 from kilonova.webui.app import make_app
-from kilonova.webui.sign_in import Owner, PageContext
+from kilonova.webui.sign_in import KeySignInSettings, WebUiContext
 from kilonova.wiring.parts import WsgiApp
 from kilonova.wiring.service_users import CREDENTIALS
 
 
-def with_page(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOne) -> WsgiApp:
+def add_web_ui(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOneSettings) -> WsgiApp:
     """Wrap an all-in-one cloud's APIs with the web UI. On loopback it accepts one-time sign-in keys."""
     with_keys = keys.is_loopback(settings.host) and not settings.temporary  # no command issues keys for lab clouds
-    page = PageContext(
+    page = WebUiContext(
         services=tuple(sorted(services)),
-        consoles=_consoles(conf),
+        consoles=_list_console_urls(conf),
         tokens_url=lambda: urljoin(settings.base_url, "/identity/v3/auth/tokens"),  # `apis` knows no URL prefix
-        transport=partial(_as_client, apis),
-        owner=Owner(settings.state_dir, settings.secrets.admin_password) if with_keys else None,
+        transport=partial(_create_client_transport, apis),
+        owner=KeySignInSettings(settings.state_dir, settings.secrets.admin_password) if with_keys else None,
     )
-    return make_app(page, apis, middleware.settings(conf))
+    return make_app(page, apis, middleware.load_settings(conf))
 
 
-def with_page_beside_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, identity: HttpIdentity) -> WsgiApp:
+def add_web_ui_with_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, identity: HttpIdentity) -> WsgiApp:
     """Wrap the APIs with a web UI that signs in at an external Keystone, unless `[api] page` is off."""
     if not conf.api.page:
         return apis
-    transport = socket_transport(conf.keystone)
-    page = PageContext(
+    transport = create_socket_transport(conf.keystone)
+    page = WebUiContext(
         services=tuple(sorted(services)),
-        consoles=_consoles(conf),
+        consoles=_list_console_urls(conf),
         tokens_url=identity.get_tokens_url,
         transport=lambda _client: transport,
         service_user=next(filter(None, (getattr(conf[group], "username", "") for group in CREDENTIALS)), ""),
     )
-    return make_app(page, apis, middleware.settings(conf))
+    return make_app(page, apis, middleware.load_settings(conf))
 
 
-def _as_client(apis: WsgiApp, address: str) -> WsgiTransport:
+def _create_client_transport(apis: WsgiApp, address: str) -> WsgiTransport:
     """Create an in-process transport whose requests appear to come from the client's address.
 
     The process's own requests would be exempt from the limit on wrong passwords.
@@ -55,5 +55,5 @@ def _as_client(apis: WsgiApp, address: str) -> WsgiTransport:
     return WsgiTransport(lambda environ, start: apis(environ | {IN_PROCESS: False, "REMOTE_ADDR": address}, start))
 
 
-def _consoles(conf: Any) -> tuple[str, ...]:
+def _list_console_urls(conf: Any) -> tuple[str, ...]:
     return conf.vnc.novncproxy_base_url, conf.spice.html5proxy_base_url, conf.serial_console.base_url

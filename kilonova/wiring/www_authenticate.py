@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 
-def auth_uri(conf: Any) -> str:
+def get_auth_uri(conf: Any) -> str:
     """Return `[keystone_authtoken] www_authenticate_uri`, or an empty string if it is unset."""
     from keystonemiddleware import auth_token
 

@@ -29,7 +29,7 @@ class ActionNotifications:
 
     def __init__(self, api: ApiContext) -> None:
         self._api = api
-        self._enabled = any(api.notifications.wants(versioned=each) for each in (True, False))
+        self._enabled = any(api.notifications.is_enabled(versioned=each) for each in (True, False))
 
     def send_start(self, connection: Connection, run: AnyRun) -> None:
         """Send the start notifications when a workflow begins, or is retried on another host."""
@@ -93,7 +93,7 @@ class ActionNotifications:
             self._send(_EXISTS, replace(context, phase=""))
         if row is _EXISTS:
             now = clock.utcnow()
-            context = replace(context, period=(self._api.settings.usage_audit_period.start_before(now), now))
+            context = replace(context, period=(self._api.settings.usage_audit_period.get_start(now), now))
         of_servers.send(self._api.notifications, row, context)
 
 

@@ -9,7 +9,7 @@ import logging
 
 import msgspec
 
-from kilonova.bus.guest_commands import Ticket, VolumeSnapshot, guest_volume_snapshot
+from kilonova.bus.guest_commands import CommandId, VolumeSnapshot, guest_volume_snapshot
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.assisted_snapshots import AssistedSnapshot
 from kilonova.core.errors import KilonovaError
@@ -63,7 +63,7 @@ def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _build_request(_api: ApiContext, run: SnapshotRun, ticket: Ticket) -> VolumeSnapshot:
+def _build_request(_api: ApiContext, run: SnapshotRun, ticket: CommandId) -> VolumeSnapshot:
     params = run.params
     return VolumeSnapshot(ticket, params.volume, params.take, params.merge, params.into)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.bus.guest_commands import CrashDump, Ticket, guest_crash_dump
+from kilonova.bus.guest_commands import CommandId, CrashDump, guest_crash_dump
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.change_password import PasswordChange
 from kilonova.workflows.engine.commands import command
@@ -77,7 +77,7 @@ def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _build_dump_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> CrashDump:
+def _build_dump_request(_api: ApiContext, _run: AnyRun, ticket: CommandId) -> CrashDump:
     return CrashDump(ticket)
 
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import msgspec
 
-from kilonova.bus.guest_commands import Destroy, Ticket, guest_destroy
+from kilonova.bus.guest_commands import CommandId, Destroy, guest_destroy
 from kilonova.cells import group_hosts
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
@@ -93,7 +93,7 @@ def _get_host(run: DeleteRun) -> str | None:
     return host
 
 
-def _build_destroy_request(api: ApiContext, run: DeleteRun, ticket: Ticket) -> Destroy:
+def _build_destroy_request(api: ApiContext, run: DeleteRun, ticket: CommandId) -> Destroy:
     return Destroy(ticket, guest_spec.get_stored_disks(api, run))
 
 

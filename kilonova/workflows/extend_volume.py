@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.bus.guest_commands import GrowDisk, Ticket, guest_grow_disk
+from kilonova.bus.guest_commands import CommandId, GrowDisk, guest_grow_disk
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.event_actions import ExtendVolume
 from kilonova.core.server import BlockDevice
@@ -47,7 +47,7 @@ def store(api: ApiContext, run: ExtendRun) -> Done[NoState]:
     return Done(write=write)
 
 
-def _build_grow_request(api: ApiContext, run: ExtendRun, ticket: Ticket) -> GrowDisk:
+def _build_grow_request(api: ApiContext, run: ExtendRun, ticket: CommandId) -> GrowDisk:
     device = _find_device(api, run)
     assert device is not None
     return GrowDisk(ticket, disks.to_disk(device))

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from kilonova.bus.guest import Vif
-from kilonova.bus.guest_commands import DeviceChange, Ticket, guest_device
+from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_binding, port_claims
 from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY, AttachInterface, DetachInterface
@@ -110,7 +110,7 @@ def _raise_agent_down(_run: InterfaceRun, _host: str) -> Outcome[NoState]:
     raise CommandFailed("agent_down", "The compute service on the server's host is down.", retriable=False)
 
 
-def _build_request(run: InterfaceRun, ticket: Ticket, *, attach: bool) -> DeviceChange:
+def _build_request(run: InterfaceRun, ticket: CommandId, *, attach: bool) -> DeviceChange:
     return DeviceChange(ticket, vif=msgspec.convert(run.params.vif, Vif), attach=attach)
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from kilonova.bus.calls import GUEST_UNHARMED, SHARE_FAILED
-from kilonova.bus.guest_commands import Power, Reboot, Ticket, guest_power, guest_reboot
+from kilonova.bus.guest_commands import CommandId, Power, Reboot, guest_power, guest_reboot
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shares
 from kilonova.core import states
@@ -99,7 +99,7 @@ def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _build_power_request(api: ApiContext, run: PowerRun, ticket: Ticket) -> Power:
+def _build_power_request(api: ApiContext, run: PowerRun, ticket: CommandId) -> Power:
     command = OUTCOMES[run.order.row].command
     if guest_spec.has_refreshed_connections(run):
         return Power(ticket, command, guest=guest_spec.build_current_guest(api, run))
@@ -108,7 +108,7 @@ def _build_power_request(api: ApiContext, run: PowerRun, ticket: Ticket) -> Powe
     return Power(ticket, command, shares=guest_shares.get_loaded(run))
 
 
-def _build_reboot_request(api: ApiContext, run: PowerRun, ticket: Ticket) -> Reboot:
+def _build_reboot_request(api: ApiContext, run: PowerRun, ticket: CommandId) -> Reboot:
     return Reboot(ticket, guest_spec.build_current_guest(api, run), guest_spec.get_stored_disks(api, run))
 
 

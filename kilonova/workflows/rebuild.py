@@ -14,7 +14,7 @@ import msgspec
 from kilonova.bus import guest_commands
 from kilonova.bus.calls import DISK_KEPT, GUEST_UNHARMED
 from kilonova.bus.guest import GuestSpec, Image
-from kilonova.bus.guest_commands import Power, Ticket, guest_power, guest_rebuild
+from kilonova.bus.guest_commands import CommandId, Power, guest_power, guest_rebuild
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.rebuild import RebuildParams, get_image_columns
 from kilonova.core import clock, states
@@ -126,7 +126,7 @@ def rebuild_guest(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
     return _START(api, run)
 
 
-def _build_rebuild_request(api: ApiContext, run: RebuildRun, ticket: Ticket) -> guest_commands.Rebuild:
+def _build_rebuild_request(api: ApiContext, run: RebuildRun, ticket: CommandId) -> guest_commands.Rebuild:
     return guest_commands.Rebuild(
         ticket,
         build_guest_spec(api, run),
@@ -194,11 +194,11 @@ def skip_finish_if_running(api: ApiContext, run: RebuildRun) -> Done[Any] | None
     return None if run.params.stopped or vif_plugging.should_start_paused(api, _get_vifs(run)) else Done()
 
 
-def _build_stop_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> Power:
+def _build_stop_request(_api: ApiContext, _run: AnyRun, ticket: CommandId) -> Power:
     return Power(ticket, "shutdown", timeout=0)
 
 
-def _build_run_request(_api: ApiContext, _run: AnyRun, ticket: Ticket) -> Power:
+def _build_run_request(_api: ApiContext, _run: AnyRun, ticket: CommandId) -> Power:
     return Power(ticket, "running")
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.bus.calls import GUEST_NOT_FOUND
-from kilonova.bus.guest_commands import Power, Ticket, guest_power
+from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import GIB
 from kilonova.compute.servers import device_volumes
@@ -141,7 +141,7 @@ def check(api: ApiContext, run: RebuildRun) -> None:
         check_host(api, run, get_server(api, run), run.params.image)
 
 
-def _build_release_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
+def _build_release_request(api: ApiContext, run: AnyRun, ticket: CommandId) -> Power:
     return Power(ticket, "shutdown", disks=(disks.to_disk(_get_root_device(api, run)),))
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from kilonova.bus import guest_commands
 from kilonova.bus.calls import GUEST_UNHARMED
 from kilonova.bus.guest import Image
-from kilonova.bus.guest_commands import Ticket, guest_rescue, guest_unrescue
+from kilonova.bus.guest_commands import CommandId, guest_rescue, guest_unrescue
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shares
 from kilonova.compute.servers.rescue import RescueParams
@@ -78,14 +78,14 @@ def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _build_rescue_request(api: ApiContext, run: Run[RescueParams, NoState], ticket: Ticket) -> guest_commands.Rescue:
+def _build_rescue_request(api: ApiContext, run: Run[RescueParams, NoState], ticket: CommandId) -> guest_commands.Rescue:
     params = run.params
     password = api.passwords.open(params.sealed_password) if params.sealed_password else None
     guest = guest_spec.build_current_guest(api, run, password)
     return guest_commands.Rescue(ticket, guest, Image(params.image, params.properties), params.device, params.bus)
 
 
-def _build_unrescue_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> guest_commands.Unrescue:
+def _build_unrescue_request(api: ApiContext, run: AnyRun, ticket: CommandId) -> guest_commands.Unrescue:
     return guest_commands.Unrescue(ticket, guest_spec.build_current_guest(api, run))
 
 

@@ -6,7 +6,7 @@ the server starts.
 
 from __future__ import annotations
 
-from kilonova.bus.guest_commands import Ticket, Unmount, guest_unmount
+from kilonova.bus.guest_commands import CommandId, Unmount, guest_unmount
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.shares import ATTACHING, DETACHING, ERROR, INACTIVE, ShareParams
 from kilonova.core.server import ServerShare
@@ -86,7 +86,7 @@ def detach_share() -> Workflow[ShareParams, NoState]:
     )
 
 
-def _build_unmount_request(_api: ApiContext, run: ShareRun, ticket: Ticket) -> Unmount:
+def _build_unmount_request(_api: ApiContext, run: ShareRun, ticket: CommandId) -> Unmount:
     return Unmount(ticket, (guest_shares.describe(run.params.share),))
 
 

@@ -5,7 +5,7 @@ A soft-deleted server keeps its host, disks, volumes and ports. Its guest is off
 
 from __future__ import annotations
 
-from kilonova.bus.guest_commands import Power, Ticket, guest_power
+from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shares
 from kilonova.core import clock, states
@@ -91,12 +91,12 @@ def _get_host(run: AnyRun) -> str | None:
     return run.order.host
 
 
-def _build_power_off_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
+def _build_power_off_request(api: ApiContext, run: AnyRun, ticket: CommandId) -> Power:
     guest_shares.load(api, run)
     return Power(ticket, "shutdown", 0, shares=guest_shares.get_loaded(run))
 
 
-def _build_power_on_request(api: ApiContext, run: AnyRun, ticket: Ticket) -> Power:
+def _build_power_on_request(api: ApiContext, run: AnyRun, ticket: CommandId) -> Power:
     return Power(ticket, "running", guest=guest_spec.build_current_guest(api, run))
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from kilonova.bus.guest import Disk
-from kilonova.bus.guest_commands import SwapDisk, Ticket, guest_swap_disk
+from kilonova.bus.guest_commands import CommandId, SwapDisk, guest_swap_disk
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import device_volumes
@@ -102,7 +102,7 @@ def disconnect_new(api: ApiContext, run: SwapRun) -> None:
     device_volumes.detach(api, run.ctx, run.subject, _build_new_device(run))
 
 
-def _build_swap_request(_api: ApiContext, run: SwapRun, ticket: Ticket) -> SwapDisk:
+def _build_swap_request(_api: ApiContext, run: SwapRun, ticket: CommandId) -> SwapDisk:
     assert run.state.disk is not None
     return SwapDisk(ticket, disks.to_disk(run.params.device), run.state.disk)
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 import msgspec
 
 from kilonova.bus.guest import Disk
-from kilonova.bus.guest_commands import DeviceChange, Ticket, guest_device
+from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import device_volumes
@@ -131,11 +131,11 @@ def disconnect(api: ApiContext, run: VolumeRun) -> None:
     device_volumes.detach(api, run.ctx, run.subject, run.params.device)
 
 
-def _build_plug_request(_api: ApiContext, run: VolumeRun, ticket: Ticket) -> DeviceChange:
+def _build_plug_request(_api: ApiContext, run: VolumeRun, ticket: CommandId) -> DeviceChange:
     return DeviceChange(ticket, run.state.disk, attach=True)
 
 
-def _build_unplug_request(_api: ApiContext, run: VolumeRun, ticket: Ticket) -> DeviceChange:
+def _build_unplug_request(_api: ApiContext, run: VolumeRun, ticket: CommandId) -> DeviceChange:
     return DeviceChange(ticket, disks.to_disk(run.params.device), attach=False)
 
 

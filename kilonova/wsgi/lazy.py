@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.conf.load import ConfigError, load, warn_without_effect
+from kilonova.conf.load import ConfigError, load, warn_ignored_options
 from kilonova.core import errors, log
 from kilonova.http.database_unavailable import RETRY_AFTER
 from kilonova.sql.connectivity import format_error
@@ -36,7 +36,7 @@ def import_bus() -> None:
         importlib.import_module("kilonova.bus.amqp")
 
 
-class Lazy:
+class LazyApplication:
     """A WSGI application that is built at the first request of each process.
 
     If building fails, the response is 503 and the next request tries again. build: creates the application from the
@@ -50,32 +50,32 @@ class Lazy:
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         try:
-            app = self._app()
+            app = self._get_app()
         except Exception as error:
-            return _refuse(self._name, error, start_response)
+            return _respond_unavailable(self._name, error, start_response)
         return app(environ, start_response)
 
-    def _app(self) -> WsgiApp:
+    def _get_app(self) -> WsgiApp:
         built = self._built
         if built is not None and built[0] == os.getpid():
             return built[1]
         with self._lock:
             if self._built is None or self._built[0] != os.getpid():
-                self._built = os.getpid(), self._make()
+                self._built = os.getpid(), self._load_app()
             return self._built[1]
 
-    def _make(self) -> WsgiApp:
+    def _load_app(self) -> WsgiApp:
         files = [Path(name) for name in os.environ.get(VARIABLE, DEFAULT_FILE).split(os.pathsep) if name]
         conf = load(files, application=self._application, warn=False)
         log.setup(conf, f"kilonova-{self._name}")
         logging.logProcesses = logging.logThreads = True  # log formats of the WSGI server may need them
-        warn_without_effect(files, application=self._application)
+        warn_ignored_options(files, application=self._application)
         app = self._build(conf)
         LOG.info("Process %s serves %s", os.getpid(), self._name)
         return app
 
 
-def _refuse(name: str, error: Exception, start_response: Callable[..., Any]) -> Iterable[bytes]:
+def _respond_unavailable(name: str, error: Exception, start_response: Callable[..., Any]) -> Iterable[bytes]:
     """Log why the application cannot be built, and respond with 503.
 
     The response omits the reason, because it may contain database addresses.

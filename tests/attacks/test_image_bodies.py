@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import json
-from tests.http.compute.cloud import BASE, Client
+from tests.http.compute.cloud import BASE, ComputeClient
 from tests.scenario.stage import IMAGE
 
 LIMIT = 114688  # [oslo_middleware]max_request_body_size
@@ -23,7 +23,7 @@ def pieces(data: bytes) -> Iterator[bytes]:
 
 
 @pytest.mark.parametrize("chunked", [False, True])
-def test_json_about_an_image_has_the_limit_of_all_services(demo: Client, chunked: bool) -> None:
+def test_json_about_an_image_has_the_limit_of_all_services(demo: ComputeClient, chunked: bool) -> None:
     image = demo.ok("POST", "/images", {"name": "i"}, service=IMAGE)["id"]
     large = json.dumps({"name": "i", "description": "x" * LIMIT})
     for method, path in (
@@ -38,7 +38,7 @@ def test_json_about_an_image_has_the_limit_of_all_services(demo: Client, chunked
 
 
 @pytest.mark.parametrize("chunked", [False, True])
-def test_the_bytes_of_an_image_may_be_more(demo: Client, chunked: bool) -> None:
+def test_the_bytes_of_an_image_may_be_more(demo: ComputeClient, chunked: bool) -> None:
     image = demo.ok("POST", "/images", FORMATS, service=IMAGE)["id"]
     data = b"x" * (LIMIT * 3)
     headers = {"X-Auth-Token": demo.token, "Content-Type": "application/octet-stream"}
@@ -47,7 +47,7 @@ def test_the_bytes_of_an_image_may_be_more(demo: Client, chunked: bool) -> None:
     assert demo.get(f"/images/{image}", service=IMAGE)["size"] == len(data)
 
 
-def test_many_small_changes_make_no_large_image(demo: Client) -> None:
+def test_many_small_changes_make_no_large_image(demo: ComputeClient) -> None:
     image = demo.ok("POST", "/images", {"name": "i"}, service=IMAGE)["id"]
     path = f"/images/{image}"
 
@@ -62,7 +62,7 @@ def test_many_small_changes_make_no_large_image(demo: Client) -> None:
     assert len(demo.get(path, service=IMAGE).keys() & {f"q{number}" for number in range(125)}) == 125
 
 
-def test_an_image_has_at_most_128_tags_and_members(demo: Client) -> None:
+def test_an_image_has_at_most_128_tags_and_members(demo: ComputeClient) -> None:
     image = demo.ok("POST", "/images", {"tags": [f"t{number}" for number in range(128)]}, service=IMAGE)["id"]
     path = f"/images/{image}"
     assert demo.status("POST", "/images", {"tags": [str(number) for number in range(129)]}, service=IMAGE) == 413
@@ -74,5 +74,7 @@ def test_an_image_has_at_most_128_tags_and_members(demo: Client) -> None:
 
 
 @pytest.mark.parametrize("body", [{"name": "a\0b"}, {"tags": ["a\0b"]}, {"free": "a\0b"}, {"fr\0ee": "b"}])
-def test_no_text_has_a_null_character_which_postgresql_could_not_search(demo: Client, body: dict[str, Any]) -> None:
+def test_no_text_has_a_null_character_which_postgresql_could_not_search(
+    demo: ComputeClient, body: dict[str, Any]
+) -> None:
     assert demo.status("POST", "/images", body, service=IMAGE) == 400

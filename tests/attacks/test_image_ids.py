@@ -11,7 +11,7 @@ import pytest
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.tables import metadata
 from tests.databases import KINDS, Shared
-from tests.http.images.picture import Client
+from tests.http.images.picture import ImageClient
 
 
 @pytest.fixture(params=KINDS)
@@ -20,7 +20,7 @@ def app(request: pytest.FixtureRequest, shared: Shared, tmp_path: Path) -> Any:
 
 
 def test_nobody_takes_the_id_of_a_deleted_image(app: Any) -> None:
-    admin, stranger = Client(app, "padmin", ("admin", "member", "reader")), Client(app, "pother")
+    admin, stranger = ImageClient(app, "padmin", ("admin", "member", "reader")), ImageClient(app, "pother")
     golden = admin.create(visibility="public", name="golden")["id"]
     assert stranger.request("POST", "/v2/images", {"id": golden}).status == 409
     assert admin.request("DELETE", f"/v2/images/{golden}").status == 204
@@ -32,7 +32,7 @@ def test_nobody_takes_the_id_of_a_deleted_image(app: Any) -> None:
 
 
 def test_nobody_takes_the_id_of_an_image_while_it_is_deleted(app: Any) -> None:
-    owner, stranger = Client(app, "pdemo"), Client(app, "pother")
+    owner, stranger = ImageClient(app, "pdemo"), ImageClient(app, "pother")
     for _ in range(20):
         image = owner.create()["id"]
         together, answers = threading.Barrier(2), list[int]()

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import IMAGE
 
 IDENTITY = "/identity/v3"
 FORMATS = {"disk_format": "raw", "container_format": "bare"}
 
 
-def test_unified_limits_hold_for_images(admin: Client, alt: Client) -> None:
+def test_unified_limits_hold_for_images(admin: ComputeClient, alt: ComputeClient) -> None:
     registered = admin.get("/registered_limits", service=IDENTITY)["registered_limits"]
     numbers = {row["resource_name"]: row["default_limit"] for row in registered}
     assert numbers == {"image_count_total": 1000, "image_size_total": 102400, "image_count_uploading": 100}

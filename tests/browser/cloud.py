@@ -37,7 +37,7 @@ class Cloud:
         return subprocess.check_output(command, text=True, timeout=3 * SECONDS)
 
     def page_url(self) -> str:
-        return keys.page_url(self.state_dir, self.url)
+        return keys.build_sign_in_url(self.state_dir, self.url)
 
     def password(self, user: str) -> str:
         return str(json.loads((self.state_dir / "secrets.json").read_text())[f"{user}_password"])

@@ -11,9 +11,9 @@ from playwright.sync_api import Browser, expect
 
 from kilonova.conf.load import load
 from kilonova.http.server.server import HttpServer
-from kilonova.http.server.settings import server_settings
-from kilonova.wiring.compute_api import api_app
-from kilonova.wiring.region import region
+from kilonova.http.server.settings import load_server_settings
+from kilonova.wiring.compute_api import create_api_app
+from kilonova.wiring.region import open_region
 from tests.browser.tabs import open_tab, sign_in
 from tests.deploy import peers
 from tests.deploy.deployment import Deployment, Ports, configuration, make_tables
@@ -35,9 +35,9 @@ def deployment(tmp_path: Path) -> Iterator[Deployment]:
         _add_service_user(made)
         make_tables(config, url, {"cell1": NO_BROKER})
         conf = load([config])
-        shared = region(conf, for_clients=True)
+        shared = open_region(conf, for_clients=True)
         stack.callback(shared.close)
-        server = HttpServer(api_app(conf, shared), "127.0.0.1", ports.compute, server_settings(conf))
+        server = HttpServer(create_api_app(conf, shared), "127.0.0.1", ports.compute, load_server_settings(conf))
         server.start()
         stack.callback(server.stop)
         yield made

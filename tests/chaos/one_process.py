@@ -11,7 +11,7 @@ from pathlib import Path
 from kilonova.conf.databases import CELL0_FILE, FILES
 from tests.deploy.deployment import Deployment, Ports
 from tests.deploy.processes import Process, assert_no_thread_crashed, end
-from tests.http.compute.cloud import Client, login
+from tests.http.compute.cloud import ComputeClient, login
 from tests.upgrade.keep import ToProcess
 
 HOSTS = 4
@@ -25,7 +25,7 @@ class OneProcess(Deployment):
     def guest_files(self) -> list[Path]:
         return [self.directory / "state/guests.db"]
 
-    def login(self, user: str, project: str) -> Client:
+    def login(self, user: str, project: str) -> ComputeClient:
         password = json.loads((self.directory / "state/secrets.json").read_text())[f"{user}_password"]
         transport = ToProcess(f"http://127.0.0.1:{self.ports.compute}")
         return login(transport, user, project, password)  # type: ignore[arg-type]

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from kilonova.clients.rest import TransportError
 from kilonova.embedded.volumes.volumes import POOLS
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import VOLUME, image, network
 from tests.support.api_client import Response
 
@@ -110,7 +110,7 @@ def _tries(failure: str) -> Iterator[None]:
 class User:
     """One user. most: servers that he keeps at once."""
 
-    def __init__(self, client: Client, admin: Client, seed: int, most: int = 4) -> None:
+    def __init__(self, client: ComputeClient, admin: ComputeClient, seed: int, most: int = 4) -> None:
         self._admin = admin.at("2.68")
         self._client, self._chance, self._most = client, random.Random(seed), most
         self._image, self._network = image(client), network(client)

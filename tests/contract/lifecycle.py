@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from benchmarks.target import Api, log_in, openrc
-from tests.support.waiting import until
+from benchmarks.target import Api, log_in, read_openrc
+from tests.support.waiting import wait_until
 
 Call = Callable[..., Any]
 """Sends a request as an administrator at 2.96: (method, path, body) to the document."""
@@ -50,8 +50,8 @@ def live(call: Call, image: str, flavor: str, network: str, pause: float = 0) ->
 
     def finish(status: str | None) -> None:
         time.sleep(pause)
-        until(lambda: status is None or _state(call("GET", path)["server"]) == (status, None))
-        until(lambda: {one["result"] for one in actions("?limit=1")[0]["events"]} == {"Success"})
+        wait_until(lambda: status is None or _state(call("GET", path)["server"]) == (status, None))
+        wait_until(lambda: {one["result"] for one in actions("?limit=1")[0]["events"]} == {"Success"})
 
     finish("ACTIVE")
     for action, value, status in _steps(image, larger):
@@ -102,7 +102,7 @@ def describe(actions: Iterable[dict[str, Any]], logs: Iterable[Path]) -> dict[st
 
 
 if __name__ == "__main__":
-    nova = log_in("Nova", openrc(Path(sys.argv[1])), ())
+    nova = log_in("Nova", read_openrc(Path(sys.argv[1])), ())
     (private,) = Api(nova.urls["network"], nova.token).call("GET", "/v2.0/networks?name=private")["networks"]
     lived = live(nova.compute().call, nova.image, nova.flavor, private["id"], pause=3)
     print(json.dumps(describe(lived, map(Path, sys.argv[2:])), indent=1))

@@ -11,7 +11,7 @@ import pytest
 from oslo_config import cfg
 
 from kilonova.conf import load
-from kilonova.http.policy import Rule, compute_rules
+from kilonova.http.policy import Rule, load_compute_rules
 
 HERE = Path(__file__).parent
 
@@ -73,4 +73,4 @@ def test_the_policy_rules_are_the_releases() -> None:
         )
         for row in rows
     ]
-    assert list(compute_rules()) == expected, "compute_policies.json and tests/contract/policies.json differ"
+    assert list(load_compute_rules()) == expected, "compute_policies.json and tests/contract/policies.json differ"

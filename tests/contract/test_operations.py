@@ -12,7 +12,7 @@ import pytest
 from kilonova.api.compute.rows import OPS
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.op import AnyOp
-from kilonova.http.policy import compute_rules
+from kilonova.http.policy import load_compute_rules
 from kilonova.http.versions import Version, at, parse
 
 HERE = Path(__file__).parent
@@ -103,7 +103,7 @@ def test_a_row_names_the_contracts_policies(key: Key) -> None:
 
 
 def test_every_policy_a_row_names_is_a_rule() -> None:
-    rules = {rule.name for rule in compute_rules()}
+    rules = {rule.name for rule in load_compute_rules()}
     named = {rule for op in OPS for rule in (op.policy, *op.also) if rule}
     assert named <= rules, "these need a default in kilonova/http/compute_policies.json"
 

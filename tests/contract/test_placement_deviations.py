@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.placement.conftest import Client, client
+from tests.http.placement.conftest import PlacementClient, client
 
 __all__ = ["client"]
 
@@ -31,9 +31,9 @@ REQUESTS: dict[str, tuple[tuple[int, str | None, dict[str, Any] | None, str, dic
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row["n"])
-def test_what_is_kept_is_what_is_served(row: dict[str, str], client: Client) -> None:
+def test_what_is_kept_is_what_is_served(row: dict[str, str], client: PlacementClient) -> None:
     for status, version, who, request, more in REQUESTS[row["n"]]:
         method, path = request.split()
-        asking = Client(client.app, version, who)
+        asking = PlacementClient(client.app, version, who)
         assert asking(method, path, **more).status == status
         assert str(status) in row["keep"]

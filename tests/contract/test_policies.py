@@ -5,7 +5,7 @@ from __future__ import annotations
 from kilonova.api.compute.removed import OPS as REMOVED
 from kilonova.api.compute.rows import OPS
 from kilonova.http.op import AnyOp
-from kilonova.http.policy import compute_rules
+from kilonova.http.policy import load_compute_rules
 
 OPEN = {
     "/": "tells versions, and needs no token",
@@ -34,6 +34,6 @@ def test_every_row_has_a_policy_or_is_open_for_a_reason() -> None:
 
 def test_every_rule_is_named_by_a_row() -> None:
     used = {rule for op in OPS for rule in rules_of(op)}
-    base = {rule.name for rule in compute_rules() if not rule.operations}
-    assert {rule.name for rule in compute_rules()} == used | base
+    base = {rule.name for rule in load_compute_rules() if not rule.operations}
+    assert {rule.name for rule in load_compute_rules()} == used | base
     assert not used & base, "base rules are for other rules, and not for operations"

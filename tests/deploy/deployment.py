@@ -22,7 +22,7 @@ from tests.deploy import peers as peers_
 from tests.deploy.balancer import Balancer
 from tests.deploy.processes import Process, assert_no_thread_crashed, command, end
 from tests.deploy.servers import SERVERS, databases
-from tests.http.compute.cloud import PASSWORD, Client, login
+from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.rabbitmq import virtual_host
 
 DATABASES = ("api", "cell0", "cell1", "placement", "identity", "images", "network", "volumes")
@@ -97,7 +97,7 @@ class Deployment:
         """The first process of a kind, or the only one."""
         return self.processes.get(kind) or self.processes[f"{kind}-1"]
 
-    def login(self, user: str, project: str) -> Client:
+    def login(self, user: str, project: str) -> ComputeClient:
         """A client with a token of its own."""
         return login(self.transport(), user, project, PASSWORD)  # type: ignore[arg-type]
 

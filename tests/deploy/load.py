@@ -8,7 +8,7 @@ from typing import Any
 
 from kilonova.clients.rest import TransportError
 from tests.deploy.people import People
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import image, network
 
 USERS = 4
@@ -90,7 +90,7 @@ class Load:
 
 
 def patient(
-    client: Client, method: str, path: str, body: Any, wanted: tuple[int, ...], refused: list[Any] | None = None
+    client: ComputeClient, method: str, path: str, body: Any, wanted: tuple[int, ...], refused: list[Any] | None = None
 ) -> Any:
     """The document of the answer, after as many tries as it takes while services are away."""
     end = time.monotonic() + _AGAIN_FOR

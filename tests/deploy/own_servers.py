@@ -19,7 +19,7 @@ import sqlalchemy as sa
 
 from tests.deploy.processes import ROOT, START_WITHIN, Process, end
 from tests.rabbitmq import free_ports
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 _GALERA = Path("/usr/lib/galera/libgalera_smm.so")
 _MARIADB_USER = "mysql" if os.geteuid() == 0 else getpass.getuser()  # rsync would not write as root
@@ -41,7 +41,7 @@ def _running(directory: Path, port: int, command: Sequence[str], **environment: 
 
     process.start(**environment)
     try:
-        until(listens, 2 * START_WITHIN)
+        wait_until(listens, 2 * START_WITHIN)
         yield
     finally:
         end([process])
@@ -110,7 +110,7 @@ def galera(directory: Path) -> Iterator[list[int]]:
                 f"ist.recv_addr=127.0.0.1:{transfer}",
             ]  # fmt: skip
             stack.enter_context(_running(directory, port, [*_mariadbd(data, port), *options]))
-            until(partial(_is_ready, port), START_WITHIN)
+            wait_until(partial(_is_ready, port), START_WITHIN)
         yield ports[:2]
 
 

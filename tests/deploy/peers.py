@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.deploy.processes import ROOT, Process, command
-from tests.http.compute.cloud import PASSWORD, Client, login
+from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 
 ENVIRONMENT = ROOT / ".venv-peers"
 _KEYSTONE = """
@@ -172,5 +172,5 @@ def fill(identity: str, transport: Any, urls: Mapping[str, str]) -> None:
     admin.ok("PUT", f"/projects/{project}/users/{user}/roles/{role['id']}", service="/identity/v3", status=204)
 
 
-def _make(admin: Client, noun: str, **values: Any) -> str:
+def _make(admin: ComputeClient, noun: str, **values: Any) -> str:
     return str(admin.ok("POST", f"/{noun}s", {noun: values}, service="/identity/v3", status=201)[noun]["id"])

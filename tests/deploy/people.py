@@ -15,10 +15,10 @@ import sqlalchemy as sa
 from kilonova.db.queries.journal import LIVE
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import Deployment
-from tests.http.compute.cloud import COMPUTE, Client
+from tests.http.compute.cloud import COMPUTE, ComputeClient
 from tests.scenario.stage import NETWORK, PLACEMENT, VOLUME
 from tests.support.api_client import Response
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 FLAVOR = {"name": "m1.nano", "id": "42", "ram": 192, "disk": 1, "vcpus": 1}
 LARGER = FLAVOR | {"name": "m1.tiny", "id": "1", "ram": 512}
@@ -32,10 +32,10 @@ _PLACEMENT = {"service": PLACEMENT, "OpenStack_API_Version": "placement 1.36"}
 
 
 @dataclass(frozen=True)
-class Account(Client):
+class Account(ComputeClient):
     """Logs in again when its token has expired: a search for leaks can take hours."""
 
-    log_in: Callable[[], Client] | None = None
+    log_in: Callable[[], ComputeClient] | None = None
 
     def request(self, method: str, path: str, body: Any = None, *, service: str = COMPUTE, **headers: str) -> Response:
         answer = super().request(method, path, body, service=service, **headers)
@@ -52,17 +52,17 @@ class People:
     made: Deployment
 
     @cached_property
-    def admin(self) -> Client:
+    def admin(self) -> ComputeClient:
         """An administrator."""
         return self._account("admin")
 
     @cached_property
-    def demo(self) -> Client:
+    def demo(self) -> ComputeClient:
         """A user."""
         return self._account("demo")
 
-    def _account(self, name: str) -> Client:
-        def log_in() -> Client:
+    def _account(self, name: str) -> ComputeClient:
+        def log_in() -> ComputeClient:
             return self.made.login(name, name)
 
         one = log_in()
@@ -70,7 +70,7 @@ class People:
 
     def settle_in(self, hosts: int) -> None:
         """Wait for so many hosts; make the flavor and lift the quota."""
-        until(lambda: len(self._providers()) == hosts and self._hosts() == hosts, KNOWN_WITHIN)
+        wait_until(lambda: len(self._providers()) == hosts and self._hosts() == hosts, KNOWN_WITHIN)
         if not self.admin.get("/flavors")["flavors"]:
             self.admin.ok("POST", "/flavors", {"flavor": FLAVOR}, status=200)
             self.admin.ok("POST", "/flavors", {"flavor": LARGER})
@@ -211,7 +211,7 @@ def clear(people: People) -> None:
     """Delete every server, and see that nothing is left."""
     for server in people.servers():
         assert people.demo.status("DELETE", f"/servers/{server['id']}") in (204, 404)
-    until(lambda: not people.servers(), STABLE_WITHIN)
+    wait_until(lambda: not people.servers(), STABLE_WITHIN)
     quiet(people)
     assert people.allocated() == {}
     assert people.attached() == []

@@ -13,7 +13,7 @@ from tests.deploy.deployment import HOSTS
 from tests.deploy.extra_processes import Extra, extra, free_port
 from tests.deploy.people import People, clear
 from tests.scenario.stage import becomes, create
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 __all__ = ["extra"]  # fixtures
 
@@ -98,7 +98,7 @@ def test_a_second_agent_of_the_same_hosts_takes_nothing_from_the_first(
     )
     second.says("ready: ")
     log = tmp_path / "kilonova-agent.log"
-    until(lambda: "another agent serves it" in log.read_text(), SAID_WITHIN)
+    wait_until(lambda: "another agent serves it" in log.read_text(), SAID_WITHIN)
     assert hosts(people) == before
     others = [create(people.demo) for _ in range(2 * HOSTS)]
     for other in others:

@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from kilonova.bus import calls
-from kilonova.bus.bus import NoBroker
+from kilonova.bus.bus import BrokerUnavailable
 from kilonova.conf.load import load
 from kilonova.core.errors import Unavailable
 from tests.rabbitmq import OwnBroker
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from kilonova.bus.amqp import AmqpBus
 
 BACK_WITHIN = 30.0  # seconds after the broker takes connections
-QUESTION = calls.ConsoleOutput("h1", "s1")
+QUESTION = calls.GetConsoleOutput("h1", "s1")
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +77,7 @@ class Sender:
     def _send(self) -> None:
         while not self._stop.wait(0.002):
             name = f"w{len(self.sent)}"
-            self._bus.cast(calls.wake_workflow, calls.Wake("api", name))
+            self._bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", name))
             self.sent.append(name)
 
 
@@ -93,19 +93,21 @@ def test_a_kill_under_load_loses_no_cast_and_a_clients_calls_fail_soon_and_then_
     assert answers(client)
     sender = Sender(other)
     time.sleep(2)  # see below
-    until(lambda: len(sender.sent) > 50)
+    wait_until(lambda: len(sender.sent) > 50)
 
     broker.kill()
     for _ in range(2):
-        with pytest.raises(NoBroker):  # and not NoAnswer, which a call raises after it has waited for its timeout
+        with pytest.raises(
+            BrokerUnavailable
+        ):  # and not RpcTimeout, which a call raises after it has waited for its timeout
             client.call(calls.console_output, QUESTION, to="a1")
     before = len(sender.sent)
     broker.start()
 
-    until(lambda: answers(client))
-    until(lambda: len(sender.sent) > before + 50)
+    wait_until(lambda: answers(client))
+    wait_until(lambda: len(sender.sent) > before + 50)
     sender.stop()
-    until(lambda: set(sender.sent) <= set(seen))
+    wait_until(lambda: set(sender.sent) <= set(seen))
 
 
 def test_what_waits_for_a_stopped_agent_survives_a_kill_and_a_server_waits_for_its_broker(
@@ -116,7 +118,7 @@ def test_what_waits_for_a_stopped_agent_survives_a_kill_and_a_server_waits_for_i
     first, second = connect(), connect()
     first.serve("agent", handlers, address="a2")()  # served, and stopped at once
     for number in range(20):
-        first.cast(calls.refresh_hosts, calls.Refresh((f"h{number}",)), to="a2")
+        first.cast(calls.refresh_hosts, calls.RefreshHosts((f"h{number}",)), to="a2")
     time.sleep(2)  # RabbitMQ 3.10 never again elects the leader of a queue that was made within a second of the kill
     broker.kill()
     starting = threading.Thread(target=second.serve, args=("agent", handlers), kwargs={"address": "a2"}, daemon=True)
@@ -125,14 +127,14 @@ def test_what_waits_for_a_stopped_agent_survives_a_kill_and_a_server_waits_for_i
     assert starting.is_alive()
     broker.start()
     starting.join(BACK_WITHIN)
-    until(lambda: sorted(seen) == sorted((f"h{number}",) for number in range(20)))
+    wait_until(lambda: sorted(seen) == sorted((f"h{number}",) for number in range(20)))
 
 
 def test_a_bus_ends_although_its_broker_is_away(broker: OwnBroker, connect: Callable[..., AmqpBus]) -> None:
     bus = connect()
     bus.serve("conductor", {"wake_workflow": lambda ctx, r: None}, address="c3")
-    bus.cast(calls.wake_workflow, calls.Wake("api", "w"))
+    bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
     broker.kill()
     closing = threading.Thread(target=bus.close, daemon=True)
     closing.start()
-    until(lambda: not closing.is_alive())
+    wait_until(lambda: not closing.is_alive())

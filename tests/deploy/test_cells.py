@@ -10,11 +10,11 @@ import sqlalchemy as sa
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.people import People, amiss, clear, quiet
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.moving import equipped
 from tests.scenario.stage import becomes, create
 from tests.support.doctor import doctor, faults
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
@@ -76,10 +76,10 @@ def test_a_resize_crosses_cells_where_the_policy_allows_it(people: People) -> No
     for service in near:
         admin.ok("PUT", service, {"status": "disabled"})
 
-    def cells_after(client: Client, action: str, value: object, status: str, cell: str) -> None:
+    def cells_after(client: ComputeClient, action: str, value: object, status: str, cell: str) -> None:
         client.ok("POST", f"/servers/{server}/action", {action: value})
         assert becomes(demo, server, status)["tags"] == ["red"]
-        until(lambda: [one for one in CELLS if server in rows(people, one)] == [cell])
+        wait_until(lambda: [one for one in CELLS if server in rows(people, one)] == [cell])
 
     larger = {"flavorRef": "1"}
     cells_after(demo, "resize", larger, "ACTIVE", home)

@@ -11,7 +11,7 @@ import pytest
 from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.deploy.load import Load
 from tests.deploy.people import People, clear, quiet
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
@@ -51,11 +51,11 @@ def down(people: People) -> list[dict[str, Any]]:
 
 @pytest.mark.parametrize("people", ["mariadb"], indirect=True)
 def test_clocks_that_differ_are_said_and_harm_nobody(skewed: People) -> None:
-    until(lambda: not down(skewed), SAID_WITHIN)
+    wait_until(lambda: not down(skewed), SAID_WITHIN)
     for kind, seconds in OFF.items():
         log = skewed.made.directory / "log" / f"kilonova-{kind}.log"
         way = "ahead of" if seconds > 0 else "behind"
-        until(lambda log=log, way=way: f"seconds {way} the" in log.read_text(), SAID_WITHIN)  # type: ignore[misc]
+        wait_until(lambda log=log, way=way: f"seconds {way} the" in log.read_text(), SAID_WITHIN)  # type: ignore[misc]
         line = next(line for line in log.read_text().splitlines() if f"seconds {way} the" in line)
         assert "The clock of this host is " in line
         assert 595 < float(line.split("this host is ")[1].split()[0]) < 605

@@ -192,4 +192,4 @@ def test_options_that_rabbitmq_4_refuses_are_named(rabbitmq_4: str, tmp_path: Pa
     assert_named(checks, "broker", "failure", "[oslo_messaging_rabbit]")
     if option == "rabbit_quorum_queue":
         with pytest.raises(ConfigError, match=f"set {option}"):
-            notifications.from_conf(conf).open()
+            notifications.from_conf(conf).open_sender()

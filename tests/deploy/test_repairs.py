@@ -16,7 +16,7 @@ from kilonova.core import ids
 from tests.deploy.extra_processes import extra, free_port
 from tests.http.compute.cloud import BASE
 from tests.scenario.stage import PLACEMENT
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 __all__ = ["extra"]
 pytestmark = [pytest.mark.full, pytest.mark.parametrize("people", ["postgresql"], indirect=True)]
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.full, pytest.mark.parametrize("people", ["postgresql"]
 def test_an_operator_releases_the_allocations_of_an_unknown_consumer(people, monkeypatch, capsys):
     admin, consumer = people.admin, ids.new_uuid()
     client = RestClient("scheduler", f"{BASE}/scheduler", people.made.transport(), FixedToken(admin.token))
-    monkeypatch.setattr(scheduler_api, "client", lambda _arguments: client)
+    monkeypatch.setattr(scheduler_api, "create_scheduler_client", lambda _arguments: client)
     provider = admin.get("/resource_providers", service=PLACEMENT)["resource_providers"][0]["uuid"]
     body = {"allocations": [{"resource_provider": {"uuid": provider}, "resources": {"VCPU": 1}}]}
     assert admin.status("PUT", f"/allocations/{consumer}", body, service=PLACEMENT) == 204
@@ -44,4 +44,4 @@ def test_a_conductor_serves_the_metrics_of_its_reconcilers(extra):
             return response.read().decode()
         return ""
 
-    assert until(lambda: 'kilonova_reconciler_pending_findings{reconciler="guests"}' in metrics(), 120)
+    assert wait_until(lambda: 'kilonova_reconciler_pending_findings{reconciler="guests"}' in metrics(), 120)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.deploy.people import People, amiss
 from tests.scenario.stage import becomes, create, delete
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 def test_a_server_is_made_and_deleted_and_leaves_nothing(people: People) -> None:
@@ -22,12 +22,12 @@ def test_a_decision_is_told_and_a_dry_run_reaches_a_scheduler_in_another_process
     admin = people.admin
     server = create(people.demo)
     becomes(people.demo, server, "ACTIVE")
-    until(lambda: admin.status("GET", f"/decisions/{server}", service="/scheduler") == 200)
+    wait_until(lambda: admin.status("GET", f"/decisions/{server}", service="/scheduler") == 200)
     decision = admin.get(f"/decisions/{server}", service="/scheduler")["decision"]
     assert (decision["outcome"], decision["servers"]) == ("placed", [server])
     thought = admin.ok("POST", "/simulate", {"simulate": {"server": server}}, service="/scheduler")["decision"]
     assert thought["outcome"] == "placed"
     assert admin.ok("POST", "/capacity", {"capacity": {"server": server}}, service="/scheduler")["capacity"]["fits"] > 0
-    assert until(lambda: admin.get("/requests", service="/scheduler")["requests"])[0]["curl"]
+    assert wait_until(lambda: admin.get("/requests", service="/scheduler")["requests"])[0]["curl"]
     delete(people.demo, server)
     assert people.allocated() == {}

@@ -15,7 +15,7 @@ import pytest
 
 from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.faults.trouble import SECONDS
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import becomes, create
 from tests.upgrade.keep import people
 
@@ -67,7 +67,7 @@ class Jumping:
         """Seconds that the clock is ahead of the right time, with a sign."""
         self._offset.write_text(f"{offset}\n")
 
-    def login(self) -> Client:
+    def login(self) -> ComputeClient:
         """A new token of demo's."""
         return people(self._state)[1]
 

@@ -19,7 +19,7 @@ from kilonova.http.transport import WsgiTransport
 from tests.http.compute.cloud import login
 from tests.scenario.stage import Stage, becomes, delete, image, stage
 from tests.support.api_client import Response
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 SECONDS = float(os.environ.get("KILONOVA_TEST_FAULT_SECONDS", "3"))
 WORKERS = 8  # threads that ask, as many as an HTTP server may have
@@ -111,7 +111,7 @@ def survived(here: Stage) -> Iterator[None]:
     end = time.monotonic() + SOUND_WITHIN
     asks = usual(here)
     for kind in asks:
-        until(lambda kind=kind: asks[kind]().status < 300, end - time.monotonic())  # type: ignore[misc]
+        wait_until(lambda kind=kind: asks[kind]().status < 300, end - time.monotonic())  # type: ignore[misc]
     assert [thread.name for thread in ours if not thread.is_alive()] == []
     login(WsgiTransport(here.cloud.app), "demo", "demo")
     servers = [server["id"] for server in here.demo.get("/servers")["servers"]]

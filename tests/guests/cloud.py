@@ -18,10 +18,10 @@ from typing import Any, TypeVar
 
 from kilonova.http.transport import SocketTransport
 from kilonova.rootless.client import RootlessNamespace
-from tests.http.compute.cloud import BASE, Client, login
+from tests.http.compute.cloud import BASE, ComputeClient, login
 from tests.scenario import stage
 from tests.scenario.stage import NETWORK
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 T = TypeVar("T")
 PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "120"))
@@ -30,7 +30,7 @@ KILONOVA = (sys.executable, "-m", "kilonova.cmd.main")
 _SSH_OPTIONS = ("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
 
 
-eventually = partial(until, seconds=PATIENCE, backoff=1)
+wait_long = partial(wait_until, seconds=PATIENCE, backoff=1)
 """`wait_until` with a timeout and polling intervals that suit real guests."""
 
 
@@ -68,7 +68,7 @@ class GuestCloud:
         self.secrets: Mapping[str, str] = json.loads((self.directory / "secrets.json").read_bytes())
         self.admin, self.demo = self.login("admin"), self.login("demo")
 
-    def login(self, user: str) -> Client:
+    def login(self, user: str) -> ComputeClient:
         """A client of admin, demo or alt_demo."""
         return login(self._transport, user, user, self.secrets[f"{user}_password"])
 
@@ -167,7 +167,7 @@ class Guest:
             assert status == "ERROR" or shown["status"] != "ERROR", shown.get("fault")
             return shown["status"] == status and shown["OS-EXT-STS:task_state"] is None
 
-        eventually(reached, explain=self.show)
+        wait_long(reached, explain=self.show)
         return self
 
     def act(self, action: str, value: Any = None, then: str = "ACTIVE") -> Guest:
@@ -182,18 +182,18 @@ class Guest:
 
     def says(self, pattern: str, times: int = 1) -> Any:
         """Wait until a regular expression occurs so often on the console; its last match, as `re.findall` has it."""
-        return eventually(lambda: re.findall(pattern, self.console())[times - 1 :], explain=self.console)[-1]
+        return wait_long(lambda: re.findall(pattern, self.console())[times - 1 :], explain=self.console)[-1]
 
     def booted(self, status: str = "ACTIVE") -> Guest:
         """Wait for the end of a boot that no earlier call has seen."""
         self.becomes(status)
         ready = re.compile(r"GUEST: ready .* boot id ([-\w]{36})")
-        self._boot_ids |= eventually(lambda: set(ready.findall(self.console())) - self._boot_ids, explain=self.console)
+        self._boot_ids |= wait_long(lambda: set(ready.findall(self.console())) - self._boot_ids, explain=self.console)
         return self
 
     def ssh(self, command: str) -> list[str]:
         """The command line of a login through the floating IP, once the guest answers there."""
-        port = eventually(lambda: next((port for port in (20022, 22) if _greets(self.floating_ip, port)), None))
+        port = wait_long(lambda: next((port for port in (20022, 22) if _greets(self.floating_ip, port)), None))
         options = [f"-o{option}" for option in _SSH_OPTIONS]
         key = self.cloud.directory / "ssh/id_ed25519"
         return ["ssh", "-F/dev/null", *options, f"-i{key}", f"-p{port}", f"root@{self.floating_ip}", command]
@@ -218,7 +218,7 @@ class Guest:
     def delete(self) -> None:
         """Delete the server, if it exists, and wait until it is gone."""
         self.cloud.demo.request("DELETE", f"/servers/{self.id}")
-        eventually(lambda: self.cloud.demo.status("GET", f"/servers/{self.id}") == 404, explain=self.show)
+        wait_long(lambda: self.cloud.demo.status("GET", f"/servers/{self.id}") == 404, explain=self.show)
 
 
 def _greets(address: str, port: int) -> bool:

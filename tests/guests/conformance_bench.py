@@ -7,17 +7,17 @@ from dataclasses import replace
 
 from kilonova.core import ids
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import guest_text
+from kilonova.core.numa.wire import dump_guest
 from kilonova.virt.conformance import DriverHarness, Rule
 from kilonova.virt.driver import Passwords, Quiescing
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import domains
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
-from tests.guests.cloud import KILONOVA, PATIENCE, eventually, output
+from tests.guests.cloud import KILONOVA, PATIENCE, output, wait_long
 
 CELL = GuestCell(0, cpuset=0, pcpuset=1, memory_mb=32, host_cell=0, pinning=((0, min(os.sched_getaffinity(0))),))
-PINNED = guest_text(GuestTopology((CELL,), "dedicated"))
+PINNED = dump_guest(GuestTopology((CELL,), "dedicated"))
 NEED_LINUX = (Passwords, Quiescing)
 
 
@@ -25,7 +25,7 @@ def bench_for(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
     """Its guests are boot sectors, unless the rule needs an agent in the guest."""
 
     def booted(server: str) -> None:
-        eventually(lambda: "state='connected'" in domains.get(driver.hypervisor("one"), server).XMLDesc())
+        wait_long(lambda: "state='connected'" in domains.get(driver.hypervisor("one"), server).XMLDesc())
 
     if rule.protocol not in NEED_LINUX:
         return _bench(hosts, driver)
@@ -50,5 +50,5 @@ def _bench(hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
         shut_down=lambda server: domains.get(driver.hypervisor("one"), server).shutdown(),
         patience=PATIENCE,
         peer=(driver, "two"),
-        booted=lambda server: eventually(lambda: boot_sector.READY in driver.console_output("one", server)),
+        booted=lambda server: wait_long(lambda: boot_sector.READY in driver.console_output("one", server)),
     )

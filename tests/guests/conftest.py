@@ -17,7 +17,7 @@ __all__ = ["libvirtd", "yard"]
 
 @pytest.fixture(scope="session", autouse=True)
 def machine_can_run_guests() -> None:
-    if problems := guest_checks.problems():
+    if problems := guest_checks.list_problems():
         pytest.skip("\n".join(problems))
 
 

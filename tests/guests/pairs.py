@@ -23,7 +23,7 @@ from kilonova.virt.libvirt.migration import live_monitor
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.live_migration import Intervention
 from tests.guests import boot_sector
-from tests.guests.cloud import PATIENCE, eventually, output
+from tests.guests.cloud import PATIENCE, output, wait_long
 
 SLOW_LINK: dict[str, Any] = {"live_migration_bandwidth": 1, "live_migration_downtime": 100}
 """Options with which the migration of `boot_sector.BUSY` never ends by itself."""
@@ -43,7 +43,7 @@ def answered(call: Callable[[], Any]) -> Any:
         except TryAgain:
             return []
 
-    return eventually(once)[0]
+    return wait_long(once)[0]
 
 
 def _sent(data: Any) -> Any:
@@ -65,7 +65,7 @@ class Pair:
 
     def boot(self, spec: GuestSpec) -> GuestSpec:
         self.driver.start(self.one, spec)
-        eventually(lambda: boot_sector.READY in self.driver.console_output(self.one, spec.uuid))
+        wait_long(lambda: boot_sector.READY in self.driver.console_output(self.one, spec.uuid))
         return spec
 
     def domain(self, host: str, spec: GuestSpec) -> Any:
@@ -147,7 +147,7 @@ class LiveMove:
 
     def under_way(self) -> LiveMove:
         """Return when a part of the memory has been sent."""
-        eventually(lambda: (amounts := self.look().amounts) and amounts.memory_processed, explain=self.look)
+        wait_long(lambda: (amounts := self.look().amounts) and amounts.memory_processed, explain=self.look)
         return self
 
     def steer(self, how: Intervention) -> None:
@@ -156,7 +156,7 @@ class LiveMove:
     def finish(self) -> int:
         """Complete it, which must leave nothing on the source; the guest's power state."""
         driver, server = self.pair.driver, self.spec.uuid
-        eventually(lambda: self.look().phase == "left", explain=self.look)
+        wait_long(lambda: self.look().phase == "left", explain=self.look)
         landed = answered(lambda: driver.land(self.to, server, self.id, self.look().handover))
         assert driver.withdraw(self.source, server, self.id, self.spec.disks)
         assert self.pair.remains(self.source) == []

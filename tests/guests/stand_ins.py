@@ -16,8 +16,8 @@ from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.service import DataPlane
 from kilonova.rootless.client import RootlessNamespace
 from kilonova.sql.engine import Database
-from tests.http.network.conftest import Client, Remembered
-from tests.support.waiting import until
+from tests.http.network.conftest import NetworkClient, Remembered
+from tests.support.waiting import wait_until
 
 Doc = dict[str, Any]
 METADATA = "169.254.169.254"
@@ -106,7 +106,7 @@ class Site:
         database = Database(f"sqlite:///{yard.directory.parent}/network.db")
         topology.bootstrap(database, admin_project="p", demo_project="p", public_cidr="127.102.0.0/16")
         self.app = make_app(database, notifier=self.events, wired=True)
-        self.api = Client(self.app, "p", ("admin", "service"))
+        self.api = NetworkClient(self.app, "p", ("admin", "service"))
         self.api.put("quota", "p", security_group=-1, security_group_rule=-1, router=-1)
         self.public, self.private = (self.api.get(f"/networks?name={n}")["networks"][0] for n in ("public", "private"))
         self.open = self.group({}, {"ethertype": "IPv6"})
@@ -197,6 +197,6 @@ class Site:
         port = self.port(subnet, group, **values)
         self.settle()
         guest = self.plug(port)
-        until(lambda: self.status(port) == "ACTIVE")
+        wait_until(lambda: self.status(port) == "ACTIVE")
         assert guest.dhcp()["ip"] == guest.ip
         return guest

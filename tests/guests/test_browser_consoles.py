@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.guests.cloud import GuestCloud, eventually
+from tests.guests.cloud import GuestCloud, wait_long
 from tests.http.compute.consoles import open_console
 from tests.suites.chromium import page
 from tests.suites.console_pages import PIXELS, STATUS, TERMINAL, shows
@@ -22,6 +22,6 @@ def test_what_is_typed_in_a_browser_runs_in_the_guest(cloud: GuestCloud, tmp_pat
         shows(browser, TERMINAL, "49999")
 
         browser.open(open_console(cloud.demo, guest.show(), "vnc", "novnc"))
-        eventually(lambda: "1" in (browser.evaluate(PIXELS) or ""), explain=lambda: browser.evaluate(STATUS))
+        wait_long(lambda: "1" in (browser.evaluate(PIXELS) or ""), explain=lambda: browser.evaluate(STATUS))
         browser.type("\npoweroff\n")
         guest.becomes("SHUTOFF")

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.disk_images.files import MIB
-from tests.guests.cloud import PATIENCE, GuestCloud, eventually, output, running
+from tests.guests.cloud import PATIENCE, GuestCloud, output, running, wait_long
 from tests.scenario import stage
 from tests.scenario.stage import VOLUME
 
@@ -61,7 +61,7 @@ def test_a_guest_is_paused_and_loses_no_data(cloud: GuestCloud) -> None:
     command = guest.ssh("dd if=/dev/zero of=/dev/vdb bs=1M count=32 conv=fsync")
     with space_left(cloud, 16):
         writing = subprocess.Popen(command, stdin=subprocess.DEVNULL)
-        eventually(lambda: shutil.disk_usage(cloud.directory).free == 0)
+        wait_long(lambda: shutil.disk_usage(cloud.directory).free == 0)
         with pytest.raises(subprocess.TimeoutExpired):
             writing.wait(3)
     guest.becomes("PAUSED").act("unpause")

@@ -14,7 +14,7 @@ import pytest
 from kilonova.bus.guest import GuestSpec, Image
 from kilonova.core import states
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import guest_text
+from kilonova.core.numa.wire import dump_guest
 from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.libvirt.domain_xml import properties
@@ -27,7 +27,7 @@ from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.libvirt.storage.drives import Drive
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
-from tests.guests.cloud import KILONOVA, eventually, output
+from tests.guests.cloud import KILONOVA, output, wait_long
 
 HOST = "one"
 ROWS = (
@@ -61,12 +61,12 @@ def guest(hosts: Hosts, wishes: dict[str, str], **changes: Any) -> GuestSpec:
 
 def pinned(page_size: int | None = None) -> str:
     cell = GuestCell(0, 0b01, 0b10, 32, page_size, host_cell=0, pinning=((1, CPU),))
-    return guest_text(GuestTopology((cell,), "mixed"))
+    return dump_guest(GuestTopology((cell,), "mixed"))
 
 
 def says(driver: LibvirtDriver, spec: GuestSpec, words: str) -> None:
     driver.start(HOST, spec)
-    eventually(lambda: words in driver.console_output(HOST, spec.uuid))
+    wait_long(lambda: words in driver.console_output(HOST, spec.uuid))
 
 
 def test_libvirt_accepts_each_choice_of_each_row(hosts: Hosts, driver: LibvirtDriver) -> None:

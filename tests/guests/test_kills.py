@@ -19,7 +19,7 @@ import pytest
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector, census
-from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually
+from tests.guests.cloud import PATIENCE, Guest, GuestCloud, wait_long
 from tests.scenario import stage
 
 pytestmark = pytest.mark.full
@@ -114,7 +114,7 @@ def hold(cloud: GuestCloud, operation: str, call: str) -> Guest:
     if begin:  # some requests are answered only at the end, or never
         threading.Thread(target=begin, args=(guest,), daemon=True).start()
     guest = guest or create(cloud)
-    eventually(lambda: cloud.admin.get("/faults", service=LAB)["faults"][0]["hits"], explain=guest.show)
+    wait_long(lambda: cloud.admin.get("/faults", service=LAB)["faults"][0]["hits"], explain=guest.show)
     return guest
 
 
@@ -145,7 +145,7 @@ def comes_to_rest(cloud: GuestCloud) -> None:
             return not census.differences(cloud, HOSTS)
         return False
 
-    eventually(at_rest, explain=lambda: census.differences(cloud, HOSTS))
+    wait_long(at_rest, explain=lambda: census.differences(cloud, HOSTS))
 
 
 @pytest.mark.parametrize(("operation", "call"), STEPS)
@@ -163,7 +163,7 @@ def test_a_kill_leaves_nothing_half_done(
     if operation == "delete":
         stage.server_gone(cloud.demo, guest.id, PATIENCE)
         return
-    eventually(lambda: is_finished(guest), explain=guest.show)
+    wait_long(lambda: is_finished(guest), explain=guest.show)
     comes_to_rest(cloud)
     if victim not in ("all", "qemu", "libvirtd"):
         assert guest.show()["status"] == "ACTIVE", guest.show()
@@ -178,11 +178,11 @@ def test_a_host_gets_no_servers_while_its_libvirt_hangs(cloud: GuestCloud) -> No
 
     cloud.yard.signal("libvirtd-qemu-1", signal.SIGSTOP)
     try:
-        assert eventually(disabled) == ["qemu-1"]
+        assert wait_long(disabled) == ["qemu-1"]
         assert [create(cloud).becomes("ACTIVE").host for _ in range(2)] == ["qemu-2", "qemu-2"]
     finally:
         cloud.yard.signal("libvirtd-qemu-1", signal.SIGCONT)
-    eventually(lambda: not disabled())
+    wait_long(lambda: not disabled())
 
 
 def test_after_a_reboot_of_the_machine_servers_are_off_or_still_suspended(cloud: GuestCloud) -> None:

@@ -13,7 +13,7 @@ from queue import Queue
 import pytest
 from msgspec.structs import replace
 
-from kilonova.bus.calls import CHANGED_UNSEEN
+from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN
 from kilonova.core import states
 from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
@@ -24,7 +24,7 @@ from kilonova.virt.libvirt.host import processes
 from kilonova.virt.libvirt.network import interfaces
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
-from tests.guests.cloud import PATIENCE, eventually
+from tests.guests.cloud import PATIENCE, wait_long
 
 HOST, DAEMON = "one", "libvirtd-one"
 BLANK = bytes(1 << 20)
@@ -54,12 +54,12 @@ def test_a_blank_disk_runs_and_its_bounded_console_says_that_nothing_boots(hosts
     driver.start(HOST, spec)
     host = driver.hypervisor(HOST)
     log = host.get_directory(spec.uuid).console_log
-    eventually(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid), explain=log.read_bytes)
+    wait_long(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid), explain=log.read_bytes)
     with log.open("ab") as file:
         file.write(b"x" * consoles.MAX_LOG_BYTES + b"\x1b[2Jend")
-    eventually(lambda: log.stat().st_size < consoles.MAX_OUTPUT_BYTES)
+    wait_long(lambda: log.stat().st_size < consoles.MAX_OUTPUT_BYTES)
     domains.get(host, spec.uuid).reset()
-    eventually(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid).partition("xend")[2])
+    wait_long(lambda: "No bootable device" in driver.console_output(HOST, spec.uuid).partition("xend")[2])
     assert log.stat().st_size < len(driver.console_output(HOST, spec.uuid)) <= consoles.MAX_OUTPUT_BYTES
 
 
@@ -80,7 +80,7 @@ def test_a_suspended_guest_gets_its_tap_back_after_a_reboot_of_the_host(hosts: H
     driver.power(HOST, spec.uuid, "suspended", 0)
     interfaces.unplug(host, spec.vifs[0])
     with closing(hosts.driver()) as after:
-        assert watched(after).get(timeout=PATIENCE) == (states.POWER_SUSPENDED, CHANGED_UNSEEN)
+        assert watched(after).get(timeout=PATIENCE) == (states.POWER_SUSPENDED, CHANGED_WHILE_AGENT_DOWN)
         after.power(HOST, spec.uuid, "running", 0)
         assert after.diagnostics(HOST, spec.uuid).nics[0].rx_packets is not None
 
@@ -143,11 +143,11 @@ def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> N
         try:
             with pytest.raises(HypervisorUnreachable):
                 driver.guests(HOST)
-            eventually(driver.silent_hosts)
+            wait_long(driver.silent_hosts)
             assert driver.state(HOST).vcpus == before.vcpus
         finally:
             hosts.yard.signal(DAEMON, signal.SIGCONT)
-        eventually(lambda: not driver.silent_hosts())
+        wait_long(lambda: not driver.silent_hosts())
         assert driver.guests(HOST) == []
 
 
@@ -169,8 +169,8 @@ def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
             time.sleep(0.001)
         time.sleep(delay)
         os.kill(daemon, signal.SIGKILL)
-    eventually(started)
-    eventually(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid), explain=lambda: driver.guests(HOST))
+    wait_long(started)
+    wait_long(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid), explain=lambda: driver.guests(HOST))
     assert len(list(processes.find_pids(spec.uuid))) == 1
     driver.remove(HOST, spec.uuid, ())
     assert not any(processes.find_pids(spec.uuid))
@@ -185,6 +185,6 @@ def test_a_rescue_boots_from_its_image(
     spec = hosts.guest(image=image, vcpus=2, vifs=(hosts.port(),), config_drive=True)
     driver.start(HOST, spec)
     driver.rescue(HOST, spec, hosts.image, device, bus)
-    eventually(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid))
+    wait_long(lambda: boot_sector.READY in driver.console_output(HOST, spec.uuid))
     driver.unrescue(HOST, spec)
     assert not any(driver.hypervisor(HOST).instances_path.rglob("*.rescue"))

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from kilonova.bus.guest import Disk
 from kilonova.core import states
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import guest_text
+from kilonova.core.numa.wire import dump_guest
 from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
@@ -21,7 +21,7 @@ from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
 from tests.guests import boot_sector
 from tests.guests.benches import Hosts
-from tests.guests.cloud import eventually
+from tests.guests.cloud import wait_long
 from tests.guests.pairs import SLOW_LINK, LiveMove, long, paired
 
 
@@ -40,7 +40,7 @@ def endless(hosts: Hosts, request: pytest.FixtureRequest) -> Iterator[LiveMove]:
 
 def pinned(cpu: int) -> str:
     cell = GuestCell(0, cpuset=0, pcpuset=1, memory_mb=32, host_cell=0, pinning=((0, cpu),))
-    return guest_text(GuestTopology((cell,), "dedicated"))
+    return dump_guest(GuestTopology((cell,), "dedicated"))
 
 
 def memory_is_whole(move: LiveMove) -> bool:
@@ -56,7 +56,7 @@ def kill(yard: RootlessNamespace, victim: str, host: str) -> None:
     if victim == "libvirtd":
         before = yard.list_daemons()[f"libvirtd-{host}"]
         os.kill(before, signal.SIGKILL)
-        eventually(lambda: yard.list_daemons().get(f"libvirtd-{host}", before) != before)
+        wait_long(lambda: yard.list_daemons().get(f"libvirtd-{host}", before) != before)
     else:
         (pid,) = yard.runtime_dir.glob(f"r{1 if host == 'one' else 2}/libvirt/qemu/run/kn-*.pid")
         os.kill(int(pid.read_text()), signal.SIGTERM if victim == "qemu, gently" else signal.SIGKILL)
@@ -156,10 +156,10 @@ def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(
     endless: LiveMove, yard: RootlessNamespace
 ) -> None:
     domain = endless.pair.domain("one", endless.spec)
-    eventually(lambda: endless.look() and domain.jobStats()["memory_iteration"] > 3)
+    wait_long(lambda: endless.look() and domain.jobStats()["memory_iteration"] > 3)
     assert (endless.look().phase, domain.migrateGetMaxDowntime()) == ("pre-copy", 10)
     endless.steer("pause")
-    eventually(lambda: not domain.isActive())
+    wait_long(lambda: not domain.isActive())
     endless.pair.restart_agent()
     kill(yard, "libvirtd", "one")
     assert endless.finish() == states.RUNNING
@@ -181,6 +181,6 @@ def test_a_guest_with_numa_cells_loses_no_writes_to_its_memory(hosts: Hosts) -> 
 def test_auto_converge_slows_a_busy_guest_down(hosts: Hosts) -> None:
     with paired(hosts.driver(), live_migration_permit_auto_converge=True, **SLOW_LINK) as pair:
         move = LiveMove(pair, pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY)))).prepare()
-        eventually(lambda: move.look() and pair.domain("one", move.spec).jobStats().get("auto_converge_throttle"))
+        wait_long(lambda: move.look() and pair.domain("one", move.spec).jobStats().get("auto_converge_throttle"))
         move.steer("pause")
         assert move.finish() == states.RUNNING

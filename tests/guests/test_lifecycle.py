@@ -11,7 +11,7 @@ from uuid import uuid4
 import pytest
 
 from kilonova.cmd.support import state_dir
-from tests.guests.cloud import Guest, GuestCloud, eventually
+from tests.guests.cloud import Guest, GuestCloud, wait_long
 from tests.guests.outside import GREETING
 
 
@@ -75,7 +75,7 @@ def _has_its_network(guest: Guest, outside: str) -> None:
     """DHCP, metadata, the outside and the floating IP work, at once or soon."""
     fetch = f"timeout 5 wget -qO- 169.254.169.254/openstack/latest/meta_data.json {outside}"
     command = f"udhcpc -nq -T 1 -s /bin/true && {fetch} || true"
-    eventually(lambda: guest.id in (said := guest.run(command)) and GREETING in said)
+    wait_long(lambda: guest.id in (said := guest.run(command)) and GREETING in said)
 
 
 @pytest.mark.parametrize("victim", ["libvirtd", "dhcp", "uplink", "keeper", "anchor"])
@@ -88,7 +88,7 @@ def test_a_guest_outlives_each_process_of_the_yard(cloud: GuestCloud, guest: Gue
         assert killed
         for pid in killed:
             os.kill(pid, signal.SIGKILL)
-        eventually(lambda: pids() - killed)
+        wait_long(lambda: pids() - killed)
         _has_its_network(guest, outside)
         guest.act("pause", then="PAUSED").act("unpause")
 
@@ -96,7 +96,7 @@ def test_a_guest_outlives_each_process_of_the_yard(cloud: GuestCloud, guest: Gue
 def test_a_guest_outlives_the_control_plane(cloud: GuestCloud, guest: Guest, outside: str) -> None:
     with booting(guest, 0):
         os.kill(cloud.pid, signal.SIGKILL)
-        eventually(lambda: state_dir.running(cloud.directory) is None)
+        wait_long(lambda: state_dir.read_process_info(cloud.directory) is None)
         cloud.start()
         _has_its_network(guest, outside)
         guest.act("pause", then="PAUSED").act("unpause")
@@ -114,4 +114,4 @@ def test_a_deleted_server_leaves_no_process_file_or_tap(cloud: GuestCloud, guest
     guest.delete()
     assert not guest.qemu()
     assert not list(cloud.directory.rglob(f"*{guest.id}*"))
-    eventually(lambda: port not in cloud.yard.run(["sh", "-c", "ip link; nft list ruleset"]))
+    wait_long(lambda: port not in cloud.yard.run(["sh", "-c", "ip link; nft list ruleset"]))

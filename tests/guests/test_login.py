@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.guests.cloud import Guest, GuestCloud, eventually, output
+from tests.guests.cloud import Guest, GuestCloud, output, wait_long
 from tests.guests.outside import GREETING
 from tests.scenario.stage import NETWORK
 
@@ -88,9 +88,9 @@ def test_a_group_opens_and_closes_while_guests_run(cloud: GuestCloud, anna: Gues
 
     assert page() == "closed"
     rule = cloud.open_port(group, 8080, remote_group_id=anna.port["security_groups"][0])
-    eventually(lambda: page() == "bert")
+    wait_long(lambda: page() == "bert")
     cloud.demo.ok("DELETE", f"/security-group-rules/{rule}", service=NETWORK)
-    eventually(lambda: page() == "closed")
+    wait_long(lambda: page() == "closed")
 
 
 def test_a_guest_reaches_the_outside(anna: Guest, outside: str) -> None:
@@ -111,7 +111,7 @@ def test_an_attached_interface_gets_its_addresses_and_mtu(cloud: GuestCloud, ann
     anna.says("dhcp eth1")
     wanted = ["mtu 1400", *(f" {fixed['ip_address']}/" for fixed in attached["fixed_ips"])]
     assert len(wanted) == 3
-    eventually(lambda: all(map(anna.run("ip address show eth1").count, wanted)))
+    wait_long(lambda: all(map(anna.run("ip address show eth1").count, wanted)))
     cloud.demo.ok("DELETE", f"{path}/{attached['port_id']}")
     anna.says("removed interface eth1")
 

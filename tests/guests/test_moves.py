@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.guests.cloud import PATIENCE, Guest, GuestCloud, eventually, running
+from tests.guests.cloud import PATIENCE, Guest, GuestCloud, running, wait_long
 
 LARGER = {"flavorRef": "84"}  # m1.micro
 LIVE = {"host": None, "block_migration": "auto"}
@@ -86,7 +86,7 @@ def test_a_server_from_a_snapshot_has_the_files_of_that_moment(cloud: GuestCloud
     write(guest, "before")
     boots, action = guest.boots(), {"createImage": {"name": "moment"}}
     image = cloud.demo.at("2.45").ok("POST", f"/servers/{guest.id}/action", action)["image_id"]
-    eventually(lambda: cloud.demo.get(f"/images/{image}", service="/image/v2")["status"] == "active")
+    wait_long(lambda: cloud.demo.get(f"/images/{image}", service="/image/v2")["status"] == "active")
     write(guest.becomes("ACTIVE"), "after")
     twin = cloud.boot("twin", imageRef=image)
     assert (story(guest), story(twin)) == ((boots, "after"), (boots + 1, "before"))

@@ -21,7 +21,9 @@ HARDWARE = {
 @pytest.mark.parametrize("name", HARDWARE)
 def test_it_boots_and_takes_address_and_files_from_a_config_drive(cloud: GuestCloud, name: str) -> None:
     properties, sign = HARDWARE[name]
-    cloud.kilonova("image", "add", build.cached(), f"--name={name}", *(f"--property={one}" for one in properties))
+    cloud.kilonova(
+        "image", "add", build.get_cache_path(), f"--name={name}", *(f"--property={one}" for one in properties)
+    )
     network = cloud.add("network", name=name)
     cloud.add("subnet", network_id=network, ip_version=4, cidr="10.78.0.0/23", enable_dhcp=False)
     files = [{"path": "/srv/a note", "contents": b64encode(b"hello").decode()}]

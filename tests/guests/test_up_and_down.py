@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.rootless import libvirtd, processes
 from tests.guests import boot_sector
-from tests.guests.cloud import Guest, GuestCloud, eventually
+from tests.guests.cloud import Guest, GuestCloud, wait_long
 from tests.scenario import stage
 
 
@@ -61,7 +61,7 @@ def test_more_memory_than_the_machine_has_is_no_valid_host(own: GuestCloud) -> N
 @pytest.mark.full
 def test_a_snapshot_brings_back_guest_and_volume_after_a_reset(own: GuestCloud, guest: Guest) -> None:
     volume = own.demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=stage.VOLUME)["volume"]["id"]
-    eventually(lambda: own.demo.get(f"/volumes/{volume}", service=stage.VOLUME)["volume"]["status"] == "available")
+    wait_long(lambda: own.demo.get(f"/volumes/{volume}", service=stage.VOLUME)["volume"]["status"] == "available")
     (file,) = (own.directory / "volumes").rglob(f"*{volume}*")
     with file.open("r+b") as data:
         data.write(b"kept")
@@ -113,7 +113,7 @@ def test_guests_outlive_down_until_they_are_ended(own: GuestCloud, guest: Guest)
 def test_fresh_leaves_nothing_of_a_killed_cloud(own: GuestCloud) -> None:
     pids = [*own.yard.get_pids().values(), *(member.pid for member in own.yard.layout.list_members())]
     os.kill(own.pid, signal.SIGKILL)
-    eventually(lambda: not processes.find(own.pid))
+    wait_long(lambda: not processes.find(own.pid))
     assert "simulated" in own.kilonova("up", "--fresh", "--detach", "--port=0")
     assert not any(map(processes.find, pids))
     assert not own.yard.runtime_dir.exists()

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kilonova.embedded.volumes.volumes import POOLS
-from tests.guests.cloud import Guest, GuestCloud, eventually
+from tests.guests.cloud import Guest, GuestCloud, wait_long
 from tests.scenario import stage
 from tests.scenario.stage import IMAGE, VOLUME
 
@@ -24,7 +24,7 @@ class Volume:
         return dict(self.cloud.admin.get(f"/volumes/{self.id}", service=VOLUME)["volume"])
 
     def has(self, **values: Any) -> None:
-        eventually(lambda: values.items() <= self.show().items(), explain=self.show)
+        wait_long(lambda: values.items() <= self.show().items(), explain=self.show)
 
     def act(self, action: str, **values: Any) -> Any:
         client = self.cloud.admin if action == "os-migrate_volume" else self.cloud.demo
@@ -43,12 +43,12 @@ class Volume:
         before, path = guest.console().count("removed disk vdb"), f"/servers/{guest.id}/os-volume_attachments/{self.id}"
         self.cloud.demo.ok("DELETE", path)
         guest.says("removed disk vdb", before + 1)
-        eventually(lambda: self.cloud.demo.status("GET", path) == 404)
+        wait_long(lambda: self.cloud.demo.status("GET", path) == 404)
 
     def snapshot(self) -> str:
         demo, body = self.cloud.demo, {"snapshot": {"volume_id": self.id, "force": True}}
         made: str = demo.ok("POST", "/snapshots", body, service=VOLUME)["snapshot"]["id"]
-        eventually(lambda: demo.get(f"/snapshots/{made}", service=VOLUME)["snapshot"]["status"] == "available")
+        wait_long(lambda: demo.get(f"/snapshots/{made}", service=VOLUME)["snapshot"]["status"] == "available")
         return made
 
 
@@ -83,7 +83,7 @@ def test_a_volume_is_written_extended_detached_and_read_in_another_guest(cloud: 
     assert read(reader, 2000) == "beyond the old end"
     volume.detach(reader)
     cloud.demo.ok("DELETE", f"/volumes/{volume.id}", service=VOLUME)
-    eventually(lambda: not list(cloud.directory.glob(f"volumes/*{volume.id}*")))
+    wait_long(lambda: not list(cloud.directory.glob(f"volumes/*{volume.id}*")))
 
 
 @pytest.mark.full
@@ -93,7 +93,7 @@ def test_a_volume_in_use_migrates_and_its_snapshot_keeps_the_past(cloud: GuestCl
     write(writer, "before the move")
     volume.act("os-migrate_volume", host=POOLS[1])
     volume.has(migration_status="success", status="in-use")
-    eventually(lambda: not list(cloud.directory.glob(f"volumes/*{volume.id}*")))
+    wait_long(lambda: not list(cloud.directory.glob(f"volumes/*{volume.id}*")))
     (moved,) = cloud.directory.glob(f"volumes/*{volume.show()['os-vol-mig-status-attr:name_id']}")
     assert moved.stat().st_blocks * 512 < 100 << 20
     write(writer, "after the move", 1)

@@ -16,8 +16,8 @@ from kilonova.rootless import uplink
 from kilonova.rootless.client import RootlessNamespace
 from tests.guests.outside import MACHINE, OTHER_METADATA
 from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn
-from tests.http.network.conftest import Client
-from tests.support.waiting import until
+from tests.http.network.conftest import NetworkClient
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -42,17 +42,17 @@ def test_a_port_is_active_while_it_has_a_tap_on_its_host(site: Site, peer: Stand
 
     assert (port["binding:vif_type"], site.status(port), events()) == ("bridge", "DOWN", [])
     site.plug(port)
-    until(lambda: events() == ["network-vif-plugged"])
+    wait_until(lambda: events() == ["network-vif-plugged"])
     assert site.status(port) == "ACTIVE"
     site.change("port", port, binding__host_id="two")
     assert site.status(port) == "DOWN"
     moved = site.plug(port, "t002")
-    until(lambda: events().count("network-vif-plugged") == 2)
+    wait_until(lambda: events().count("network-vif-plugged") == 2)
     assert events() == ["network-vif-plugged", "network-changed", "network-vif-plugged"]
     moved.dhcp()
     assert peer.pings(moved.ip)
     moved.sh("ip link del eth0")
-    until(lambda: site.status(port) == "DOWN")
+    wait_until(lambda: site.status(port) == "DOWN")
 
 
 def test_dhcp_gives_what_the_api_says(site: Site, peer: StandIn) -> None:
@@ -107,7 +107,7 @@ def test_groups_admit_what_their_rules_say(site: Site, peer: StandIn) -> None:
     assert not peer.pings(guest.ip)
     assert not guest.receives("ip protocol icmp", broadcast)
     site.rule(group, protocol="icmp", port_range_min=8)
-    until(lambda: peer.pings(guest.ip, "-s 4000"))
+    wait_until(lambda: peer.pings(guest.ip, "-s 4000"))
     site.rule(group, tcp=400, direction="egress")
     for rule in group["security_group_rules"]:
         site.delete("security-group-rule", rule)
@@ -151,13 +151,13 @@ def test_only_allowed_addresses_leave_a_port(site: Site, peer: StandIn) -> None:
     guest.sh(f"ip link set eth0 address {mac}")
     assert not peer.receives(f"ether saddr {mac}", lambda: guest.pings(peer.ip))
     site.change("port", guest.port, allowed_address_pairs=[{"ip_address": guest.ip, "mac_address": mac}])
-    until(lambda: guest.pings(peer.ip))
+    wait_until(lambda: guest.pings(peer.ip))
     site.change("port", guest.port, allowed_address_pairs=[], security_groups=[], port_security_enabled=False)
-    until(lambda: guest.pings(peer.ip, "-I 10.0.0.204"))
+    wait_until(lambda: guest.pings(peer.ip, "-I 10.0.0.204"))
 
 
 def test_a_router_of_another_project_forges_no_address_of_a_shared_network(site: Site, peer: StandIn) -> None:
-    tenant = Client(site.app, "hostile", ("member",))
+    tenant = NetworkClient(site.app, "hostile", ("member",))
     subnet = tenant.make("subnet", network_id=tenant.make("network")["id"], cidr="10.66.0.0/24", ip_version=4)
     router, port = tenant.make("router"), tenant.make("port", network_id=site.private["id"])
     for interface in ({"subnet_id": subnet["id"]}, {"port_id": port["id"]}):
@@ -220,7 +220,7 @@ def test_a_guest_does_not_reach_the_metadata_service_of_the_machine(site: Site) 
 
 def test_a_guest_cannot_advertise_itself_as_a_router(site: Site) -> None:
     guest, victim = site.guest(), site.guest(port_security_enabled=False, security_groups=[])
-    until(lambda: guest.sh("ip -6 address show eth0 -tentative"))
+    wait_until(lambda: guest.sh("ip -6 address show eth0 -tentative"))
 
     def arrives(icmp_type: int) -> int:
         send = f"""from socket import *
@@ -259,7 +259,7 @@ def test_routers_route_and_translate(site: Site) -> None:
         site.change(noun, resource, admin_state_up=False)
         assert not site.outer.pings(of_two)
         site.change(noun, resource, admin_state_up=True)
-        until(lambda: site.outer.pings(of_two))
+        wait_until(lambda: site.outer.pings(of_two))
 
 
 def test_floating_ips_answer_on_the_loopback_of_the_host(site: Site) -> None:
@@ -302,7 +302,7 @@ def test_ipv6_by_slaac_and_dhcp(site: Site) -> None:
     site.settle()
     for guest in guests:
         guest.sh("ip link set eth0 down; ip link set eth0 up")  # it asks for a router again
-    until(lambda: all("default" in guest.sh("ip -6 route") for guest in guests))
+    wait_until(lambda: all("default" in guest.sh("ip -6 route") for guest in guests))
     asked = far.sh("dhclient -6 -1 -sf /bin/true -lf /run/lease -pf /run/pid eth0; cat /run/lease")
     assert f"iaaddr {far.ip} " in asked
     far.sh(f"ip address add {far.ip}/64 dev eth0")
@@ -329,7 +329,7 @@ def test_a_tap_without_rules_passes_nothing(site: Site, peer: StandIn) -> None:
         assert not peer.receives(f"ether saddr {guest.port['mac_address']}", lambda: guest.pings(peer.ip))
         assert not guest.receives("ether type arp", lambda: peer.pings(guest.ip))
         assert peer.pings("10.0.0.1")
-    until(lambda: guest.pings(peer.ip))
+    wait_until(lambda: guest.pings(peer.ip))
     assert guest.metadata() == guest.port["device_id"]
 
 
@@ -342,7 +342,7 @@ def test_damage_is_mended(site: Site, peer: StandIn) -> None:
     address = site.floating(peer)["floating_ip_address"]
     site.outer.sh(f"""nft flush ruleset bridge; umount /run/netns/{namespace}; ip link del {bridge}
         ip netns exec {router} nft flush ruleset; ip -n {router} -4 address flush scope global""")
-    until(lambda: not site.wires.reconcile(thorough=True))
+    wait_until(lambda: not site.wires.reconcile(thorough=True))
     assert peer.dhcp()["ip"] == peer.ip
     assert peer.metadata() == peer.port["device_id"]
     assert site.outer.pings(address)

@@ -14,7 +14,7 @@ import pytest
 from kilonova.rootless import machine_probe, processes, uplink
 from kilonova.rootless.client import NEW_NAMESPACES, NamespaceError, RootlessNamespace
 from kilonova.rootless.paths import get_search_path
-from tests.guests.cloud import eventually, output
+from tests.guests.cloud import output, wait_long
 
 
 @pytest.mark.parametrize("victims", ["keeper", "uplink", "anchor daemon", "keeper anchor uplink"])
@@ -30,7 +30,7 @@ def test_only_killed_processes_are_started_again(yard: RootlessNamespace, victim
         yard.repair()
         return {name for name, pid in yard.get_pids().items() if pid != before[name]}
 
-    eventually(lambda: replaced() == set(victims.split()), explain=replaced)
+    wait_long(lambda: replaced() == set(victims.split()), explain=replaced)
     assert yard.get_identity() == identity
     assert uplink.DEVICE in yard.run(["ip", "route", "show", "default"])
     assert uplink.DEVICE not in yard.run(["ip", "link"], netns="tenant")
@@ -64,7 +64,7 @@ def test_a_yard_ends_with_its_directory_and_spares_its_neighbour(yard: RootlessN
     neighbours, other = yard.get_pids(), RootlessNamespace(tmp_path / "yard").open()
     pids = other.get_pids().values()
     shutil.rmtree(other.directory)
-    eventually(lambda: not any(map(processes.find, pids)))
+    wait_long(lambda: not any(map(processes.find, pids)))
     assert not other.runtime_dir.exists()
     assert yard.get_pids() == neighbours
 

@@ -9,8 +9,8 @@ from keystoneauth1 import adapter, session
 from keystoneauth1.identity import v3
 
 from kilonova.api.compute.versions import VERSIONS
-from kilonova.http.versions import show
-from tests.support.waiting import until
+from kilonova.http.versions import format_version
+from tests.support.waiting import wait_until
 
 CLOUD = Path(__file__).with_name("cloud")
 ETC = Path(os.environ.get("KILONOVA_TEST_OPENSTACK", "")) / "etc"
@@ -18,7 +18,7 @@ HOSTS = ("host1", "host2")
 PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "300"))
 
 
-eventually = partial(until, seconds=PATIENCE, interval=0.3, backoff=2)
+wait_long = partial(wait_until, seconds=PATIENCE, interval=0.3, backoff=2)
 """`wait_until` with a timeout and polling intervals that suit real guests."""
 
 
@@ -102,7 +102,7 @@ class User:
         )
         login = session.Session(password, verify=os.environ["OS_CACERT"], timeout=PATIENCE)
         self.identity = Service(login, "identity")
-        self.compute = Service(login, "compute", version=f"compute {show(VERSIONS.maximum)}")
+        self.compute = Service(login, "compute", version=f"compute {format_version(VERSIONS.maximum)}")
         self.placement = Service(login, "placement", version="placement 1.39")
         self.image = Service(login, "image", "/v2")
         self.network = Service(login, "network", "/v2.0")

@@ -2,7 +2,7 @@
 
 import re
 
-from tests.openstack.access import HOSTS, control, eventually, output
+from tests.openstack.access import HOSTS, control, output, wait_long
 
 UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 INVENTORY = (
@@ -13,7 +13,7 @@ INVENTORY = (
 
 def assert_no_leftovers(project):
     """Wait until nothing is left over or missing: the services finish some work in the background."""
-    eventually(lambda: not differences(project), explain=lambda: "\n" + "\n".join(differences(project)))
+    wait_long(lambda: not differences(project), explain=lambda: "\n" + "\n".join(differences(project)))
 
 
 def differences(project):

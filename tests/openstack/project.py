@@ -7,7 +7,7 @@ import uuid
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
 
-from tests.openstack.access import User, eventually, output
+from tests.openstack.access import User, output, wait_long
 
 NANO, MICRO = "42", "84"
 NEW_VOLUME = {"destination_type": "volume", "volume_size": 1, "delete_on_termination": True}
@@ -74,7 +74,7 @@ class Project:
                 member.network.delete(f"/ports/{port['id']}")
         for image in member.image.get(f"/images?owner={self.id}")["images"]:
             member.image.delete(f"/images/{image['id']}")
-        eventually(self._delete_volumes, explain=lambda: member.volume.get("/volumes/detail"))
+        wait_long(self._delete_volumes, explain=lambda: member.volume.get("/volumes/detail"))
         for ids in (self.volumes, self.ports, self.images):
             ids.clear()
 
@@ -89,7 +89,7 @@ class Project:
         return self.member.volume.get(f"/volumes/{volume_id}")["volume"]
 
     def await_volume(self, volume_id, **fields):
-        eventually(lambda: fields.items() <= self.volume(volume_id).items(), explain=lambda: self.volume(volume_id))
+        wait_long(lambda: fields.items() <= self.volume(volume_id).items(), explain=lambda: self.volume(volume_id))
 
     def new_volume(self, **fields):
         made = self.member.volume.create("volume", size=1, **fields)["id"]
@@ -154,7 +154,7 @@ class Server:
             assert shown["status"] != "ERROR", shown.get("fault")
             return shown["status"] == status and shown["OS-EXT-STS:task_state"] is None
 
-        eventually(reached, explain=self.show)
+        wait_long(reached, explain=self.show)
         return self
 
     def act(self, action, value=None, *, then="ACTIVE", user=None):
@@ -171,12 +171,12 @@ class Server:
         """Wait for the end of a boot that no earlier call has seen."""
         self.becomes(status)
         ready = re.compile(r"GUEST: ready .* boot id ([-\w]{36})")
-        self._boot_ids |= eventually(lambda: set(ready.findall(self.console())) - self._boot_ids, explain=self.console)
+        self._boot_ids |= wait_long(lambda: set(ready.findall(self.console())) - self._boot_ids, explain=self.console)
         return self
 
     def run(self, command):
         """Return what a shell command prints in the guest, where it must succeed."""
-        eventually(lambda: _greets(self.address), explain=self.console)
+        wait_long(lambda: _greets(self.address), explain=self.console)
         options = [f"-o{option}" for option in SSH_OPTIONS]
         return output("ssh", "-F/dev/null", *options, f"-i{self.project.key}", f"root@{self.address}", command)
 
@@ -197,23 +197,23 @@ class Server:
         """Attach a volume, and return its path in the guest."""
         self._compute.post(f"{self.path}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume}})
         self.project.await_volume(volume, status="in-use")
-        return eventually(lambda: self.disk_of(volume), explain=self.console)
+        return wait_long(lambda: self.disk_of(volume), explain=self.console)
 
     def detach(self, volume):
         self._compute.delete(f"{self.path}/os-volume_attachments/{volume}")
         self.project.await_volume(volume, status="available")
-        eventually(lambda: volume not in self.volumes)
+        wait_long(lambda: volume not in self.volumes)
 
     def snapshot(self):
         """Return the id of a new, active image of the server."""
         image = self.act("createImage", {"name": "snapshot"})["image_id"]
         self.project.images.add(image)
-        eventually(lambda: self.project.member.image.get(f"/images/{image}")["status"] == "active")
+        wait_long(lambda: self.project.member.image.get(f"/images/{image}")["status"] == "active")
         return image
 
     def delete(self):
         self._compute.delete(self.path)
-        eventually(lambda: self._compute.lacks(self.path), explain=self.show)
+        wait_long(lambda: self._compute.lacks(self.path), explain=self.show)
 
 
 def _greets(address):

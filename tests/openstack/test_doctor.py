@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.openstack.access import ETC, User, account, control, eventually
+from tests.openstack.access import ETC, User, account, control, wait_long
 from tests.support.doctor import assert_named, doctor, faults
 
 CONTROLLER = [ETC / "kilonova.conf"]
@@ -96,7 +96,7 @@ def changed(service, file, lines, answers):
         (ETC / file).write_text(text)
         control("stop", service)
         control("start", service)
-        eventually(lambda: _succeeds(answers))
+        wait_long(lambda: _succeeds(answers))
 
     before = (ETC / file).read_text()
     try:

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from keystoneauth1.exceptions import ConnectionError as Unreachable
 
-from tests.openstack.access import Refused, control, eventually
+from tests.openstack.access import Refused, control, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
 from tests.openstack.project import MICRO, Server
 
@@ -67,7 +67,7 @@ class Lives:
                 return True
             return False
 
-        eventually(attempt, explain=send)
+        wait_long(attempt, explain=send)
 
     def act(self, action, value, then, user=None):
         compute, path = (user or self.project.member).compute, self.server.path
@@ -94,7 +94,7 @@ class Lives:
         path = f"{server.path}/os-volume_attachments"
         self.request(lambda: self.project.member.compute.post(path, body), lambda: self.volume in server.volumes)
         self.project.await_volume(self.volume, status="in-use")
-        server.write(eventually(lambda: server.disk_of(self.volume)), server.id)
+        server.write(wait_long(lambda: server.disk_of(self.volume)), server.id)
 
     def migrate(self):
         self.act("os-migrateLive", {"host": None, "block_migration": "auto"}, "ACTIVE", self.project.admin)
@@ -128,4 +128,4 @@ def patiently(function):
         with suppress(Unreachable):
             return [function()]
 
-    return eventually(attempt)[0]
+    return wait_long(attempt)[0]

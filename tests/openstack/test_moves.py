@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.openstack.access import HOSTS, control, eventually, other_host
+from tests.openstack.access import HOSTS, control, other_host, wait_long
 from tests.openstack.leftovers import assert_no_leftovers
 
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
@@ -63,7 +63,7 @@ def failed(project, host):
         yield
     finally:
         control("start", agent)
-        eventually(lambda: compute.send("PUT", f"/os-services/{service['id']}", {"forced_down": False}).ok)
+        wait_long(lambda: compute.send("PUT", f"/os-services/{service['id']}", {"forced_down": False}).ok)
 
 
 @pytest.mark.parametrize("source", HOSTS)  # the router's gateway is on the first
@@ -76,10 +76,10 @@ def test_a_guest_keeps_its_network_through_a_live_migration_without_a_conductor(
 
     with pinging(server.address, tmp_path / "ping") as replies:
         project.admin.compute.post(f"{server.path}/action", {"os-migrateLive": MIGRATE})
-        eventually(lambda: "Outgoing migration" in virsh(source, "domjobinfo", domain))
+        wait_long(lambda: "Outgoing migration" in virsh(source, "domjobinfo", domain))
         with stopped("kn-conductor"):
             virsh(source, "migrate-setspeed", domain, "1000")
-            eventually(lambda: domain not in virsh(source, "list", "--name"))
+            wait_long(lambda: domain not in virsh(source, "list", "--name"))
             await_more(replies)
             assert server.show()["status"] == "MIGRATING"
         assert server.becomes("ACTIVE").host == other_host(source)
@@ -93,7 +93,7 @@ def test_a_guest_keeps_its_network_through_a_live_migration_without_a_conductor(
 
 def await_more(replies):
     wanted = len(replies()) + 30
-    eventually(lambda: len(replies()) >= wanted)
+    wait_long(lambda: len(replies()) >= wanted)
 
 
 @contextmanager
@@ -114,7 +114,7 @@ def pinging(address, log):
 
     with log.open("w") as file, subprocess.Popen(["ping", "-Dn", "-i0.1", address], stdout=file) as ping:
         try:
-            eventually(replies)
+            wait_long(replies)
             yield replies
         finally:
             ping.terminate()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.openstack.access import User, control, eventually, other_host, output
+from tests.openstack.access import User, control, other_host, output, wait_long
 from tests.openstack.leftovers import assert_no_leftovers, differences
 
 MIGRATE = {"host": None, "block_migration": "auto"}
@@ -49,11 +49,11 @@ def test_a_guest_boots_and_moves_with_a_trunk_a_disabled_port_and_a_shared_group
             assert server.act(action, value, then=status, user=project.admin) is None
             assert server.host == destination
         server.act("revertResize")
-        eventually(lambda: port_of(project, parent)["status"] == "ACTIVE")
+        wait_long(lambda: port_of(project, parent)["status"] == "ACTIVE")
         assert_no_leftovers(project)
         server.delete()
     finally:
-        eventually(lambda: neutron.send("DELETE", f"/trunks/{trunk}").ok)
+        wait_long(lambda: neutron.send("DELETE", f"/trunks/{trunk}").ok)
     assert [port_of(project, key)["dns_name"] for key in (parent, disabled)] == ["", ""]
 
 
@@ -65,12 +65,12 @@ def test_a_guest_gets_and_loses_interfaces(project):
         compute.post(path, {"interfaceAttachment": wanted})["interfaceAttachment"]
         for wanted in ({"port_id": bare}, {"net_id": project.network})
     )
-    eventually(lambda: macs(server) == first | {given["mac_addr"], made["mac_addr"]})
+    wait_long(lambda: macs(server) == first | {given["mac_addr"], made["mac_addr"]})
     compute.delete(f"{path}/{bare}")
     project.admin.network.delete(f"/ports/{made['port_id']}")
-    eventually(lambda: macs(server) == first)
-    eventually(lambda: port_of(project, bare)["device_id"] == "")
-    eventually(lambda: server.address in [row["addr"] for row in server.show()["addresses"]["private"]])
+    wait_long(lambda: macs(server) == first)
+    wait_long(lambda: port_of(project, bare)["device_id"] == "")
+    wait_long(lambda: server.address in [row["addr"] for row in server.show()["addresses"]["private"]])
     assert_no_leftovers(project)
 
 
@@ -83,7 +83,7 @@ def test_a_guest_takes_a_new_mtu_at_a_hard_reboot_and_keeps_it_and_its_port_in_l
 
     control("on", source, "virsh", "migrate-setspeed", domain, "1")
     project.admin.compute.post(f"{server.path}/action", {"os-migrateLive": MIGRATE})
-    eventually(lambda: "Outgoing migration" in control("on", source, "virsh", "domjobinfo", domain))
+    wait_long(lambda: "Outgoing migration" in control("on", source, "virsh", "domjobinfo", domain))
     (migration,) = project.admin.compute.get(f"{server.path}/migrations")["migrations"]
     project.admin.compute.delete(f"{server.path}/migrations/{migration['id']}")
     assert server.becomes("ACTIVE").host == source
@@ -95,13 +95,13 @@ def test_a_guest_takes_a_new_mtu_at_a_hard_reboot_and_keeps_it_and_its_port_in_l
     server.act("os-migrateLive", MIGRATE, user=project.admin)
     assert control("on", other_host(source), "cat", f"/sys/class/net/tap{port['id'][:11]}/mtu") == "1300"
     assert server.run("cat /sys/class/net/eth0/mtu") == "1300"
-    eventually(lambda: port_of(project, port["id"])["status"] == "ACTIVE")
+    wait_long(lambda: port_of(project, port["id"])["status"] == "ACTIVE")
 
 
 def test_a_port_that_neutron_cannot_bind_is_named_and_released(project):
     port = own_port(project, **{"binding:vnic_type": "smart-nic"})
     server = project.create(networks=[{"port": port}, {"uuid": project.network}])
-    eventually(lambda: server.show()["status"] == "ERROR", explain=server.show)
+    wait_long(lambda: server.show()["status"] == "ERROR", explain=server.show)
     assert f"Binding failed for port {port}" in project.member.compute.get(server.path)["server"]["fault"]["message"]
     assert project.member.network.get(f"/ports?device_id={server.id}")["ports"] == []
 
@@ -125,5 +125,5 @@ def test_the_reconciler_repairs_what_failed_workflows_leave_in_neutron(project):
         output("kilonova", "reconcile", "ports")
         return not differences(project)
 
-    eventually(repaired, explain=lambda: differences(project))
+    wait_long(repaired, explain=lambda: differences(project))
     assert port_of(project, port["id"])["binding:profile"] == port["binding:profile"]

@@ -7,7 +7,7 @@ from base64 import b64encode
 
 import pytest
 
-from tests.openstack.access import control, eventually
+from tests.openstack.access import control, wait_long
 from tests.openstack.leftovers import assert_no_leftovers, differences
 from tests.openstack.project import MICRO
 
@@ -42,7 +42,7 @@ def test_a_volume_keeps_its_bytes_through_extend_retype_and_detach(project):
     server.write(disk, "first")
 
     cinder.post(f"/volumes/{volume}/action", {"os-extend": {"new_size": 2}})
-    eventually(lambda: server.run(f"blockdev --getsize64 {disk}") == str(2 << 30))
+    wait_long(lambda: server.run(f"blockdev --getsize64 {disk}") == str(2 << 30))
     project.await_volume(volume, status="in-use", size=2)
 
     cinder.post(f"/volumes/{volume}/action", {"os-retype": {"new_type": "two", "migration_policy": "on-demand"}})

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from keystoneauth1 import session, token_endpoint
 from keystoneauth1.identity import v3
 
-from tests.openstack.access import ETC, Service, User, account, control, eventually
+from tests.openstack.access import ETC, Service, User, account, control, wait_long
 from tests.openstack.project import NANO, NEW_VOLUME, Server
 
 
@@ -56,7 +56,7 @@ def test_a_build_creates_its_volume_after_the_token_has_expired(project):
     asked = project.root_volume() | {"name": "guest", "flavorRef": NANO, "networks": [{"uuid": project.network}]}
     with conductor_stopped():
         server = Server(project, Service(brief, "compute").create("server", **asked)["id"])
-        eventually(lambda: Service(brief, "compute").send("GET", "/servers").status_code == 401)
+        wait_long(lambda: Service(brief, "compute").send("GET", "/servers").status_code == 401)
         forget_tokens()
     (volume,) = server.becomes("ACTIVE").volumes
     assert project.volume(volume)["status"] == "in-use"
@@ -75,7 +75,7 @@ def test_a_build_whose_user_is_deleted_fails_and_gives_its_volume_back(project):
         assert project.volume(volume)["status"] == "reserved"
         identity.delete(f"/users/{user}")
         forget_tokens()
-    eventually(lambda: server.show()["status"] == "ERROR", explain=server.show)
+    wait_long(lambda: server.show()["status"] == "ERROR", explain=server.show)
     assert "no longer accepts the token" in server.show()["fault"]["message"]
     project.await_volume(volume, status="available")
 
@@ -95,4 +95,4 @@ def test_a_conductor_names_the_roles_that_its_service_user_lacks(project):
     log = ETC.parent / "log/kn-conductor.log"
     start = log.stat().st_size
     with configured(account("glance", "alt", "alt")):
-        eventually(lambda: b"openstack role add --user alt --project alt admin" in log.read_bytes()[start:])
+        wait_long(lambda: b"openstack role add --user alt --project alt admin" in log.read_bytes()[start:])

@@ -6,12 +6,12 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.http.compute.cloud import BASE, Client
+from tests.http.compute.cloud import BASE, ComputeClient
 from tests.scenario.stage import IMAGE, create
 
 
 @contextmanager
-def at_work(demo: Client) -> Iterator[None]:
+def at_work(demo: ComputeClient) -> Iterator[None]:
     """Servers come and go, and so do images, in two threads."""
     over, wrong = threading.Event(), []
 

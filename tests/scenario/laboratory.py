@@ -35,7 +35,7 @@ def listening(directory: Path, config: str = "") -> Iterator[Stage]:
     """A cloud with two hosts, whose users are clients from outside, and which commands find by its directory."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
-    with state_dir.hold(directory) as held:
+    with state_dir.acquire(directory) as held:
         cloud = all_in_one(settings(directory, port=port, config=config))
         try:
             cloud.start()

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from kilonova.clients.rest import Transport
-from tests.http.compute.cloud import BASE, Client, login
+from tests.http.compute.cloud import BASE, ComputeClient, login
 from tests.scenario.stage import IMAGE, NETWORK, Stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 LAB = "/lab"
 
@@ -29,8 +29,8 @@ class Extra:
     """A lab cloud as the API shows it, and its first users."""
 
     shown: dict[str, Any]
-    admin: Client
-    demo: Client
+    admin: ComputeClient
+    demo: ComputeClient
 
 
 @contextmanager
@@ -47,19 +47,19 @@ def lab_cloud(main: Stage, **options: int) -> Iterator[Extra]:
         main.admin.ok("DELETE", f"/clouds/{shown['id']}", service=LAB, status=204)
 
 
-def reset(admin: Client) -> None:
+def reset(admin: ComputeClient) -> None:
     admin.ok("POST", "/reset", service=LAB, status=204)
 
 
-def save(admin: Client, name: str) -> None:
+def save(admin: ComputeClient, name: str) -> None:
     admin.ok("POST", "/snapshots", {"snapshot": {"name": name, "replace": True}}, service=LAB, status=201)
 
 
-def restore(admin: Client, name: str) -> None:
+def restore(admin: ComputeClient, name: str) -> None:
     admin.ok("POST", f"/snapshots/{name}/restore", service=LAB, status=204)
 
 
-def order(client: Client, name: str, **values: Any) -> dict[str, Any]:
+def order(client: ComputeClient, name: str, **values: Any) -> dict[str, Any]:
     """Ask for a server in the private network, and do not wait for it."""
     (image,) = client.get("/images?name=blank-x86_64-disk", service=IMAGE)["images"]
     (network,) = client.get("/networks?name=private", service=NETWORK)["networks"]
@@ -67,11 +67,11 @@ def order(client: Client, name: str, **values: Any) -> dict[str, Any]:
     return dict(client.ok("POST", "/servers", {"server": server | values})["server"])
 
 
-def built(client: Client) -> dict[str, str]:
+def built(client: ComputeClient) -> dict[str, str]:
     """The status of each server by its name, when none is building any more."""
 
     def statuses() -> dict[str, str]:
         return {one["name"]: one["status"] for one in client.get("/servers/detail")["servers"]}
 
-    until(lambda: "BUILD" not in statuses().values())
+    wait_until(lambda: "BUILD" not in statuses().values())
     return statuses()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import NETWORK, VOLUME, Stage, becomes, boot, volume, volume_becomes
 
 HOST = "OS-EXT-SRV-ATTR:host"
 
 
-def equipped(client: Client, **values: Any) -> tuple[str, str]:
+def equipped(client: ComputeClient, **values: Any) -> tuple[str, str]:
     """An ACTIVE server with a port and a volume that is deleted with it, and the volume."""
     server, disk = boot(client, **values)["id"], volume(client)
     body = {"volumeAttachment": {"volumeId": disk, "delete_on_termination": True}}
@@ -19,13 +19,13 @@ def equipped(client: Client, **values: Any) -> tuple[str, str]:
     return server, disk
 
 
-def done(client: Client, server: str, action: str, value: Any, status: str) -> dict[str, Any]:
+def done(client: ComputeClient, server: str, action: str, value: Any, status: str) -> dict[str, Any]:
     """Ask for an action; the server once it has this status."""
     client.ok("POST", f"/servers/{server}/action", {action: value})
     return becomes(client, server, status)
 
 
-def refusal(client: Client, status: int, server: str, action: str, value: Any = None) -> str:
+def refusal(client: ComputeClient, status: int, server: str, action: str, value: Any = None) -> str:
     """The message with which an action is refused."""
     return client.refused(status, "POST", f"/servers/{server}/action", {action: value})
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import sqlalchemy as sa
 
 from kilonova.core.numa.topology import HostTopology
-from kilonova.core.numa.wire import read_host
-from kilonova.core.pci.pools import from_text
+from kilonova.core.numa.wire import load_host
+from kilonova.core.pci.pools import from_json
 from tests.scenario.stage import Stage
 
 DEVICES = '{"vendor_id": "10de", "product_id": "20b5"}', '{"vendor_id": "8086"}'
@@ -54,6 +54,6 @@ def left(here: Stage, host: str) -> tuple[HostTopology, dict[str, int]]:
         statement = sa.text("SELECT numa_topology, pci_stats FROM compute_nodes WHERE host = :host")
         topology, stats = connection.execute(statement, {"host": host}).one()
     pools: dict[str, int] = {}
-    for pool in from_text(stats):
+    for pool in from_json(stats):
         pools[pool.product_id] = pools.get(pool.product_id, 0) + pool.count
-    return read_host(topology), pools
+    return load_host(topology), pools

@@ -12,7 +12,7 @@ from kilonova.cmd.main import main
 from kilonova.cmd.support import scheduler_api
 from tests.http.compute.cloud import BASE
 from tests.scenario.stage import Stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 SERVICE = "/scheduler"
 Command = Callable[..., tuple[int, str]]
@@ -35,14 +35,14 @@ def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
         return RestClient("compute", f"{BASE}/compute/v2.1", here.transport, FixedToken(here.admin.token))
 
     monkeypatch.setenv("COLUMNS", "80")
-    monkeypatch.setattr(scheduler_api, "client", client)
-    monkeypatch.setattr(scheduler_api, "compute", compute)
+    monkeypatch.setattr(scheduler_api, "create_scheduler_client", client)
+    monkeypatch.setattr(scheduler_api, "create_compute_client", compute)
     return run
 
 
 def decided(here: Stage, reference: str, query: str = "") -> dict[str, Any]:
     """The decision about something, once it is written."""
     path = f"/decisions/{reference}{query}"
-    until(lambda: here.admin.status("GET", path, service=SERVICE) == 200)
+    wait_until(lambda: here.admin.status("GET", path, service=SERVICE) == 200)
     found: dict[str, Any] = here.admin.get(path, service=SERVICE)["decision"]
     return found

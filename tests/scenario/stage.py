@@ -10,15 +10,15 @@ from pathlib import Path
 from typing import Any
 
 from kilonova.clients.rest import Transport
-from kilonova.conf.all_in_one import AllInOne, Secrets
+from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import Cloud, all_in_one
 from tests.databases import Places
-from tests.http.compute.cloud import PASSWORD, Client, login
-from tests.support.waiting import TIMEOUT, until
+from tests.http.compute.cloud import PASSWORD, ComputeClient, login
+from tests.support.waiting import TIMEOUT, wait_until
 
 VOLUME, NETWORK, IMAGE, PLACEMENT = "/volume/v3", "/networking/v2.0", "/image/v2", "/placement"
 SECRETS = Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
@@ -36,8 +36,8 @@ class Stage:
     cloud: Cloud
     directory: Path
     transport: Transport
-    admin: Client
-    demo: Client
+    admin: ComputeClient
+    demo: ComputeClient
 
     def log(self, request_id: str = "") -> list[str]:
         """Lines of the log so far, those of one request when it is named."""
@@ -81,14 +81,14 @@ class Stage:
 NOTHING: dict[str, list[str]] = {"ports": [], "volumes": [], "usage": []}
 
 
-def settings(directory: Path, *, hosts: int = 2, port: int = 8774, config: str = "") -> AllInOne:
+def settings(directory: Path, *, hosts: int = 2, port: int = 8774, config: str = "") -> AllInOneSettings:
     """What `kilonova up` would be asked for. config: lines of a kilonova.conf."""
     directory.mkdir(exist_ok=True)
     files: tuple[Path, ...] = ()
     if config:
         (directory / "kilonova.conf").write_text(config)
         files = (directory / "kilonova.conf",)
-    return AllInOne(
+    return AllInOneSettings(
         host="127.0.0.1",
         port=port,
         state_dir=directory,
@@ -141,22 +141,22 @@ def serving(cloud: Cloud, settings: ServerSettings | None = None) -> HttpServer:
     return HttpServer(cloud.app, host, int(port), settings or ServerSettings(), mounted=cloud.mounted)
 
 
-def image(client: Client, name: str = "cirros-0.6.3-x86_64-disk") -> str:
+def image(client: ComputeClient, name: str = "cirros-0.6.3-x86_64-disk") -> str:
     """The id of an image."""
     return str(client.get(f"/images?name={name}", service=IMAGE)["images"][0]["id"])
 
 
-def network(client: Client, name: str = "private") -> str:
+def network(client: ComputeClient, name: str = "private") -> str:
     """The id of a network."""
     return str(client.get(f"/networks?name={name}", service=NETWORK)["networks"][0]["id"])
 
 
-def flavor(client: Client, name: str) -> str:
+def flavor(client: ComputeClient, name: str) -> str:
     """The id of a flavor."""
     return next(str(row["id"]) for row in client.get("/flavors")["flavors"] if row["name"] == name)
 
 
-def create(client: Client, **values: Any) -> str:
+def create(client: ComputeClient, **values: Any) -> str:
     """POST a server of the smallest flavor; its id. Without `networks`, on the network private."""
     server = {"name": "s", "flavorRef": "42", "networks": [{"uuid": network(client)}]} | values
     if "imageRef" not in server and "block_device_mapping_v2" not in server:
@@ -164,7 +164,7 @@ def create(client: Client, **values: Any) -> str:
     return str(client.ok("POST", "/servers", {"server": server}, status=202)["server"]["id"])
 
 
-def becomes(client: Client, server: str, status: str, seconds: float = TIMEOUT) -> dict[str, Any]:
+def becomes(client: ComputeClient, server: str, status: str, seconds: float = TIMEOUT) -> dict[str, Any]:
     """The server once it has this status and nothing is under way; AssertionError when it goes to ERROR instead."""
 
     def found() -> dict[str, Any] | None:
@@ -173,21 +173,21 @@ def becomes(client: Client, server: str, status: str, seconds: float = TIMEOUT) 
         quiet = shown["OS-EXT-STS:task_state"] is None
         return shown if shown["status"] == status and quiet else None
 
-    shown: dict[str, Any] = until(found, seconds)
+    shown: dict[str, Any] = wait_until(found, seconds)
     return shown
 
 
-def boot(client: Client, **values: Any) -> dict[str, Any]:
+def boot(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """A new server that is ACTIVE."""
     return becomes(client, create(client, **values), "ACTIVE")
 
 
-def act(client: Client, server: str, action: str, value: Any = None) -> None:
+def act(client: ComputeClient, server: str, action: str, value: Any = None) -> None:
     """An action that is taken on."""
     client.ok("POST", f"/servers/{server}/action", {action: value}, status=202)
 
 
-def delete(client: Client, *servers: str) -> None:
+def delete(client: ComputeClient, *servers: str) -> None:
     """Delete servers and see them gone."""
     for server in servers:
         client.ok("DELETE", f"/servers/{server}", status=204)
@@ -195,29 +195,29 @@ def delete(client: Client, *servers: str) -> None:
         server_gone(client, server)
 
 
-def server_gone(client: Client, server_id: str, seconds: float = TIMEOUT) -> None:
+def server_gone(client: ComputeClient, server_id: str, seconds: float = TIMEOUT) -> None:
     """Wait until it does not exist."""
-    until(lambda: client.status("GET", f"/servers/{server_id}") == 404, seconds)
+    wait_until(lambda: client.status("GET", f"/servers/{server_id}") == 404, seconds)
 
 
-def volume(client: Client, status: str = "available", **values: Any) -> str:
+def volume(client: ComputeClient, status: str = "available", **values: Any) -> str:
     """A new volume of 1 GB that has come to this status; its id."""
     made = client.ok("POST", "/volumes", {"volume": {"size": 1} | values}, service=VOLUME)["volume"]["id"]
     volume_becomes(client, made, status)
     return str(made)
 
 
-def volume_becomes(client: Client, volume_id: str, status: str) -> dict[str, Any]:
+def volume_becomes(client: ComputeClient, volume_id: str, status: str) -> dict[str, Any]:
     """The volume once it has this status."""
 
     def found() -> dict[str, Any] | None:
         shown: dict[str, Any] = client.get(f"/volumes/{volume_id}", service=VOLUME)["volume"]
         return shown if shown["status"] == status else None
 
-    shown: dict[str, Any] = until(found)
+    shown: dict[str, Any] = wait_until(found)
     return shown
 
 
-def volume_gone(client: Client, volume_id: str) -> None:
+def volume_gone(client: ComputeClient, volume_id: str) -> None:
     """Wait until it does not exist."""
-    until(lambda: client.status("GET", f"/volumes/{volume_id}", service=VOLUME) == 404)
+    wait_until(lambda: client.status("GET", f"/volumes/{volume_id}", service=VOLUME) == 404)

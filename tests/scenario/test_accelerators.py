@@ -11,7 +11,7 @@ import pytest
 from kilonova.core import ids
 from kilonova.http.server.server import HttpServer
 from tests.scenario.stage import NOTHING, PLACEMENT, Stage, becomes, create, delete, image, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.workflows.cyborg import Cyborg
 
 SCHEDULER = "/scheduler"
@@ -58,7 +58,7 @@ def card(here: Stage, host: str) -> str:
 def test_a_server_holds_its_device_until_it_is_deleted_and_another_finds_none(here: Stage, cyborg: Cyborg) -> None:
     device, chosen = card(here, "sim-0002"), flavor(here, "fpga")
     server = create(here.demo, flavorRef=chosen)
-    until(lambda: cyborg.binding)
+    wait_until(lambda: cyborg.binding)
     here.admin.at("2.82").ok("POST", "/os-server-external-events", {"events": cyborg.resolve()})
     becomes(here.demo, server, "ACTIVE")
     assert here.allocations(server)[device]["resources"] == {"FPGA": 1}

@@ -10,7 +10,7 @@ import pytest
 from tests.http.compute.cloud import boot
 from tests.scenario.password_search import holders
 from tests.scenario.stage import becomes, create
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.upgrade.keep import people, up
 
 PASSWORD = "SeenNowhereOnTheDisk42"
@@ -28,7 +28,7 @@ def test_no_database_and_no_log_ever_holds_the_password_of_a_server(tmp_path: Pa
     with up(state, signal.SIGKILL, "--config-file", str(slow)):
         demo = people(state)[1]
         interrupted = create(demo, name="interrupted", adminPass=PASSWORD)
-        until(lambda: demo.get(f"/servers/{interrupted}")["server"]["OS-EXT-STS:task_state"] == "spawning")
+        wait_until(lambda: demo.get(f"/servers/{interrupted}")["server"]["OS-EXT-STS:task_state"] == "spawning")
         assert holders(state, PASSWORD) == []
     assert holders(state, PASSWORD) == []
     with up(state, signal.SIGTERM):

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.http.compute.cloud import BASE, Client
+from tests.http.compute.cloud import BASE, ComputeClient
 from tests.scenario.busy_cloud import at_work
 from tests.scenario.stage import IMAGE, NETWORK, VOLUME
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.upgrade.keep import people, up
 from tests.upgrade.released_state import unpack
 
@@ -39,7 +39,7 @@ def backups(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
         admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}})
         with at_work(demo):
             for path in made:
-                until(lambda: len(demo.get("/servers")["servers"]) > 5 * (1 + made.index(path)))  # noqa: B023
+                wait_until(lambda: len(demo.get("/servers")["servers"]) > 5 * (1 + made.index(path)))  # noqa: B023
                 done = command("backup", path, "--state-dir", place / "state")
                 assert done.returncode == 0, done.stderr
                 assert done.stdout.startswith("Copied the cloud in")
@@ -47,7 +47,7 @@ def backups(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
     return made
 
 
-def settled(demo: Client) -> list[str]:
+def settled(demo: ComputeClient) -> list[str]:
     """The servers, once nothing is done to any of them."""
 
     def found() -> list[str] | None:
@@ -56,7 +56,7 @@ def settled(demo: Client) -> list[str]:
         assert not [row for row in servers if row["status"] == "ERROR"]
         return None if busy else [row["id"] for row in servers]
 
-    servers: list[str] = until(found)
+    servers: list[str] = wait_until(found)
     return servers
 
 

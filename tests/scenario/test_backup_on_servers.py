@@ -16,12 +16,12 @@ import sqlalchemy as sa
 
 from kilonova.conductor import reconciler_loop, reconcilers
 from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
-from kilonova.wiring.standalone.up import AllClouds
+from kilonova.wiring.standalone.up import CloudRouter
 from tests.databases import CLOUD, Places
 from tests.deploy.servers import SERVERS, databases
 from tests.scenario.busy_cloud import at_work
 from tests.scenario.stage import NETWORK, Stage, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 PAGE = Path(__file__).parents[2] / "docs/admin/backup.md"
 BLOCK = re.compile(r"^```sh (\w+ \w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -137,7 +137,7 @@ def wait_until_idle(here: Stage, repair: Callable[[], int] = lambda: 0) -> None:
         return [row["id"] for row in rows if row["OS-EXT-STS:task_state"] or row["status"] == "BUILD"]
 
     try:
-        until(lambda: repair() == 0 and not busy())
+        wait_until(lambda: repair() == 0 and not busy())
     except AssertionError:
         pytest.fail(f"still busy: { {server: here.log(server) for server in busy()} }")
 
@@ -167,7 +167,7 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
             "PUT", f"/os-quota-sets/{before.demo.project}", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}
         )
         with at_work(before.demo):
-            until(lambda: len(before.demo.get("/servers")["servers"]) > 5)
+            wait_until(lambda: len(before.demo.get("/servers")["servers"]) > 5)
             follow(f"backup {kind}")
             follow("backup files")
     drop(kind, url)
@@ -175,7 +175,7 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
     follow("restore files")
     follow(f"restore {kind}")
     with stage(tmp_path / "state", places, config=config) as after:
-        assert isinstance(after.cloud.app, AllClouds)
+        assert isinstance(after.cloud.app, CloudRouter)
         repairs = next(part for part in after.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop))
         # A server that was copied while its cell took it over stays in BUILD until this reconciler has run.
         wait_until_idle(after, lambda: repairs.run("stuck_boots"))

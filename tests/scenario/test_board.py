@@ -12,7 +12,7 @@ import pytest
 from kilonova.scheduler.dry_run import eligibility
 from tests.databases import Places
 from tests.scenario.stage import Stage, boot, delete, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 SERVICE = "/scheduler"
 FLAVORS = {
@@ -41,7 +41,7 @@ def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[S
             admin.ok("POST", f"/os-aggregates/{number}/action", {"set_metadata": {"metadata": metadata}})
             for host in hosts:
                 admin.ok("POST", f"/os-aggregates/{number}/action", {"add_host": {"host": f"sim-000{host}"}})
-        until(lambda: [row["hosts"] for row in board(made)["columns"]] == [1, 2, 0, 1])
+        wait_until(lambda: [row["hosts"] for row in board(made)["columns"]] == [1, 2, 0, 1])
         yield made
 
 
@@ -95,11 +95,11 @@ def test_simulations_and_capacity_take_the_same_switches(here: Stage) -> None:
 
     admin, service = here.admin.at("2.11"), {"host": "sim-0001", "binary": "nova-compute"}
     admin.ok("PUT", "/os-services/force-down", service | {"forced_down": True})
-    until(lambda: ask("capacity")["capacity"]["hosts"] == 2)
+    wait_until(lambda: ask("capacity")["capacity"]["hosts"] == 2)
     assert ask("capacity", ComputeFilter=False)["capacity"]["hosts"] == 3
     assert ask("simulate", AggregateInstanceExtraSpecsFilter=True)["decision"]["outcome"] == "no_valid_host"
     admin.ok("PUT", "/os-services/force-down", service | {"forced_down": False})
-    until(lambda: ask("capacity")["capacity"]["hosts"] == 3)
+    wait_until(lambda: ask("capacity")["capacity"]["hosts"] == 3)
 
 
 def test_unknown_names_are_refused(here: Stage) -> None:

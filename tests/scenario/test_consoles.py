@@ -15,7 +15,7 @@ from websockets.sync.client import ClientConnection, connect
 from kilonova.http.transport import WsgiTransport
 from kilonova.virt.simulated.screen import HEIGHT, WIDTH
 from kilonova.wiring import all_in_one
-from tests.http.compute.cloud import Client, login
+from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console, token_of
 from tests.scenario.stage import becomes, boot, delete, settings
 
@@ -32,7 +32,7 @@ def free_port() -> int:
 
 
 @pytest.fixture(scope="module")
-def demo(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
+def demo(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ComputeClient]:
     """A member of a cloud that listens on its port."""
     cloud = all_in_one(settings(tmp_path_factory.mktemp("cloud"), port=free_port(), config=CONFIG))
     cloud.start()
@@ -43,7 +43,7 @@ def demo(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
 
 
 @pytest.fixture(scope="module")
-def server(demo: Client) -> dict[str, Any]:
+def server(demo: ComputeClient) -> dict[str, Any]:
     return boot(demo, name="web")
 
 
@@ -69,7 +69,7 @@ def status(url: str, **more: Any) -> int:
     return refusal.value.response.status_code
 
 
-def test_a_serial_console_answers_what_is_typed(demo: Client, server: dict[str, Any]) -> None:
+def test_a_serial_console_answers_what_is_typed(demo: ComputeClient, server: dict[str, Any]) -> None:
     with websocket(open_console(demo, server, "serial", "serial")) as console:
         assert "web login: " in read(console, "$ ")
         console.send(b"hostnam")
@@ -77,7 +77,7 @@ def test_a_serial_console_answers_what_is_typed(demo: Client, server: dict[str, 
         assert read(console, "\r\nweb\r\n$ ")
 
 
-def test_a_vnc_console_has_a_screen(demo: Client, server: dict[str, Any]) -> None:
+def test_a_vnc_console_has_a_screen(demo: ComputeClient, server: dict[str, Any]) -> None:
     with websocket(open_console(demo, server, "vnc", "novnc")) as console:
         console.send(console.recv(timeout=60))
         for expected in (b"\1\1", bytes(4)):
@@ -86,7 +86,7 @@ def test_a_vnc_console_has_a_screen(demo: Client, server: dict[str, Any]) -> Non
         assert struct.unpack(">HH", console.recv(timeout=60)[:4]) == (WIDTH, HEIGHT)  # type: ignore[arg-type]
 
 
-def test_a_wrong_token_is_refused(demo: Client, server: dict[str, Any]) -> None:
+def test_a_wrong_token_is_refused(demo: ComputeClient, server: dict[str, Any]) -> None:
     url = open_console(demo, server, "serial", "serial")
     assert status(url.replace("token=", "token=bad")) == 403
 
@@ -102,7 +102,9 @@ def test_a_wrong_token_is_refused(demo: Client, server: dict[str, Any]) -> None:
         ("http://[", False),
     ],
 )
-def test_only_known_pages_may_use_a_token(demo: Client, server: dict[str, Any], origin: str, allowed: bool) -> None:
+def test_only_known_pages_may_use_a_token(
+    demo: ComputeClient, server: dict[str, Any], origin: str, allowed: bool
+) -> None:
     url = open_console(demo, server, "serial", "serial")
     if allowed:
         websocket(url, origin=origin).close()
@@ -110,7 +112,7 @@ def test_only_known_pages_may_use_a_token(demo: Client, server: dict[str, Any], 
         assert status(url, origin=origin) == 403
 
 
-def test_a_token_has_few_connections_at_the_same_time(demo: Client, server: dict[str, Any]) -> None:
+def test_a_token_has_few_connections_at_the_same_time(demo: ComputeClient, server: dict[str, Any]) -> None:
     url = open_console(demo, server, "serial", "serial")
     with ExitStack() as stack:
         for _ in range(2):
@@ -119,7 +121,7 @@ def test_a_token_has_few_connections_at_the_same_time(demo: Client, server: dict
 
 
 @pytest.mark.integration
-def test_a_connection_ends_with_the_server(demo: Client) -> None:
+def test_a_connection_ends_with_the_server(demo: ComputeClient) -> None:
     server = boot(demo)
     url = open_console(demo, server, "serial", "serial")
     with websocket(url) as console:
@@ -130,7 +132,7 @@ def test_a_connection_ends_with_the_server(demo: Client) -> None:
     assert status(url) == 403
 
 
-def test_a_guest_that_is_shut_down_at_its_console_is_off(demo: Client) -> None:
+def test_a_guest_that_is_shut_down_at_its_console_is_off(demo: ComputeClient) -> None:
     server = boot(demo)
     with websocket(open_console(demo, server, "serial", "serial")) as console:
         console.send("poweroff\r")

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import (
     NOTHING,
     VOLUME,
@@ -31,7 +31,7 @@ def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[S
         yield made
 
 
-def listed(client: Client, query: str) -> set[str]:
+def listed(client: ComputeClient, query: str) -> set[str]:
     return {row["id"] for row in client.get(f"/servers?{query}")["servers"]}
 
 

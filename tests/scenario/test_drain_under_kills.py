@@ -12,7 +12,7 @@ import pytest
 from tests.chaos.one_process import one_process
 from tests.deploy.people import People, amiss
 from tests.scenario.stage import act, becomes, create
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
@@ -26,7 +26,7 @@ def test_twenty_of_forty_hosts_are_drained_under_ten_kills(tmp_path: Path) -> No
         people.settle_in(40)
         admin = people.admin.at("2.74")
         create(people.demo, min_count=60)
-        until(lambda: [row["status"] for row in people.servers()] == ["ACTIVE"] * 60, 120)
+        wait_until(lambda: [row["status"] for row in people.servers()] == ["ACTIVE"] * 60, 120)
         for row in people.servers()[::5]:
             act(people.demo, row["id"], "os-stop")
             becomes(people.demo, row["id"], "SHUTOFF")
@@ -45,7 +45,7 @@ def test_twenty_of_forty_hosts_are_drained_under_ten_kills(tmp_path: Path) -> No
                 process.kill()
                 process.start()
                 process.says("ready")
-            batch = until(partial(ended, path), 120)
+            batch = wait_until(partial(ended, path), 120)
             assert (batch["status"], {one["status"] for one in batch["servers"]} - {"moved"}) == ("done", set()), batch
             moves += len(batch["servers"])
         after = admin.get("/servers/detail?all_tenants=1")["servers"]

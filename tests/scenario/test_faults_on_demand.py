@@ -19,7 +19,7 @@ from kilonova.lab.faults import active
 from kilonova.wiring import all_in_one
 from tests.scenario.laboratory import LAB, add_fault, clear_faults, command, listening
 from tests.scenario.stage import IMAGE, NETWORK, PLACEMENT, VOLUME, Stage, act, becomes, boot, create, delete, settings
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 HOST = "OS-EXT-SRV-ATTR:host"
 
@@ -98,7 +98,7 @@ def test_late_answers_keep_nobody_else_waiting_and_end_with_their_fault(cloud: S
     fault = add_fault(cloud, "api-delay", operation="GET /flavors", seconds=600)
     with ThreadPoolExecutor(8) as pool:
         late = [pool.submit(cloud.demo.status, "GET", "/flavors") for _ in range(8)]
-        until(lambda: hits(cloud) == [8])
+        wait_until(lambda: hits(cloud) == [8])
         boot(cloud.demo)
         assert not any(answer.done() for answer in late)
         cloud.admin.ok("DELETE", f"/faults/{fault}", service=LAB)
@@ -132,7 +132,7 @@ def test_delays_add_up_and_the_story_names_a_slow_image(cloud: Stage) -> None:
 def test_a_server_stays_in_its_state_until_told(cloud: Stage) -> None:
     add_fault(cloud, "server-hold", server="held", call="spawn")
     held, deleted = create(cloud.demo, name="held"), create(cloud.demo, name="held")
-    until(lambda: hits(cloud) == [2])
+    wait_until(lambda: hits(cloud) == [2])
     boot(cloud.demo)
     delete(cloud.demo, deleted)
     assert shown(cloud, held)["status"] == "BUILD"
@@ -186,7 +186,7 @@ def test_wrong_faults_are_refused_with_the_reason(cloud: Stage, monkeypatch: pyt
     assert "status" in refused(400, "slow-build", status=500)
     assert "seconds" in refused(400, "slow-build", seconds=-1)
     assert "no fault x" in cloud.admin.refused(404, "DELETE", "/faults/x", service=LAB)
-    monkeypatch.setattr(active, "MOST_FAULTS", 0)
+    monkeypatch.setattr(active, "MAX_FAULTS", 0)
     assert "Remove some" in refused(409, "slow-build")
 
 
@@ -207,7 +207,7 @@ def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
         add_fault(cloud, "server-hold", server="held")
         add_fault(cloud, "api-delay", operation="GET /flavors", seconds=600)
         held, late = create(cloud.demo, name="held"), pool.submit(cloud.demo.status, "GET", "/flavors")
-        until(lambda: hits(cloud) == [1, 1])
+        wait_until(lambda: hits(cloud) == [1, 1])
         add_fault(cloud, "agent-silent", host=({"sim-0001", "sim-0002"} - {shown(cloud, held)[HOST]}).pop())
         add_fault(cloud, "host-full")
     assert late.result() == 200
@@ -220,9 +220,11 @@ def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
 def test_a_cloud_that_other_machines_reach_has_no_laboratory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud = all_in_one(replace(settings(tmp_path), host="192.0.2.1"))
     client = RestClient("lab", cloud.base_url + LAB, WsgiTransport(cloud.app), FixedToken(""))
-    monkeypatch.setattr(scheduler_api, "beside_compute", lambda *_: client)  # no socket can listen at that address
+    monkeypatch.setattr(
+        scheduler_api, "create_sibling_client", lambda *_: client
+    )  # no socket can listen at that address
     try:
-        with pytest.raises(lab_api.NoLaboratory):
+        with pytest.raises(lab_api.LabNotFound):
             lab_api.call(Namespace(), "GET", "/faults")
     finally:
         cloud.stop()

@@ -14,7 +14,7 @@ from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
 from tests.databases import Places
-from tests.http.compute.cloud import Client, login
+from tests.http.compute.cloud import ComputeClient, login
 from tests.scenario.stage import (
     IMAGE,
     NETWORK,
@@ -32,7 +32,7 @@ from tests.scenario.stage import (
 )
 
 
-def own_image(client: Client) -> str:
+def own_image(client: ComputeClient) -> str:
     """An image of a user's own, with bytes."""
     wanted = {"name": "mine", "disk_format": "raw", "container_format": "bare"}
     made = client.ok("POST", "/images", wanted, service=IMAGE, status=201)["id"]
@@ -43,7 +43,7 @@ def own_image(client: Client) -> str:
     return str(made)
 
 
-def own_network(client: Client) -> str:
+def own_network(client: ComputeClient) -> str:
     """A network of a user's own, with a subnet."""
     made = client.ok("POST", "/networks", {"network": {"name": "mine"}}, service=NETWORK, status=201)["network"]["id"]
     subnet = {"network_id": made, "cidr": "127.150.0.0/24", "ip_version": 4}
@@ -72,7 +72,7 @@ def test_a_server_from_its_request_to_its_end(tmp_path: Path, places: Places) ->
         demo.ok("DELETE", f"/images/{pictures}", service=IMAGE, status=204)
 
 
-def assert_told(here: Stage, demo: Client, server: str) -> None:
+def assert_told(here: Stage, demo: ComputeClient, server: str) -> None:
     """The action `create` and its events, whole for an administrator."""
     (action,) = demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]
     assert (action["action"], action["message"]) == ("create", None)
@@ -167,7 +167,7 @@ def test_a_request_id_that_the_client_chose_is_followed_too(tmp_path: Path) -> N
 CHOSEN = "req-11111111-2222-4333-8444-555555555555"
 
 
-class _Named(Client):
+class _Named(ComputeClient):
     """A client that names its requests."""
 
     def request(self, method: str, path: str, body: Any = None, **more: Any) -> Any:

@@ -11,23 +11,23 @@ import pytest
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.simulated.faults import FaultPlan
 from tests.databases import Places
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.scheduler_commands import decided
 from tests.scenario.stage import Stage, becomes, delete, image, stage
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.locking
 
 VERSION = "2.64"
 
 
-def group(client: Client, policy: str) -> str:
+def group(client: ComputeClient, policy: str) -> str:
     """A new server group's id."""
     body = {"server_group": {"name": "g", "policy": policy}}
     return str(client.ok("POST", "/os-server-groups", body)["server_group"]["id"])
 
 
-def ask(client: Client, of: str, count: int = 1, **values: Any) -> list[str]:
+def ask(client: ComputeClient, of: str, count: int = 1, **values: Any) -> list[str]:
     """Ask for servers of a group by one request; their ids."""
     wanted = {"name": "s", "flavorRef": "42", "imageRef": image(client), "networks": "none", "min_count": count}
     body = {"server": wanted | values, "os:scheduler_hints": {"group": of}}
@@ -46,7 +46,7 @@ def settled(here: Stage, servers: list[str]) -> dict[str, list[dict[str, Any]]]:
             by_status.setdefault(row["status"], []).append(row)
         return by_status if by_status.keys() <= {"ACTIVE", "ERROR"} else None
 
-    rows: dict[str, list[dict[str, Any]]] = until(found)
+    rows: dict[str, list[dict[str, Any]]] = wait_until(found)
     return rows
 
 
@@ -83,12 +83,14 @@ def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(tmp_path:
             "left."
         )
         assert f"forbids {host_of(there)}: it has 1 of at most 1 members of the group" in lost["fault"]["details"]
-        until(lambda: decided(here, lost["id"])["outcome"] == "no_alternate")  # a background thread writes decisions
+        wait_until(
+            lambda: decided(here, lost["id"])["outcome"] == "no_alternate"
+        )  # a background thread writes decisions
         decision = decided(here, lost["id"], f"?host={host_of(there)}")
         assert decision["explanation"] == lost["fault"]["details"]
         assert decision["fate"]["text"].startswith("server group policy anti-affinity dropped it")
 
-        recording = until(lambda: admin.get("/recording", service="/scheduler")["recording"]["requests"])
+        recording = wait_until(lambda: admin.get("/recording", service="/scheduler")["recording"]["requests"])
         assert [request["servers"] for request in recording] == [2]  # it was one request
 
         others = settled(here, ask(demo, apart, 2))["ACTIVE"]  # no build fails any more

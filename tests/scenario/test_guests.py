@@ -15,9 +15,9 @@ from kilonova.cmd.main import main
 from kilonova.core import json
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.store import GuestStore
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import Stage, act, becomes, boot, create, delete, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +27,7 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
 
 
 @pytest.fixture
-def demo(here: Stage) -> Iterator[Client]:
+def demo(here: Stage) -> Iterator[ComputeClient]:
     client = here.demo.at("2.96")
     yield client
     delete(client, *(row["id"] for row in client.get("/servers")["servers"]))
@@ -43,7 +43,7 @@ def happens(here: Stage, server: str, incident: str) -> int:
     [("shutdown", "SHUTOFF", 4, "os-start"), ("crash", "SHUTOFF", 6, "os-start"), ("pause", "PAUSED", 3, "unpause")],
 )
 def test_a_server_follows_its_guest_and_comes_back(
-    here: Stage, demo: Client, incident: str, status: str, power: int, back: str
+    here: Stage, demo: ComputeClient, incident: str, status: str, power: int, back: str
 ) -> None:
     server = boot(demo, networks="none")["id"]
     assert happens(here, server, incident) == 0
@@ -61,7 +61,7 @@ def test_a_guest_that_nobody_has_is_named(here: Stage, capsys: pytest.CaptureFix
     assert "There is no simulated guest of server no-server" in capsys.readouterr().err
 
 
-def test_a_hard_reboot_gives_a_guest_the_interfaces_that_it_has_now(demo: Client) -> None:
+def test_a_hard_reboot_gives_a_guest_the_interfaces_that_it_has_now(demo: ComputeClient) -> None:
     server = boot(demo)
     act(demo, server["id"], "reboot", {"type": "HARD"})
     becomes(demo, server["id"], "ACTIVE")
@@ -71,11 +71,13 @@ def test_a_hard_reboot_gives_a_guest_the_interfaces_that_it_has_now(demo: Client
         body: dict[str, Any] = {"os-getConsoleOutput": {}}
         return str(demo.ok("POST", f"/servers/{server['id']}/action", body)["output"])
 
-    until(lambda: "boot 2 at" in log())
+    wait_until(lambda: "boot 2 at" in log())
     assert f"lease of {address['addr']} obtained" in log()
 
 
-def test_a_guest_gets_the_config_drive_that_a_conductor_renders(demo: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_guest_gets_the_config_drive_that_a_conductor_renders(
+    demo: ComputeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
     given: list[dict[str, bytes]] = []
     ask = AgentSources.config_drive
 
@@ -105,10 +107,10 @@ def test_a_delete_does_not_wait_for_a_guest_that_is_still_being_made(here, demo,
     monkeypatch.setattr(SimulatedDriver, "start", held)
     try:
         server = create(demo, networks="none")
-        until(begun.is_set)
+        wait_until(begun.is_set)
         delete(demo, server)
     finally:
         release.set()
-    until(spawned.is_set)
+    wait_until(spawned.is_set)
     with closing(GuestStore(str(here.directory / "guests.db"))) as store:
-        until(lambda: store.find_hosts(server) == [])
+        wait_until(lambda: store.find_hosts(server) == [])

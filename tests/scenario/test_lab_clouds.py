@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from kilonova.wiring.standalone import lab_clouds
-from kilonova.wiring.standalone.up import AllClouds
+from kilonova.wiring.standalone.up import CloudRouter
 from tests.http.compute.cloud import login
 from tests.scenario.many_clouds import LAB, Extra, built, lab_cloud, order, reset, restore, save
 from tests.scenario.stage import NETWORK, VOLUME, Stage, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +60,7 @@ def test_a_lab_cloud_names_its_own_address_and_has_no_quotas(main: Stage) -> Non
 def test_a_deleted_cloud_leaves_no_thread_file_or_object(main: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     # pytest's handlers keep log records, and through a logged exception's frames the objects of the cloud.
     monkeypatch.setattr(logging.getLogger(), "handlers", [logging.NullHandler()])
-    assert isinstance(main.cloud.app, AllClouds)
+    assert isinstance(main.cloud.app, CloudRouter)
     with main.cloud.app.lab_clouds._spare_lock:
         threads = set(threading.enumerate())
     with lab_cloud(main, hosts=2) as extra:
@@ -68,8 +68,8 @@ def test_a_deleted_cloud_leaves_no_thread_file_or_object(main: Stage, monkeypatc
         built(extra.demo)
         extra.demo.ok("POST", f"/servers/{server['id']}/action", {"os-getVNCConsole": {"type": "novnc"}})
         order(extra.demo, "building")
-        databases = [weakref.ref(one) for one in main.cloud.app.lab_clouds.serving(cloud_id).current.databases.opened]
-    until(lambda: set(threading.enumerate()) <= threads)
+        databases = [weakref.ref(one) for one in main.cloud.app.lab_clouds.get_app(cloud_id).current.databases.opened]
+    wait_until(lambda: set(threading.enumerate()) <= threads)
     assert [one.path for one in os.scandir("/dev/fd") if cloud_id in os.path.realpath(one)] == []
     assert not (main.directory / "clouds" / cloud_id).exists()
     gc.collect()
@@ -96,7 +96,7 @@ def _work(cloud: Extra, polls: int) -> list[Any]:
         for _ in range(polls):
             demo.get(f"/servers/{server['id']}")
             login(demo.transport, "demo", "demo", cloud.shown["credentials"]["demo"]["auth"]["password"])
-    until(lambda: not demo.get("/servers?status=BUILD")["servers"])
+    wait_until(lambda: not demo.get("/servers?status=BUILD")["servers"])
     fields = ("id", "status", "OS-EXT-SRV-ATTR:host", "addresses", "os-extended-volumes:volumes_attached")
     servers = cloud.admin.get("/servers/detail?all_tenants=1&sort_key=uuid")["servers"]
     ports = sorted(one["id"] for one in demo.get("/ports", service=NETWORK)["ports"])

@@ -19,11 +19,11 @@ import pytest
 
 from kilonova.core import json
 from kilonova.lab.state_files import StateFiles
-from tests.http.compute.cloud import PASSWORD, Client, login
+from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.scenario.laboratory import LAB, command, listening
 from tests.scenario.many_clouds import lab_cloud, reset, restore, save
 from tests.scenario.stage import IMAGE, Stage, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"
 
@@ -34,11 +34,11 @@ def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
         yield made
 
 
-def latest_call(client: Client) -> Any:
+def latest_call(client: ComputeClient) -> Any:
     return client.get("/requests?limit=1", service="/scheduler")["requests"][0]
 
 
-def new_user(admin: Client, name: str, role: str) -> Client:
+def new_user(admin: ComputeClient, name: str, role: str) -> ComputeClient:
     """A user with a role in the project demo."""
     user = admin.ok("POST", "/users", {"user": {"name": name, "password": PASSWORD}}, service=IDENTITY)["user"]["id"]
     role_id = admin.get(f"/roles?name={role}", service=IDENTITY)["roles"][0]["id"]
@@ -47,7 +47,7 @@ def new_user(admin: Client, name: str, role: str) -> Client:
     return login(admin.transport, name, "demo")
 
 
-def new_credential(client: Client, name: str, **headers: Any) -> None:
+def new_credential(client: ComputeClient, name: str, **headers: Any) -> None:
     body = {"application_credential": {"name": name}}
     client.ok("POST", f"/users/{client.user}/application_credentials", body, service=IDENTITY, **headers)
 
@@ -119,7 +119,7 @@ def test_an_upload_from_before_a_reset_does_not_disturb_the_same_upload_after_it
             image = seeded.demo.ok("POST", "/images", body, service=IMAGE)["id"]
             headers = {"X-Auth-Token": seeded.demo.token, "Content-Type": "application/octet-stream"}
             connection.request("PUT", f"{url.path}{IMAGE}/images/{image}/file", b"a", headers | {"Content-Length": "2"})
-            until(lambda: list(cloud.directory.glob(f"clouds/*/images/{image}.*.part")))
+            wait_until(lambda: list(cloud.directory.glob(f"clouds/*/images/{image}.*.part")))
 
         with closing(HTTPConnection(url.netloc)) as old, closing(HTTPConnection(url.netloc)) as new:
             begin_upload(old)

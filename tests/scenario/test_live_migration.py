@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario import pinned_servers, scheduler_commands, sent_notifications
 from tests.scenario.scheduler_commands import Command
 from tests.scenario.stage import NOTHING, Stage, act, becomes, boot, delete, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
 AUTO = {"host": None, "block_migration": "auto"}
@@ -25,9 +25,11 @@ def on(here: Stage, host: str, **values: Any) -> str:
     return str(boot(here.admin.at("2.74"), host=host, **values)["id"])
 
 
-def in_progress(admin: Client, server: str, status: str) -> dict[str, Any]:
+def in_progress(admin: ComputeClient, server: str, status: str) -> dict[str, Any]:
     path = f"/servers/{server}/migrations"
-    found: dict[str, Any] = until(lambda: [row for row in admin.get(path)["migrations"] if row["status"] == status])[0]
+    found: dict[str, Any] = wait_until(
+        lambda: [row for row in admin.get(path)["migrations"] if row["status"] == status]
+    )[0]
     return found
 
 

@@ -12,7 +12,7 @@ from tests.chaos.one_process import one_process
 from tests.deploy.people import OFFLOADED, People, quiet
 from tests.scenario.moving import HOST
 from tests.scenario.stage import create
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
 
@@ -30,7 +30,7 @@ def test_all_end_as_ordered_unless_a_host_that_went_down_explains_it(tmp_path: P
         people = People(made)
         people.settle_in(20)
         create(people.demo, min_count=100)
-        until(lambda: [row["status"] for row in people.servers()] == ["ACTIVE"] * 100, 300)
+        wait_until(lambda: [row["status"] for row in people.servers()] == ["ACTIVE"] * 100, 300)
         before = {row["id"]: row[HOST] for row in people.servers()}
         moves = {server: MOVES[number % len(MOVES)] for number, server in enumerate(before)}
         failing = people.admin.get("/os-services?binary=nova-compute")["services"][:3]
@@ -58,7 +58,7 @@ def _ask(people: People, server: str, body: dict[str, Any]) -> int:
 
 def _counted_exactly(people: People) -> list[dict[str, Any]]:
     """The servers, once allocations, guests, ports and the quota usage are exactly what they need."""
-    until(lambda: not people.unfinished(), 400)
+    wait_until(lambda: not people.unfinished(), 400)
     quiet(people)
     rows, used = people.servers(), people.demo.get("/limits")["limits"]["absolute"]
     assert (used["totalInstancesUsed"], used["totalRAMUsed"]) == (100, sum(row["flavor"]["ram"] for row in rows))

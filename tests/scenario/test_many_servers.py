@@ -12,9 +12,9 @@ import pytest
 
 from kilonova.core import clock
 from tests.databases import Places
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import NOTHING, Stage, delete, flavor, image, network, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 VERSION = "2.96"
 
@@ -25,7 +25,7 @@ def unlimited(here: Stage) -> None:
     here.admin.ok("PUT", f"/os-quota-sets/{here.demo.project}", {"quota_set": sets})
 
 
-def create_many(client: Client, least: int, most: int | None = None, **values: Any) -> None:
+def create_many(client: ComputeClient, least: int, most: int | None = None, **values: Any) -> None:
     """One request for equal servers of the smallest flavor."""
     server = {
         "name": "many",
@@ -39,7 +39,7 @@ def create_many(client: Client, least: int, most: int | None = None, **values: A
     client.ok("POST", "/servers", {"server": server}, status=202)
 
 
-def all_active(client: Client, count: int) -> list[dict[str, Any]]:
+def all_active(client: ComputeClient, count: int) -> list[dict[str, Any]]:
     """The servers, once all of them are ACTIVE."""
 
     def found() -> list[dict[str, Any]] | None:
@@ -48,7 +48,7 @@ def all_active(client: Client, count: int) -> list[dict[str, Any]]:
         active = [row for row in servers if row["status"] == "ACTIVE"]
         return active if len(active) == count else None
 
-    servers: list[dict[str, Any]] = until(found)
+    servers: list[dict[str, Any]] = wait_until(found)
     return servers
 
 

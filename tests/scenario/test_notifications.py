@@ -9,7 +9,7 @@ from tests.http.compute.cloud import remove
 from tests.http.compute.guest_output import newest
 from tests.scenario.sent_notifications import CONFIG, sent
 from tests.scenario.stage import boot, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 def test_a_server_is_told_of_in_both_formats_with_the_user_who_asked(tmp_path: Path) -> None:
@@ -17,7 +17,7 @@ def test_a_server_is_told_of_in_both_formats_with_the_user_who_asked(tmp_path: P
         demo = here.demo.at("2.96")
         server, user = boot(demo)["id"], here.demo.user
         demo.ok("POST", f"/servers/{server}/action", {"os-stop": None})
-        until(lambda: demo.get(f"/servers/{server}")["server"]["status"] == "SHUTOFF")
+        wait_until(lambda: demo.get(f"/servers/{server}")["server"]["status"] == "SHUTOFF")
         remove(demo, server)
     told = sent(here)
     phases = [f"{name}.{phase}" for name in ("create", "power_off") for phase in ("start", "end")]

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.pinned_servers import CONFIG, flavor, left
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, image, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 VERSION = "2.96"
 
@@ -33,7 +33,7 @@ def pinned(here: Stage) -> int:
 HOSTS = ("sim-0001", "sim-0002")
 
 
-def fill(client: Client, flavor_id: str) -> list[str]:
+def fill(client: ComputeClient, flavor_id: str) -> list[str]:
     """Servers of a flavor until one finds no host."""
     made: list[str] = []
     while True:
@@ -46,12 +46,12 @@ def fill(client: Client, flavor_id: str) -> list[str]:
         made.append(server)
 
 
-def ended(client: Client, server: str) -> dict[str, Any]:
+def ended(client: ComputeClient, server: str) -> dict[str, Any]:
     def found() -> dict[str, Any] | None:
         shown: dict[str, Any] = client.get(f"/servers/{server}")["server"]
         return shown if shown["status"] in ("ACTIVE", "ERROR") and shown["OS-EXT-STS:task_state"] is None else None
 
-    shown: dict[str, Any] = until(found)
+    shown: dict[str, Any] = wait_until(found)
     return shown
 
 

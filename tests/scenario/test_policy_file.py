@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.http import policy
 from tests.scenario.stage import stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 def test_a_changed_policy_file_counts_without_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -19,5 +19,5 @@ def test_a_changed_policy_file_counts_without_a_restart(tmp_path: Path, monkeypa
         assert here.demo.status("GET", "/os-hypervisors") == 200
         assert here.demo.status("GET", "/os-aggregates") == 403
         file.write_text('"os_compute_api:os-aggregates:index": "role:member"\n')
-        until(lambda: here.demo.status("GET", "/os-aggregates") == 200)
+        wait_until(lambda: here.demo.status("GET", "/os-aggregates") == 200)
         assert here.demo.status("GET", "/os-hypervisors") == 403

@@ -11,9 +11,9 @@ import pytest
 
 from kilonova.cmd.main import main
 from kilonova.core import json
-from kilonova.http.request_log import KEPT
+from kilonova.http.request_log import MAX_ENTRIES
 from kilonova.lab.calls import recorder
-from tests.http.compute.cloud import Client, login
+from tests.http.compute.cloud import ComputeClient, login
 from tests.scenario.laboratory import LAB, add_fault, command, listening
 from tests.scenario.stage import NETWORK, Stage, act, becomes, boot, delete, image
 
@@ -60,7 +60,7 @@ def cloud(tmp_path_factory: pytest.TempPathFactory, recording: Path) -> Iterator
         yield second
 
 
-def logged(client: Client, query: str = "") -> Any:
+def logged(client: ComputeClient, query: str = "") -> Any:
     return client.get(f"/requests{query}", service="/scheduler")["requests"]
 
 
@@ -85,7 +85,7 @@ def test_two_runs_do_not_differ_and_keep_no_secrets(
 ) -> None:
     work(cloud, tmp_path / "again.json", 0)
     assert main(["calls", "diff", str(recording), str(tmp_path / "again.json")]) == 0, capsys.readouterr().out
-    kept = (tmp_path / "again.json").read_text() + str(logged(cloud.admin, f"?limit={KEPT}"))
+    kept = (tmp_path / "again.json").read_text() + str(logged(cloud.admin, f"?limit={MAX_ENTRIES}"))
     assert not [secret for secret in (SECRET, "PRIVATE KEY", cloud.demo.token, cloud.admin.token) if secret in kept]
     assert "token%3D***" in kept
 
@@ -126,7 +126,7 @@ def test_the_log_has_the_messages_of_refusals_unless_they_could_quote_a_secret(c
 
 
 def test_a_recording_stops_at_its_largest_size(cloud: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(recorder, "MOST_BYTES", 1500)
+    monkeypatch.setattr(recorder, "MAX_BYTES", 1500)
     cloud.admin.ok("POST", "/recording", service=LAB)
     for _ in range(3):
         cloud.demo.get("/os-server-groups")

@@ -15,7 +15,7 @@ from kilonova.conductor.reconcilers import state
 from kilonova.core import clock
 from tests.http.compute.cloud import BASE
 from tests.scenario.stage import VOLUME, becomes, boot, image, stage, volume, volume_becomes
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"
 
@@ -30,7 +30,7 @@ def here(tmp_path, monkeypatch, loops):
     monkeypatch.setattr(ReconcilerLoop, "start", lambda loop: loops.append(loop))  # the tests say when it runs
     with stage(tmp_path / "state") as made:
         client = RestClient("scheduler", f"{BASE}/scheduler", made.transport, FixedToken(made.admin.token))
-        monkeypatch.setattr(scheduler_api, "client", lambda _arguments: client)
+        monkeypatch.setattr(scheduler_api, "create_scheduler_client", lambda _arguments: client)
         yield made
 
 
@@ -56,7 +56,7 @@ def server_with_volume(here):
     server, disk = boot(here.demo)["id"], volume(here.demo)
     here.demo.ok("POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
     volume_becomes(here.demo, disk, "in-use")
-    until(lambda: attached(here, server) == [disk])
+    wait_until(lambda: attached(here, server) == [disk])
     return server, disk
 
 
@@ -84,13 +84,13 @@ def test_a_service_user_without_the_admin_role_costs_no_volume(here, loops, monk
     assert 'kilonova_reconciler_pending_findings{reconciler="volumes"} 2.0' in metrics
 
     assert here.admin.status("PUT", role_path(here, "admin"), service=IDENTITY) == 204
-    until(lambda: pending(capsys) == [])
+    wait_until(lambda: pending(capsys) == [])
 
 
 def test_an_operator_has_a_lost_volume_detached(here, loops, monkeypatch, capsys):
     server, disk = server_with_volume(here)
     assert here.admin.status("POST", f"/volumes/{disk}/action", {"os-force_delete": {}}, service=VOLUME) == 202
-    until(lambda: here.demo.status("GET", f"/volumes/{disk}", service=VOLUME) == 404)
+    wait_until(lambda: here.demo.status("GET", f"/volumes/{disk}", service=VOLUME) == 404)
     assert main(["reconcile", "volumes", "--apply-all"]) == 1
     assert capsys.readouterr().out.startswith("not applied, because it is too new")
     run_twice(loops, monkeypatch, "volumes")
@@ -103,7 +103,7 @@ def test_an_operator_has_a_lost_volume_detached(here, loops, monkeypatch, capsys
     assert main(["reconcile", "volumes", "--apply", found["id"]]) == 0
 
     assert capsys.readouterr().out == f"done: {found['finding']}\n"
-    until(lambda: attached(here, server) == [])
+    wait_until(lambda: attached(here, server) == [])
     assert main(["reconcile", "volumes", "--apply", found["id"]]) == 1
     assert capsys.readouterr().err.startswith("kilonova: Reconciler volumes does not find")
 

@@ -13,7 +13,7 @@ from tests.databases import Places
 from tests.scenario.moving import done, equipped, force_down, host_of, last_events, last_migration, refusal
 from tests.scenario.pinned_servers import CONFIG, flavor, left
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, delete, image, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 TINY, SMALL, XLARGE = ({"flavorRef": number} for number in "125")
 
@@ -61,7 +61,7 @@ def test_a_resize_is_reverted_and_another_one_confirmed(tmp_path: Path, places: 
 
         done(here.demo, server, "resize", SMALL, "VERIFY_RESIZE")
         delete(here.demo, server)
-        until(lambda: here.left() == NOTHING)
+        wait_until(lambda: here.left() == NOTHING)
 
 
 def test_a_cold_migration_goes_to_the_named_host_from_2_56_on(here: Stage) -> None:

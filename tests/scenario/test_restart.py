@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import (
     NETWORK,
     PLACEMENT,
@@ -101,7 +101,7 @@ def test_inventories_are_not_sent_again(lives: dict[str, Any]) -> None:
 
 
 def test_a_token_of_the_life_before_is_good(lives: dict[str, Any]) -> None:
-    old = Client(lives["here"].transport, lives["token"], "", "", VERSION)
+    old = ComputeClient(lives["here"].transport, lives["token"], "", "", VERSION)
     assert len(old.get("/servers")["servers"]) == 2
 
 
@@ -115,7 +115,7 @@ def test_the_catalogue_says_where_the_cloud_is_now(lives: dict[str, Any]) -> Non
 
 def test_what_a_server_had_still_works(lives: dict[str, Any]) -> None:
     here, made = lives["here"], lives["made"]
-    demo: Client = here.demo.at(VERSION)
+    demo: ComputeClient = here.demo.at(VERSION)
     output = demo.ok("POST", f"/servers/{made['running']}/action", {"os-getConsoleOutput": {}})["output"]
     assert "running login:" in output
     act(demo, made["off"], "os-start")

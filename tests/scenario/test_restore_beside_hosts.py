@@ -9,7 +9,7 @@ from kilonova.sql.sqlite_backup import copy_together
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.engine import step_runner
 from tests.scenario.stage import NOTHING, act, becomes, boot, create, delete, server_gone, stage
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, wait_until
 
 SLOW = "[simulated]\nspawn_delay = 0.01\n"  # so that commands have threads of their own
 
@@ -76,6 +76,6 @@ def test_a_reboot_ends_that_a_hard_reboot_has_overridden_after_the_backup(tmp_pa
         becomes(before.demo, server, "ACTIVE")
     restore(state)
     with stage(state, config=SLOW) as after:
-        until(lambda: after.demo.get(f"/servers/{server}")["server"]["OS-EXT-STS:task_state"] is None)
+        wait_until(lambda: after.demo.get(f"/servers/{server}")["server"]["OS-EXT-STS:task_state"] is None)
         act(after.demo, server, "reboot", {"type": "HARD"})
         becomes(after.demo, server, "ACTIVE")

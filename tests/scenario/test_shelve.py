@@ -11,7 +11,7 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.databases import Places
 from tests.scenario.moving import done, equipped, host_of, last_events, refusal
 from tests.scenario.stage import IMAGE, NOTHING, Stage, boot, delete, stage, volume, volume_becomes
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 OFFLOADED = "SHELVED_OFFLOADED"
 
@@ -38,7 +38,7 @@ def test_a_shelved_server_leaves_its_host_and_keeps_addresses_and_volumes(tmp_pa
 
         done(here.demo, server, "shelve", None, OFFLOADED)
         delete(here.demo, server)
-        until(lambda: (here.left(), images(here)) == (NOTHING, []))
+        wait_until(lambda: (here.left(), images(here)) == (NOTHING, []))
 
 
 def test_volumes_of_an_offloaded_server_change_from_2_20_on(tmp_path: Path) -> None:

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from tests.http.compute.actions import IMAGE, act, becomes
-from tests.http.compute.cloud import Client, boot, login
+from tests.http.compute.cloud import ComputeClient, boot, login
 from tests.http.compute.guest_output import console, newest
 from tests.scenario.stage import VOLUME, Stage, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +25,7 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
         yield made
 
 
-def upload(client: Client, **properties: str) -> str:
+def upload(client: ComputeClient, **properties: str) -> str:
     record = {"name": "own", "disk_format": "raw", "container_format": "bare"} | properties
     made: str = client.ok("POST", "/images", record, service=IMAGE)["id"]
     sent = {"X-Auth-Token": client.token, "Content-Type": "application/octet-stream"}
@@ -33,17 +33,17 @@ def upload(client: Client, **properties: str) -> str:
     return made
 
 
-def take(client: Client, server: Any, action: str = "createImage", **body: Any) -> Any:
+def take(client: ComputeClient, server: Any, action: str = "createImage", **body: Any) -> Any:
     made = act(client.at("2.45"), server, action, {"name": "picture"} | body, status=202)["image_id"]
     becomes(client, server, "ACTIVE")
     return client.get(f"/images/{made}", service=IMAGE)
 
 
-def names(client: Client, server: Any) -> list[str]:
+def names(client: ComputeClient, server: Any) -> list[str]:
     return sorted(one["name"] for one in client.get(f"/images?instance_uuid={server['id']}", service=IMAGE)["images"])
 
 
-def on_volumes(client: Client, **properties: str) -> Any:
+def on_volumes(client: ComputeClient, **properties: str) -> Any:
     disk = {"destination_type": "volume", "volume_size": 1}
     root = disk | {"source_type": "image", "uuid": upload(client, **properties), "boot_index": 0}
     return boot(client, imageRef="", block_device_mapping_v2=[root, disk | {"source_type": "blank"}])
@@ -138,7 +138,7 @@ def test_a_quota_for_one_of_two_snapshots_leaves_none(here: Stage) -> None:
     admin.ok("PUT", f"/os-quota-sets/{admin.project}", {"quota_set": {"snapshots": 1}}, service=VOLUME)
     assert "quota" in admin.refused(403, "POST", f"/servers/{server['id']}/action", {"createImage": {"name": "p"}})
     assert console(admin, server).endswith("thawed\n")
-    until(lambda: not admin.get("/snapshots", service=VOLUME)["snapshots"])
+    wait_until(lambda: not admin.get("/snapshots", service=VOLUME)["snapshots"])
 
 
 @pytest.mark.parametrize(("required", "status", "left"), [("yes", 409, []), ("no", 202, ["p"])])

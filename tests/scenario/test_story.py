@@ -16,14 +16,14 @@ from kilonova.core.errors import Unavailable
 from kilonova.db.queries import journal_history
 from kilonova.workflows.steps import ports
 from tests.databases import Places
-from tests.http.compute.cloud import BASE, COMPUTE, Client
+from tests.http.compute.cloud import BASE, COMPUTE, ComputeClient
 from tests.scenario.stage import Stage, act, becomes, boot, create, delete, flavor, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 SERVICE = "/scheduler"
 CONFIG = "[quota]\ninstances = -1\ncores = -1\nram = -1\n[simulated]\nmemory_mb = 4096\nfaults = spawn@1\n"
 
-Command = Callable[[Client, str], tuple[int, str]]
+Command = Callable[[ComputeClient, str], tuple[int, str]]
 
 
 @pytest.fixture(scope="module")
@@ -40,18 +40,18 @@ def unlucky(here: Stage) -> str:
 
 @pytest.fixture
 def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Command:
-    def run(user: Client, server: str) -> tuple[int, str]:
+    def run(user: ComputeClient, server: str) -> tuple[int, str]:
         def client(path: str) -> Callable[[object], RestClient]:
             return lambda _: RestClient("compute", BASE + path, here.transport, FixedToken(user.token))
 
-        monkeypatch.setattr(scheduler_api, "client", client(SERVICE))
-        monkeypatch.setattr(scheduler_api, "compute", client(COMPUTE))
+        monkeypatch.setattr(scheduler_api, "create_scheduler_client", client(SERVICE))
+        monkeypatch.setattr(scheduler_api, "create_compute_client", client(COMPUTE))
         return main(["story", server]), "".join(capsys.readouterr())
 
     return run
 
 
-def actions(user: Client, server: str) -> Any:
+def actions(user: ComputeClient, server: str) -> Any:
     return user.get(f"/servers/{server}/story", service=SERVICE)["story"]["actions"]
 
 
@@ -59,9 +59,9 @@ def names(action: dict[str, Any], *kinds: str) -> list[str]:
     return [entry["name"] for entry in action["entries"] if entry["kind"] in kinds]
 
 
-def creation(user: Client, server: str) -> Any:
+def creation(user: ComputeClient, server: str) -> Any:
     """The first action, once the scheduler has stored its decision."""
-    until(lambda: names(actions(user, server)[0], "decision"))
+    wait_until(lambda: names(actions(user, server)[0], "decision"))
     return actions(user, server)[0]
 
 
@@ -107,7 +107,7 @@ def test_a_step_is_shown_while_it_runs_and_with_each_try(here: Stage, monkeypatc
 
     monkeypatch.setattr(ports, "ensure", fail_once)
     server = create(here.demo)
-    until(lambda: actions(here.demo, server)[0]["summary"].endswith(" s: networking."))
+    wait_until(lambda: actions(here.demo, server)[0]["summary"].endswith(" s: networking."))
     seen.set()
     becomes(here.demo, server, "ACTIVE")
     created = creation(here.admin, server)

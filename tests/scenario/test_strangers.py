@@ -16,7 +16,7 @@ from kilonova.embedded.volumes import app as volumes
 from kilonova.http.op import AnyOp
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement import app as placement
-from tests.http.compute.cloud import PASSWORD, Client, boot
+from tests.http.compute.cloud import PASSWORD, ComputeClient, boot
 from tests.scenario.stage import Stage, outside, stage
 
 
@@ -35,7 +35,7 @@ def server(cloud: Stage) -> str:
 def enter(transport: WsgiTransport, password: str, **headers: str) -> int:
     user = {"name": "admin", "domain": {"name": "Default"}, "password": password}
     body = {"auth": {"identity": {"methods": ["password"], "password": {"user": user}}}}
-    nobody = Client(transport, "", "", "")
+    nobody = ComputeClient(transport, "", "", "")
     return nobody.request("POST", "/v3/auth/tokens", body, service="/identity", **headers).status
 
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.conf.all_in_one import AllInOne, Secrets
+from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.core import clock, ids
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import all_in_one
-from tests.http.compute.cloud import PASSWORD, Client, boot, login
+from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login
 
 
 class Shifted(clock.SystemClock):
@@ -27,11 +27,11 @@ class Shifted(clock.SystemClock):
 
 
 @contextmanager
-def cloud(folder: Path, days: int, seed: int) -> Iterator[tuple[Client, clock.Clock]]:
+def cloud(folder: Path, days: int, seed: int) -> Iterator[tuple[ComputeClient, clock.Clock]]:
     """A cloud that lives some days later, with a member of its project demo."""
     folder.mkdir()
     time, secrets = Shifted(days), Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
-    settings = AllInOne(
+    settings = AllInOneSettings(
         host="127.0.0.1",
         port=8774,
         state_dir=folder,
@@ -54,7 +54,7 @@ def cloud(folder: Path, days: int, seed: int) -> Iterator[tuple[Client, clock.Cl
 
 
 @pytest.fixture(scope="module")
-def clouds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[tuple[Client, clock.Clock]]]:
+def clouds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[tuple[ComputeClient, clock.Clock]]]:
     """One that lives today, and one three days later."""
     folder = tmp_path_factory.mktemp("clouds")
     with ExitStack() as both:
@@ -62,7 +62,7 @@ def clouds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[tuple[Clie
 
 
 def test_two_clouds_in_one_process_have_their_own_time_and_their_own_servers(
-    clouds: list[tuple[Client, clock.Clock]],
+    clouds: list[tuple[ComputeClient, clock.Clock]],
 ) -> None:
     servers = []
     for demo, time in clouds:
@@ -76,5 +76,5 @@ def test_two_clouds_in_one_process_have_their_own_time_and_their_own_servers(
             assert demo.status("GET", f"/servers/{other['id']}") == 404
 
 
-def test_clouds_with_the_same_seed_make_the_same_ids(clouds: list[tuple[Client, clock.Clock]]) -> None:
+def test_clouds_with_the_same_seed_make_the_same_ids(clouds: list[tuple[ComputeClient, clock.Clock]]) -> None:
     assert len({demo.project for demo, _ in clouds}) == 1

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client, login
+from tests.http.compute.cloud import ComputeClient, login
 from tests.scenario.stage import Stage, boot, create, delete, image, stage
 
 VERSION = "2.96"
@@ -29,19 +29,19 @@ def here(scope: str, tmp_path_factory: pytest.TempPathFactory, places: Places) -
 
 
 @pytest.fixture
-def demo(here: Stage) -> Iterator[Client]:
+def demo(here: Stage) -> Iterator[ComputeClient]:
     """A member whose servers are gone afterwards."""
     client = here.demo.at(VERSION)
     yield client
     delete(client, *(row["id"] for row in client.get("/servers")["servers"]))
 
 
-def wanted(client: Client, name: str, **more: object) -> dict[str, object]:
+def wanted(client: ComputeClient, name: str, **more: object) -> dict[str, object]:
     """The body of a request for a server with this name."""
     return {"server": {"name": name, "flavorRef": "42", "imageRef": image(client), "networks": "none"} | more}
 
 
-def test_a_name_that_a_server_has_is_refused(demo: Client) -> None:
+def test_a_name_that_a_server_has_is_refused(demo: ComputeClient) -> None:
     web = boot(demo, name="web", networks="none")["id"]
     said = demo.refused(409, "POST", "/servers", wanted(demo, "WEB"))
     assert said.startswith("A server named web exists already in this ")
@@ -60,7 +60,7 @@ def test_a_name_that_a_server_has_is_refused(demo: Client) -> None:
     create(demo, name="old", networks="none")
 
 
-def test_other_projects_may_use_the_name_unless_it_is_the_clouds(here: Stage, scope: str, demo: Client) -> None:
+def test_other_projects_may_use_the_name_unless_it_is_the_clouds(here: Stage, scope: str, demo: ComputeClient) -> None:
     other = login(here.transport, "alt_demo", "alt_demo").at(VERSION)
     create(demo, name="web", networks="none")
     status = other.status("POST", "/servers", wanted(other, "web"))
@@ -69,7 +69,7 @@ def test_other_projects_may_use_the_name_unless_it_is_the_clouds(here: Stage, sc
 
 
 @pytest.mark.locking
-def test_of_requests_at_once_for_one_name_one_succeeds(demo: Client) -> None:
+def test_of_requests_at_once_for_one_name_one_succeeds(demo: ComputeClient) -> None:
     servers = [boot(demo, name=f"s{n}", networks="none")["id"] for n in range(4)]
     body = wanted(demo, "web")
 

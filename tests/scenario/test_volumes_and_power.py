@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import (
     IMAGE,
     NOTHING,
@@ -24,7 +24,7 @@ from tests.scenario.stage import (
     volume_becomes,
     volume_gone,
 )
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +34,7 @@ def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[S
 
 
 @pytest.fixture
-def demo(here: Stage) -> Iterator[Client]:
+def demo(here: Stage) -> Iterator[ComputeClient]:
     """A member; afterwards nothing of the test is left."""
     client = here.demo.at("2.96")
     yield client
@@ -52,7 +52,7 @@ def bdm(source: str, uuid: str, **more: Any) -> list[dict[str, Any]]:
     return [row | {"delete_on_termination": False} | more]
 
 
-def root_volume(client: Client, server: dict[str, Any]) -> dict[str, Any]:
+def root_volume(client: ComputeClient, server: dict[str, Any]) -> dict[str, Any]:
     """The one volume of a server, which is its root disk."""
     (row,) = server["os-extended-volumes:volumes_attached"]
     shown = volume_becomes(client, row["id"], "in-use")
@@ -62,7 +62,7 @@ def root_volume(client: Client, server: dict[str, Any]) -> dict[str, Any]:
     return shown
 
 
-def test_a_server_boots_from_a_volume_that_is_there(demo: Client) -> None:
+def test_a_server_boots_from_a_volume_that_is_there(demo: ComputeClient) -> None:
     disk = volume(demo, imageRef=image(demo))
     assert volume_becomes(demo, disk, "available")["bootable"] == "true"
     server = boot(demo, block_device_mapping_v2=bdm("volume", disk))
@@ -71,7 +71,7 @@ def test_a_server_boots_from_a_volume_that_is_there(demo: Client) -> None:
     volume_becomes(demo, disk, "available")
 
 
-def test_a_server_boots_from_a_volume_made_of_an_image_which_goes_with_it(here: Stage, demo: Client) -> None:
+def test_a_server_boots_from_a_volume_made_of_an_image_which_goes_with_it(here: Stage, demo: ComputeClient) -> None:
     mapping = bdm("image", image(demo), volume_size=2, delete_on_termination=True)
     server = boot(demo, block_device_mapping_v2=mapping)
     disk = root_volume(demo, server)
@@ -82,7 +82,7 @@ def test_a_server_boots_from_a_volume_made_of_an_image_which_goes_with_it(here: 
     volume_gone(demo, disk["id"])
 
 
-def test_a_server_boots_from_a_volume_made_of_a_snapshot(demo: Client) -> None:
+def test_a_server_boots_from_a_volume_made_of_a_snapshot(demo: ComputeClient) -> None:
     disk = volume(demo, imageRef=image(demo))
     body = {"snapshot": {"volume_id": disk, "name": "snap"}}
     snapshot = demo.ok("POST", "/snapshots", body, service=VOLUME, status=202)["snapshot"]["id"]
@@ -90,10 +90,10 @@ def test_a_server_boots_from_a_volume_made_of_a_snapshot(demo: Client) -> None:
     assert root_volume(demo, server)["snapshot_id"] == snapshot
     delete(demo, server["id"])
     demo.ok("DELETE", f"/snapshots/{snapshot}", service=VOLUME, status=202)
-    until(lambda: demo.status("GET", f"/snapshots/{snapshot}", service=VOLUME) == 404)
+    wait_until(lambda: demo.status("GET", f"/snapshots/{snapshot}", service=VOLUME) == 404)
 
 
-def test_a_volume_that_cannot_be_booted_from_is_refused_and_nothing_is_half_made(demo: Client) -> None:
+def test_a_volume_that_cannot_be_booted_from_is_refused_and_nothing_is_half_made(demo: ComputeClient) -> None:
     disk = volume(demo)
     body = {"server": {"name": "s", "flavorRef": "42", "networks": "none"}}
     body["server"]["block_device_mapping_v2"] = bdm("volume", disk)  # type: ignore[assignment]
@@ -103,7 +103,7 @@ def test_a_volume_that_cannot_be_booted_from_is_refused_and_nothing_is_half_made
     volume_becomes(demo, disk, "available")
 
 
-def test_a_volume_is_attached_and_detached(demo: Client) -> None:
+def test_a_volume_is_attached_and_detached(demo: ComputeClient) -> None:
     server, disk = boot(demo, networks="none")["id"], volume(demo)
     path = f"/servers/{server}/os-volume_attachments"
     made = demo.ok("POST", path, {"volumeAttachment": {"volumeId": disk, "tag": "data"}})["volumeAttachment"]
@@ -114,10 +114,10 @@ def test_a_volume_is_attached_and_detached(demo: Client) -> None:
     assert demo.status("POST", path, {"volumeAttachment": {"volumeId": disk}}) in (400, 409)
     demo.ok("DELETE", f"{path}/{disk}", status=202)
     assert volume_becomes(demo, disk, "available")["attachments"] == []
-    until(lambda: demo.get(path)["volumeAttachments"] == [])
+    wait_until(lambda: demo.get(path)["volumeAttachments"] == [])
 
 
-def test_a_server_that_goes_gives_its_volume_back(demo: Client) -> None:
+def test_a_server_that_goes_gives_its_volume_back(demo: ComputeClient) -> None:
     server, disk = boot(demo, networks="none")["id"], volume(demo)
     body = {"volumeAttachment": {"volumeId": disk}}
     demo.ok("POST", f"/servers/{server}/os-volume_attachments", body)
@@ -137,7 +137,7 @@ def test_a_server_that_goes_gives_its_volume_back(demo: Client) -> None:
     ],
 )
 def test_power_actions_lead_where_they_say_and_back(
-    demo: Client, action: str, value: Any, status: str, back: str | None
+    demo: ComputeClient, action: str, value: Any, status: str, back: str | None
 ) -> None:
     server = boot(demo, networks="none")["id"]
     act(demo, server, action, value)
@@ -150,7 +150,7 @@ def test_power_actions_lead_where_they_say_and_back(
     assert recorded == {"create", action.removeprefix("os-")} | ({back.removeprefix("os-")} if back else set())
 
 
-def test_a_locked_server_is_left_alone_until_it_is_unlocked(here: Stage, demo: Client) -> None:
+def test_a_locked_server_is_left_alone_until_it_is_unlocked(here: Stage, demo: ComputeClient) -> None:
     server = boot(demo, networks="none")["id"]
     act(demo, server, "lock", {"locked_reason": "mine"})
     shown = demo.get(f"/servers/{server}")["server"]
@@ -164,7 +164,7 @@ def test_a_locked_server_is_left_alone_until_it_is_unlocked(here: Stage, demo: C
     becomes(demo, server, "ACTIVE")
 
 
-def test_labels_of_a_server(demo: Client) -> None:
+def test_labels_of_a_server(demo: ComputeClient) -> None:
     server = boot(demo, networks="none", metadata={"kept": "1"}, tags=["red"])["id"]
     demo.ok("POST", f"/servers/{server}/metadata", {"metadata": {"more": "2"}})
     demo.ok("PUT", f"/servers/{server}/metadata/kept", {"meta": {"kept": "3"}})

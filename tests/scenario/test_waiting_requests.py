@@ -14,7 +14,7 @@ from kilonova.http.task_waits import TaskWaits
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
 from kilonova.wiring.standalone import up
-from tests.http.compute.cloud import BASE, Client, login
+from tests.http.compute.cloud import BASE, ComputeClient, login
 from tests.ports import free_port
 from tests.scenario import stage as at
 
@@ -38,7 +38,7 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[at.Stage]:
     directory = tmp_path_factory.mktemp("waits") / "state"
     config = "[simulated]\n" + "".join(f"{name}_delay = 0.1\n" for name in ("spawn", "destroy", "power", "disk"))
     with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(up, "TaskWaits", partial(TaskWaits, longest=_LONGEST))
+        patched.setattr(up, "TaskWaits", partial(TaskWaits, timeout=_LONGEST))
         cloud = all_in_one(at.settings(directory, port=free_port(), config=config))
     try:
         cloud.start()
@@ -57,7 +57,7 @@ def waited(here: at.Stage, key: str) -> list[float]:
     return seconds
 
 
-def status(client: Client, server: str) -> str:
+def status(client: ComputeClient, server: str) -> str:
     return str(client.get(f"/servers/{server}")["server"]["status"])
 
 
@@ -89,5 +89,5 @@ def test_a_volume_is_in_use_at_the_first_look_after_it_was_attached(here: at.Sta
     assert waited(here, volume)
 
 
-def _volume_status(client: Client, volume: str) -> str:
+def _volume_status(client: ComputeClient, volume: str) -> str:
     return str(client.get(f"/volumes/{volume}", service=at.VOLUME)["volume"]["status"])

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from tests.databases import Places
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, image, stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 VERSION = "2.96"
 
@@ -77,7 +77,9 @@ def test_a_disabled_host_gets_no_server_until_it_is_enabled(here: Stage, hosts: 
         for host in hosts[:2]:
             set_status(here, host, "enabled")
     forbidding = "/resource_providers?required=COMPUTE_STATUS_DISABLED"
-    until(lambda: here.placement(forbidding)["resource_providers"] == [])  # the agent tells placement a little later
+    wait_until(
+        lambda: here.placement(forbidding)["resource_providers"] == []
+    )  # the agent tells placement a little later
     placed = {host_of(here, boot(demo, networks="none")["id"]) for _ in range(2)}
     assert placed == set(hosts[:2])
 
@@ -121,7 +123,7 @@ def test_a_host_that_fails_is_replaced_by_another(tmp_path: Path) -> None:
 
 def test_when_every_host_fails_the_server_is_an_error_and_holds_nothing(tmp_path: Path) -> None:
     with faulty(tmp_path, "spawn@1-9") as here:
-        demo: Client = here.demo.at(VERSION)
+        demo: ComputeClient = here.demo.at(VERSION)
         server = becomes(demo, create(demo), "ERROR")
         assert "fault" in server
         assert here.used() == {}
@@ -141,12 +143,12 @@ def boots_again(here: Stage) -> bool:
     return False
 
 
-def settled(client: Client, server: str) -> dict[str, Any]:
+def settled(client: ComputeClient, server: str) -> dict[str, Any]:
     """The server once it is ACTIVE or ERROR."""
 
     def found() -> dict[str, Any] | None:
         shown: dict[str, Any] = client.get(f"/servers/{server}")["server"]
         return shown if shown["status"] in ("ACTIVE", "ERROR") else None
 
-    shown: dict[str, Any] = until(found)
+    shown: dict[str, Any] = wait_until(found)
     return shown

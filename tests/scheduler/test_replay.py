@@ -13,7 +13,7 @@ from kilonova.compute import scheduling_recording
 from kilonova.compute.scheduling_recording import RecordedRequest, Recording, RecordingInvalid
 from kilonova.core import json
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec
-from kilonova.operate.replay import ReplayOptions, Result, moved, replay
+from kilonova.operate.replay import ReplayOptions, ReplayResult, count_moved, replay
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.states import SMALL, aggregate, row
 
@@ -49,8 +49,8 @@ def test_weighers_that_pack_use_fewer_hosts_than_those_that_spread() -> None:
     assert (packed.placed, packed.hosts_used) == (8, 1)
     assert packed.packing > spread.packing
     assert packed.spread > spread.spread
-    assert moved(spread, packed) == 6
-    assert moved(spread, spread) == 0
+    assert count_moved(spread, packed) == 6
+    assert count_moved(spread, spread) == 0
 
 
 def test_a_seed_gives_the_same_result_where_chance_decides() -> None:
@@ -74,7 +74,7 @@ def test_a_ratio_changes_how_many_fit_and_what_found_no_host_is_counted_by_what_
     }
 
 
-def failures(result: Result) -> dict[str, int]:
+def failures(result: ReplayResult) -> dict[str, int]:
     return dict(result.failures)
 
 

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
-from kilonova.bus.bus import Handler, NobodyServes
+from kilonova.bus.bus import Handler, NoConsumer
 from kilonova.bus.call import Call
 from kilonova.bus.local import LocalBus
 from kilonova.cells.cell_databases import Cells
@@ -204,7 +204,7 @@ class Bus(LocalBus):
 
     def _entering(self, process: Process, topic: str, handler: Handler) -> Handler:
         def handle(ctx: Context, request: Any) -> Any:
-            with self._cloud.turns.inside(process, lambda: NobodyServes(topic=topic, address=process.name)):
+            with self._cloud.turns.inside(process, lambda: NoConsumer(topic=topic, address=process.name)):
                 return handler(ctx, request)
 
         return handle

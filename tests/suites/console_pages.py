@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kilonova.virt.simulated.screen import HEIGHT, WIDTH
 from tests.suites.chromium import Page
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 SECONDS = 60  # a browser is slow on a busy machine
 STATUS = "document.getElementById('status').textContent"
@@ -19,4 +19,4 @@ PIXELS = f"""(() => {{
 
 def shows(browser: Page, expression: str, text: str) -> None:
     """Wait until the page shows a text."""
-    until(lambda: text in (browser.evaluate(expression) or ""), SECONDS)
+    wait_until(lambda: text in (browser.evaluate(expression) or ""), SECONDS)

@@ -22,7 +22,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import OPS
 from kilonova.sql.engine import Database
 from kilonova.wiring.parts import WsgiApp
-from kilonova.wiring.placement import placement_app
+from kilonova.wiring.placement import create_placement_app
 
 _IMPORTED_AS_IT_IS: Final = ("gabbi", "os", "os_resource_classes", "os_traits")
 _UNTYPED: Final = "1.37"  # from 1.38 on a consumer has a type, and theirs have none
@@ -41,7 +41,7 @@ class Stage:
         if self.app is None:
             file = self.folder / "placement.conf"
             file.write_text("".join(map(_section, self.settings, self.settings.values())))
-            self.app = placement_app(load([file], application="placement"), self.room)
+            self.app = create_placement_app(load([file], application="placement"), self.room)
         return self.app(environ, start_response)
 
     def configure(self, group: str, **values: Any) -> None:

@@ -15,13 +15,13 @@ from kilonova.sql.engine import Database
 from kilonova.virt.simulated.font import GLYPHS
 from kilonova.virt.simulated.screen import CELL_HEIGHT, CELL_WIDTH, COLUMNS, LINES, WIDTH
 from kilonova.wiring import all_in_one
-from tests.http.compute.cloud import Client, login
+from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console
 from tests.ports import free_port
 from tests.scenario.stage import boot, settings
 from tests.suites.chromium import Page, page
 from tests.suites.console_pages import PIXELS, SECONDS, STATUS, TERMINAL, shows
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 REFUSED = "The console cannot be opened. Its address may have expired: get a new one."
 
@@ -38,7 +38,7 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def demo(browser: Page, directory: Path) -> Iterator[Client]:
+def demo(browser: Page, directory: Path) -> Iterator[ComputeClient]:
     """A member of a cloud that listens on its port."""
     cloud = all_in_one(settings(directory, port=free_port()))
     cloud.start()
@@ -49,7 +49,7 @@ def demo(browser: Page, directory: Path) -> Iterator[Client]:
 
 
 @pytest.fixture(scope="module")
-def server(demo: Client) -> dict[str, Any]:
+def server(demo: ComputeClient) -> dict[str, Any]:
     return boot(demo, name="web")
 
 
@@ -74,30 +74,30 @@ def expire_tokens(directory: Path) -> None:
     database.dispose()
 
 
-def test_a_serial_console_answers_what_is_typed(browser: Page, demo: Client, server: dict[str, Any]) -> None:
+def test_a_serial_console_answers_what_is_typed(browser: Page, demo: ComputeClient, server: dict[str, Any]) -> None:
     browser.open(open_console(demo, server, "serial", "serial"))
     shows(browser, TERMINAL, "Enter `help`")
     browser.type("hostname\n")
     shows(browser, TERMINAL, "$ hostname\nweb\n$")
 
 
-def test_a_vnc_console_answers_what_is_typed(browser: Page, demo: Client, server: dict[str, Any]) -> None:
+def test_a_vnc_console_answers_what_is_typed(browser: Page, demo: ComputeClient, server: dict[str, Any]) -> None:
     browser.open(open_console(demo, server, "vnc", "novnc"))
     shows(browser, STATUS, "web")
-    until(lambda: "Enter `help`" in screen(browser), SECONDS)
+    wait_until(lambda: "Enter `help`" in screen(browser), SECONDS)
     browser.type("hostname\n")
-    until(lambda: "$ hostname\nweb\n$" in screen(browser), SECONDS)
+    wait_until(lambda: "$ hostname\nweb\n$" in screen(browser), SECONDS)
 
 
 @pytest.mark.parametrize(("protocol", "console_type"), [("vnc", "novnc"), ("serial", "serial")])
 def test_a_wrong_or_an_old_address_is_refused(
-    browser: Page, demo: Client, directory: Path, server: dict[str, Any], protocol: str, console_type: str
+    browser: Page, demo: ComputeClient, directory: Path, server: dict[str, Any], protocol: str, console_type: str
 ) -> None:
     url = open_console(demo, server, protocol, console_type)
     browser.open(url.replace("token%3D", "token%3Dbad").replace("token=", "token=bad"))
     shows(browser, STATUS, REFUSED)
     browser.open(url)
-    until(lambda: browser.evaluate(STATUS) in ("web", "Serial console"), SECONDS)
+    wait_until(lambda: browser.evaluate(STATUS) in ("web", "Serial console"), SECONDS)
     expire_tokens(directory)
     browser.open(url)
     shows(browser, STATUS, REFUSED)

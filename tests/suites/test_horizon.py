@@ -17,7 +17,7 @@ from tests.http.compute.cloud import PASSWORD
 from tests.ports import free_port
 from tests.scenario.stage import Stage, image, network, serving, stage
 from tests.suites.tempest.__main__ import PROGRAMS, ROOT
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 PAGE = ROOT / "docs/deploy/horizon.md"
 DJANGO = PROGRAMS / "django-admin"
@@ -92,7 +92,7 @@ def dashboard(here: Stage, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log, env={})
     try:
         url = f"http://127.0.0.1:{port}"
-        until(lambda: _answers(url) or process.poll() is not None, 60)
+        wait_until(lambda: _answers(url) or process.poll() is not None, 60)
         assert process.poll() is None, (folder / "log").read_text()
         yield url
     finally:
@@ -127,7 +127,7 @@ def test_a_user_makes_stops_and_deletes_a_server_with_a_volume(dashboard: str, h
     demo = login(dashboard, "demo")
     demo.submit("/project/volumes/create/", name="data", size="1")
     (volume,) = here.demo.get("/volumes", service="/volume/v3")["volumes"]
-    until(lambda: "Available" in demo.row("/project/volumes/", "volumes", volume["id"]))
+    wait_until(lambda: "Available" in demo.row("/project/volumes/", "volumes", volume["id"]))
 
     wanted = {
         "name": "one", "source_id": image(here.demo), "flavor_id": "42", "instance_count": 1, "key_name": None,
@@ -136,20 +136,20 @@ def test_a_user_makes_stops_and_deletes_a_server_with_a_volume(dashboard: str, h
     }  # fmt: skip
     server = demo.send("/api/nova/servers/", **wanted)["id"]
     instances = "/project/instances/"
-    until(lambda: "Running" in demo.row(instances, "instances", server))
+    wait_until(lambda: "Running" in demo.row(instances, "instances", server))
     demo.submit(f"{instances}{server}/attach_volume/", volume=volume["id"])
-    until(lambda: "In-use" in demo.row("/project/volumes/", "volumes", volume["id"]))
+    wait_until(lambda: "In-use" in demo.row("/project/volumes/", "volumes", volume["id"]))
     demo.open(f"{instances}{server}/")
     console = demo.fetch(f"{instances}{server}/", tab="instance_details__console").text
     assert f'src="{here.cloud.base_url}/console/vnc_auto.html?path=' in console
 
     demo.send(instances, action=f"instances__stop__{server}")
-    until(lambda: "Shutoff" in demo.row(instances, "instances", server))
+    wait_until(lambda: "Shutoff" in demo.row(instances, "instances", server))
     demo.send(instances, action=f"instances__delete__{server}")
-    until(lambda: not demo.row(instances, "instances", server))
-    until(lambda: "Available" in demo.row("/project/volumes/", "volumes", volume["id"]))
+    wait_until(lambda: not demo.row(instances, "instances", server))
+    wait_until(lambda: "Available" in demo.row("/project/volumes/", "volumes", volume["id"]))
     demo.send("/project/volumes/", action=f"volumes__delete__{volume['id']}")
-    until(lambda: not demo.row("/project/volumes/", "volumes", volume["id"]))
+    wait_until(lambda: not demo.row("/project/volumes/", "volumes", volume["id"]))
 
 
 def test_dialogs_for_metadata_have_definitions_to_offer(dashboard: str) -> None:

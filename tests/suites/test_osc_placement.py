@@ -16,7 +16,7 @@ from kilonova.http.server.server import HttpServer
 from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.schema import metadata
 from kilonova.wiring.parts import WsgiApp
-from kilonova.wiring.placement import placement_app
+from kilonova.wiring.placement import create_placement_app
 from tests.databases import Shared
 from tests.deploy.peers import ENVIRONMENT
 from tests.ports import free_port
@@ -34,7 +34,7 @@ class Emptied:
 
     def _made(self) -> WsgiApp:
         conf = load(overrides={"api.auth_strategy": "noauth2"}, application="placement", warn=False)
-        return placement_app(conf, self._shared.empty("sqlite", "placement", metadata, prepare))
+        return create_placement_app(conf, self._shared.empty("sqlite", "placement", metadata, prepare))
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Any:
         if environ["PATH_INFO"] != "/empty":

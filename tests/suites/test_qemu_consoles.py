@@ -16,7 +16,7 @@ from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.db.queries.console_tokens import ConsoleToken
 from tests.suites.chromium import Page, page
 from tests.suites.console_pages import SECONDS, STATUS
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.http.listening import listening
 
 PROGRAM = "qemu-system-x86_64"
@@ -43,7 +43,7 @@ def sockets(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     )  # fmt: skip
     with subprocess.Popen((PROGRAM, *options)) as process:
         try:
-            until(lambda: all((folder / name).exists() for name in ("vnc", "spice")), SECONDS)
+            wait_until(lambda: all((folder / name).exists() for name in ("vnc", "spice")), SECONDS)
             yield folder
         finally:
             process.terminate()
@@ -69,6 +69,6 @@ def test_a_console_shows_what_the_guest_writes(sockets: Path, browser: Page, add
     proxy = ConsoleProxy(find, ProxySettings())
     with listening(lambda _environ, _start: [], mounted={"": proxy}) as port:
         browser.open(f"http://127.0.0.1:{port}/{address}")
-        until(lambda: browser.evaluate(STATUS) == status, SECONDS)
-        until(lambda: browser.evaluate(PIXELS) > 1000, SECONDS)
+        wait_until(lambda: browser.evaluate(STATUS) == status, SECONDS)
+        wait_until(lambda: browser.evaluate(PIXELS) > 1000, SECONDS)
     proxy.close()

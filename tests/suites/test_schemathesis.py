@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from kilonova.api.compute.versions import VERSIONS
-from kilonova.http.versions import show
+from kilonova.http.versions import format_version
 from tests.ports import free_port
 from tests.scenario.stage import serving, stage
 from tests.suites.tempest.__main__ import PROGRAMS
@@ -43,7 +43,7 @@ def test_generated_requests_get_the_responses_of_the_document(tmp_path: Path, mo
                 [
                     PROGRAMS / "st", "run", f"{compute}/openapi.json", "--url", f"{compute}/v2.1",
                     "--header", f"X-Auth-Token: {here.admin.token}",
-                    "--header", f"OpenStack-API-Version: compute {show(VERSIONS.maximum)}",
+                    "--header", f"OpenStack-API-Version: compute {format_version(VERSIONS.maximum)}",
                     "--mode", mode, "--checks", CHECKS[mode], "--max-time", str(SECONDS),
                     "--phases", "coverage,fuzzing", "--suppress-health-check", "all", "--warnings", "off",
                 ],

@@ -6,7 +6,7 @@ import time
 TIMEOUT = 60.0  # seconds
 
 
-def until(condition, seconds=TIMEOUT, *, explain=str, interval=0.05, backoff=0):
+def wait_until(condition, seconds=TIMEOUT, *, explain=str, interval=0.05, backoff=0):
     """Poll `condition` and return its first true value. Raises AssertionError with its source and last value.
 
     explain: returns more text for that error. interval: seconds between polls, after a few faster ones. backoff: most

@@ -25,7 +25,7 @@ from typing import Any
 from kilonova import __version__
 from kilonova.clients.rest import Body
 from kilonova.http.transport import SocketTransport
-from tests.http.compute.cloud import BASE, Client, login
+from tests.http.compute.cloud import BASE, ComputeClient, login
 from tests.scenario.stage import (
     IMAGE,
     NETWORK,
@@ -40,7 +40,7 @@ from tests.scenario.stage import (
     volume,
     volume_becomes,
 )
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tools.released import RELEASES, environment_of, export
 
 SNAPSHOT = "kept"
@@ -78,7 +78,7 @@ def up(state: Path, end: signal.Signals, *options: str) -> Iterator[None]:
             process.send_signal(end)
 
 
-def people(state: Path) -> tuple[Client, Client]:
+def people(state: Path) -> tuple[ComputeClient, ComputeClient]:
     """`admin` and `demo`."""
     transport: Any = ToProcess(json.loads((state / "process.json").read_text())["url"])
     secrets = json.loads((state / "secrets.json").read_text())
@@ -86,7 +86,7 @@ def people(state: Path) -> tuple[Client, Client]:
     return admin.at(LATEST), login(transport, "demo", "demo", secrets["demo_password"]).at(LATEST)
 
 
-def furnish(admin: Client, demo: Client) -> dict[str, str]:
+def furnish(admin: ComputeClient, demo: ComputeClient) -> dict[str, str]:
     """Something of everything that a cloud keeps; ids by name."""
     admin.ok("POST", "/flavors", {"flavor": {"name": "custom", "ram": 128, "vcpus": 1, "disk": 1, "id": "custom"}})
     admin.ok("POST", "/flavors/custom/os-extra_specs", {"extra_specs": {"hw:cpu_policy": "shared"}})
@@ -117,7 +117,7 @@ def furnish(admin: Client, demo: Client) -> dict[str, str]:
     return made
 
 
-def _in_group(demo: Client, name: str, group: str) -> str:
+def _in_group(demo: ComputeClient, name: str, group: str) -> str:
     server = {"name": name, "flavorRef": "42", "imageRef": image(demo), "networks": "none"}
     body = {"server": server, "os:scheduler_hints": {"group": group}}
     made = str(demo.ok("POST", "/servers", body, status=202)["server"]["id"])
@@ -125,7 +125,7 @@ def _in_group(demo: Client, name: str, group: str) -> str:
     return made
 
 
-def _neighbours(demo: Client, server: str) -> dict[str, str]:
+def _neighbours(demo: ComputeClient, server: str) -> dict[str, str]:
     """Images, volumes and networks beyond those that servers brought."""
     body = {"name": "uploaded", "disk_format": "raw", "container_format": "bare", "tags": ["t"], "colour": "blue"}
     uploaded = demo.ok("POST", "/images", body, service=IMAGE, status=201)["id"]
@@ -157,7 +157,7 @@ def _neighbours(demo: Client, server: str) -> dict[str, str]:
     }
 
 
-def seen(demo: Client) -> dict[str, Any]:
+def seen(demo: ComputeClient) -> dict[str, Any]:
     """What the user sees, but for links, which name the address that was asked."""
     found = {
         "servers": demo.get("/servers/detail")["servers"],
@@ -182,7 +182,7 @@ def without_links(value: Any) -> Any:
     return [without_links(inner) for inner in value] if isinstance(value, list) else value
 
 
-def begin_work(demo: Client) -> dict[str, str]:
+def begin_work(demo: ComputeClient) -> dict[str, str]:
     """What the interrupted workflows act on; ids by what is done to them."""
     names = ("doomed", "given", "halting", "resized", "unconfirmed", "shelved", "rebuilt", "imaged", "migrated")
     work = {name: boot(demo, name=name)["id"] for name in names} | {"spare": volume(demo, name="spare")}
@@ -191,7 +191,7 @@ def begin_work(demo: Client) -> dict[str, str]:
     return work
 
 
-def interrupt(admin: Client, demo: Client, work: dict[str, str]) -> dict[str, str]:
+def interrupt(admin: ComputeClient, demo: ComputeClient, work: dict[str, str]) -> dict[str, str]:
     """Order all of it; nothing is done when this returns, since every hypervisor is slow now."""
     work["built"] = create(demo, name="built")
     attachment = {"volumeAttachment": {"volumeId": work["spare"]}}
@@ -204,14 +204,14 @@ def interrupt(admin: Client, demo: Client, work: dict[str, str]) -> dict[str, st
     act(admin, work["migrated"], "os-migrateLive", {"host": None, "block_migration": "auto"})
     body = {"createImage": {"name": "copy"}}
     work["copy"] = demo.ok("POST", f"/servers/{work['imaged']}/action", body, status=202)["image_id"]
-    until(lambda: demo.get(f"/servers/{work['built']}")["server"]["OS-EXT-STS:task_state"] == "spawning")
+    wait_until(lambda: demo.get(f"/servers/{work['built']}")["server"]["OS-EXT-STS:task_state"] == "spawning")
     busy = ("halting", "doomed", "resized", "shelved", "rebuilt", "migrated", "imaged")
     idle = [name for name in busy if not demo.get(f"/servers/{work[name]}")["server"]["OS-EXT-STS:task_state"]]
     assert idle == [], f"these workflows have ended already: {idle}"
     return work
 
 
-def save_files(place: Path, demo: Client) -> None:
+def save_files(place: Path, demo: ComputeClient) -> None:
     """Make a backup, a snapshot and both kinds of recordings with the commands of the release."""
 
     def run(*words: str | Path) -> None:

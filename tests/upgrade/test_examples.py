@@ -17,6 +17,6 @@ def test_all_options_are_read_and_one_user_calls_all_services(release, code_of, 
         conf = load([path], application="placement" if name == "placement" else "compute")
         if name in ("kilonova", "agent", "libvirt-agent"):
             users = ServiceUsers(conf)
-            assert {users.credentials_of(group) for group in SERVICES} == {"keystone_authtoken"}
-            assert len({users.tokens(group) for group in SERVICES}) == 1
+            assert {users.find_credentials_group(group) for group in SERVICES} == {"keystone_authtoken"}
+            assert len({users.get_tokens(group) for group in SERVICES}) == 1
     assert caplog.messages == []

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from kilonova.cmd.main import main
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import IMAGE, NETWORK, VOLUME, act, becomes, delete, image, volume_becomes
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.upgrade.keep import SNAPSHOT, people, seen, up
 from tests.upgrade.released_state import unpack
 from tools.released import RELEASES, release_names
@@ -34,8 +34,8 @@ OUTCOMES = {
 class Opened:
     """An old cloud that runs again. expected: see `keep`."""
 
-    demo: Client
-    admin: Client
+    demo: ComputeClient
+    admin: ComputeClient
     expected: dict[str, Any]
 
 
@@ -53,11 +53,11 @@ def test_work_that_was_under_way_is_finished(old: Opened) -> None:
     becomes(old.demo, work["built"], "ACTIVE", 60)
     becomes(old.demo, work["halting"], "SHUTOFF", 60)
     volume_becomes(old.demo, work["spare"], "in-use")
-    until(lambda: old.demo.status("GET", f"/servers/{work['doomed']}") == 404, 60)
+    wait_until(lambda: old.demo.status("GET", f"/servers/{work['doomed']}") == 404, 60)
     for name in OUTCOMES.keys() & work.keys():
         becomes(old.demo, work[name], OUTCOMES[name], 60)
     if "resized" in work:
-        until(lambda: old.demo.get(f"/images/{work['copy']}", service=IMAGE)["status"] == "active", 60)
+        wait_until(lambda: old.demo.get(f"/images/{work['copy']}", service=IMAGE)["status"] == "active", 60)
         (move,) = old.admin.get(f"/os-migrations?instance_uuid={work['migrated']}")["migrations"]
         assert move["status"] == "completed"
         act(old.demo, work["unconfirmed"], "revertResize")
@@ -68,7 +68,7 @@ def test_users_see_what_they_had(old: Opened) -> None:
     assert_seen(old.demo, old.expected, changed=set(old.expected["work"].values()))
 
 
-def assert_seen(demo: Client, expected: dict[str, Any], changed: Set[str] = frozenset()) -> None:
+def assert_seen(demo: ComputeClient, expected: dict[str, Any], changed: Set[str] = frozenset()) -> None:
     now = seen(demo)
     for kind, before in expected["seen"].items():
         found = {_key(row): row for row in now[kind]}
@@ -79,7 +79,7 @@ def assert_seen(demo: Client, expected: dict[str, Any], changed: Set[str] = froz
 
 
 def test_quotas_count_the_servers_that_are_there(old: Opened) -> None:
-    until(lambda: old.demo.status("GET", f"/servers/{old.expected['work']['doomed']}") == 404, 60)
+    wait_until(lambda: old.demo.status("GET", f"/servers/{old.expected['work']['doomed']}") == 404, 60)
     flavors = [server["flavor"] for server in old.demo.get("/servers/detail")["servers"]]
     used = old.demo.get("/limits")["limits"]["absolute"]
     found = [used[f"total{resource}Used"] for resource in ("Instances", "Cores", "RAM")]
@@ -107,7 +107,9 @@ def test_members_of_a_server_group_are_still_kept_apart(old: Opened) -> None:
     server = {"name": "s", "flavorRef": "42", "imageRef": image(demo), "networks": "none"}
     body = {"server": server, "os:scheduler_hints": {"group": made["apart"]}}
     third, fourth = (demo.ok("POST", "/servers", body, status=202)["server"]["id"] for _ in range(2))
-    until(lambda: {demo.get(f"/servers/{one}")["server"]["status"] for one in (third, fourth)} == {"ACTIVE", "ERROR"})
+    wait_until(
+        lambda: {demo.get(f"/servers/{one}")["server"]["status"] for one in (third, fourth)} == {"ACTIVE", "ERROR"}
+    )
     servers = [old.admin.get(f"/servers/{one}")["server"] for one in (made["one"], made["two"], third, fourth)]
     hosts = [row["OS-EXT-SRV-ATTR:host"] for row in servers if row["status"] == "ACTIVE"]
     assert len(set(hosts)) == len(hosts) == 3

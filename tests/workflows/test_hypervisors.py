@@ -6,7 +6,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.agent.power_state_sync import PowerStateReporter
-from kilonova.bus.calls import CHANGED_UNSEEN, GuestChanged
+from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN, GuestChanged
 from kilonova.bus.guest import GuestSpec
 from kilonova.conductor.guest_states import sync_power_state
 from kilonova.core import states
@@ -155,7 +155,7 @@ def test_a_late_report_does_not_overwrite_a_newer_state(cloud: Cloud) -> None:
 def test_a_server_follows_neither_a_guest_elsewhere_nor_one_that_is_to_be_resumed(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     server = server_of(cloud, uuid)
-    for host, reason in (("elsewhere", "crashed"), (str(server.host), CHANGED_UNSEEN)):
+    for host, reason in (("elsewhere", "crashed"), (str(server.host), CHANGED_WHILE_AGENT_DOWN)):
         told = GuestChanged(uuid, host, states.SHUTDOWN, reason, server.version)
         assert sync_power_state(cloud.files["cell1"], told, resume=True).settled
     assert server_of(cloud, uuid).vm_state == states.ACTIVE

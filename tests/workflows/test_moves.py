@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from kilonova.bus.calls import GuestList, RemoveGuests, list_guests, remove_guests
+from kilonova.bus.calls import ListGuests, RemoveGuests, list_guests, remove_guests
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.moves import ResizeUnconfirmed
 from kilonova.compute.servers.resize import NotResized
@@ -191,7 +191,7 @@ def test_a_host_that_returns_switches_evacuated_guests_off_with_its_first_heartb
 
 def test_a_late_order_to_remove_a_leftover_spares_a_guest_that_has_moved_there(cloud: Cloud) -> None:
     (server,) = booted(cloud)
-    listed = cloud.api.bus.call(list_guests, GuestList(tuple(HOSTS)), to="agent-1").guests
+    listed = cloud.api.bus.call(list_guests, ListGuests(tuple(HOSTS)), to="agent-1").guests
     after(cloud, server, moving.migrate, moving.revert)
     after(cloud, server, lambda *_: cloud.api.bus.cast(remove_guests, RemoveGuests(listed), to="agent-1"))
 

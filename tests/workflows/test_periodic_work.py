@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from kilonova.bus.calls import Reconcile, Reconciled, reconcile
+from kilonova.bus.calls import Reconcile, ReconcileResult, reconcile
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.lookup import find
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
@@ -188,8 +188,8 @@ def test_a_dry_run_says_what_would_be_done_and_does_nothing(cloud: Cloud) -> Non
     (uuid,) = booted(cloud)
     cloud.driver.power(str(here(cloud, uuid).host), uuid, "shutdown", 0)
 
-    def by_hand(*, dry_run: bool) -> Reconciled:
-        answer: Reconciled = cloud.rounds.handlers()[reconcile.name](cloud.context, Reconcile("guests", dry_run))
+    def by_hand(*, dry_run: bool) -> ReconcileResult:
+        answer: ReconcileResult = cloud.rounds.handlers()[reconcile.name](cloud.context, Reconcile("guests", dry_run))
         return answer
 
     found = by_hand(dry_run=True)

@@ -170,7 +170,7 @@ def next_host(api: World, run: Run) -> bool:
     return run.attempt < len(run.params["hosts"])
 
 
-def guest_of(api: World, run: Run, ticket: guest_commands.Ticket) -> guest_commands.Spawn:
+def guest_of(api: World, run: Run, ticket: guest_commands.CommandId) -> guest_commands.Spawn:
     return guest_commands.Spawn(ticket, GuestSpec(run.subject, "toy", "toy", "p", "u", 1, 64, 1))
 
 

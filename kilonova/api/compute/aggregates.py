@@ -10,20 +10,20 @@ from kilonova.compute.aggregates import Aggregate, ZoneConflict
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.http.fields import AZ_NAME, FQDN, METADATA_NULL, NAME, UUID, Arr, Field, Obj, Query, Str, nullable, wrap
-from kilonova.http.formats import name as is_name
-from kilonova.http.formats import printable, register
+from kilonova.http.formats import is_printable, register
+from kilonova.http.formats import is_valid_name as is_name
 from kilonova.http.op import Op, Request
 from kilonova.http.response_types import FLAG, LABELS, NUMBER, TEXT_OR_NONE, TEXTS
 from kilonova.http.views import Out, View
 
 AggregateRequest = Request[ApiContext, Aggregate]
-NumberRequest = Request[ApiContext, int]
+AggregateIdRequest = Request[ApiContext, int]
 
 _RULE = "os_compute_api:os-aggregates:"
 
 register(
     "name_in_spaces",
-    lambda text: is_name(text.strip()) and printable(text),
+    lambda text: is_name(text.strip()) and is_printable(text),
     "It must not be blank, or hold characters that cannot be printed.",
 )
 
@@ -52,49 +52,49 @@ AGGREGATE = View(
     Out("availability_zone", lambda aggregate, req: aggregate.zone, type=TEXT_OR_NONE),
     Out("hosts", lambda aggregate, req: list(aggregate.hosts), at={"show": "2.1"}, type=TEXTS),
     Out("metadata", lambda aggregate, req: dict(aggregate.metadata), at={"show": "2.1"}, type=LABELS),
-    Out("created_at", lambda aggregate, req: clock.raw(aggregate.created_at)),
-    Out("updated_at", lambda aggregate, req: clock.raw(aggregate.updated_at), type=TEXT_OR_NONE),
+    Out("created_at", lambda aggregate, req: clock.iso_micro(aggregate.created_at)),
+    Out("updated_at", lambda aggregate, req: clock.iso_micro(aggregate.updated_at), type=TEXT_OR_NONE),
     Out("deleted_at", lambda aggregate, req: None, type=TEXT_OR_NONE),
     Out("deleted", lambda aggregate, req: False, type=FLAG),
 )
 
 
-def number_of(req: ComputeRequest) -> int:
+def parse_aggregate_id(req: ComputeRequest) -> int:
     """Return the integer aggregate id from the URL path."""
     return aggregates.parse_id(req.path["id"])
 
 
-def aggregate_of(req: ComputeRequest) -> Aggregate:
+def find_aggregate(req: ComputeRequest) -> Aggregate:
     """Return the aggregate that the URL path identifies."""
-    return aggregates.find(req.api, number_of(req))
+    return aggregates.find(req.api, parse_aggregate_id(req))
 
 
-def _shown(aggregate: Aggregate, req: ComputeRequest, shape: str = "show") -> dict[str, Any]:
-    return {"aggregate": AGGREGATE.one(aggregate, req, shape)}
+def _format_aggregate(aggregate: Aggregate, req: ComputeRequest, shape: str = "show") -> dict[str, Any]:
+    return {"aggregate": AGGREGATE.render(aggregate, req, shape)}
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List all aggregates."""
-    return {"aggregates": AGGREGATE.many(aggregates.list_all(req.api), req, "show")}
+    return {"aggregates": AGGREGATE.render_list(aggregates.list_all(req.api), req, "show")}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
     """Create an aggregate."""
     body = req.body["aggregate"]
     zone = body.get("availability_zone")
-    return _shown(aggregates.create(req.api, body["name"].strip(), zone and zone.strip()), req, "create")
+    return _format_aggregate(aggregates.create(req.api, body["name"].strip(), zone and zone.strip()), req, "create")
 
 
 def show(req: AggregateRequest) -> dict[str, Any]:
     """Show an aggregate."""
-    return _shown(req.target, req)
+    return _format_aggregate(req.target, req)
 
 
 def update(req: AggregateRequest) -> dict[str, Any]:
     """Change an aggregate's name or availability zone."""
     changes = {key: value and value.strip() for key, value in req.body["aggregate"].items()}
     name = changes.pop("name", None)
-    return _shown(aggregates.update(req.api, req.target, name, changes), req)
+    return _format_aggregate(aggregates.update(req.api, req.target, name, changes), req)
 
 
 def delete(req: AggregateRequest) -> None:
@@ -102,19 +102,19 @@ def delete(req: AggregateRequest) -> None:
     aggregates.delete(req.api, req.target)
 
 
-def add_host(req: NumberRequest) -> dict[str, Any]:
+def add_host(req: AggregateIdRequest) -> dict[str, Any]:
     """Add a host to an aggregate."""
-    return _shown(aggregates.add_host(req.api, req.target, req.body["host"]), req)
+    return _format_aggregate(aggregates.add_host(req.api, req.target, req.body["host"]), req)
 
 
-def remove_host(req: NumberRequest) -> dict[str, Any]:
+def remove_host(req: AggregateIdRequest) -> dict[str, Any]:
     """Remove a host from an aggregate."""
-    return _shown(aggregates.remove_host(req.api, req.target, req.body["host"]), req)
+    return _format_aggregate(aggregates.remove_host(req.api, req.target, req.body["host"]), req)
 
 
 def set_metadata(req: AggregateRequest) -> dict[str, Any]:
     """Set the metadata of an aggregate. A null value removes its key."""
-    return _shown(aggregates.update(req.api, req.target, None, req.body["metadata"]), req)
+    return _format_aggregate(aggregates.update(req.api, req.target, None, req.body["metadata"]), req)
 
 
 def cache_images(req: AggregateRequest) -> None:
@@ -122,10 +122,10 @@ def cache_images(req: AggregateRequest) -> None:
     cached_images.cache(req.api, req.ctx, req.target, [image["id"] for image in req.body["cache"]])
 
 
-_ONE = "/os-aggregates/{id}"
-_ACTION = _ONE + "/action"
+_ITEM_PATH = "/os-aggregates/{id}"
+_ACTION_PATH = _ITEM_PATH + "/action"
 
-_ONE_SHOWN = wrap("aggregate", AGGREGATE.type())
+_RESPONSE = wrap("aggregate", AGGREGATE.type())
 
 OPS: Final = (
     Op(
@@ -137,33 +137,33 @@ OPS: Final = (
         response=wrap("aggregate", AGGREGATE.type("create")),
     ),
     Op(
-        "GET", _ONE, show, policy=_RULE + "show", policy_first=True, target=aggregate_of, query=NO_QUERY,
+        "GET", _ITEM_PATH, show, policy=_RULE + "show", policy_first=True, target=find_aggregate, query=NO_QUERY,
         errors=(400, 404),
-        response=_ONE_SHOWN,
+        response=_RESPONSE,
     ),
     Op(
-        "PUT", _ONE, update, policy=_RULE + "update", policy_first=True, target=aggregate_of, body=UPDATE,
+        "PUT", _ITEM_PATH, update, policy=_RULE + "update", policy_first=True, target=find_aggregate, body=UPDATE,
         errors=(400, 404, 409), faults={ZoneConflict: 400},
-        response=_ONE_SHOWN,
+        response=_RESPONSE,
     ),
-    Op("DELETE", _ONE, delete, policy=_RULE + "delete", policy_first=True, target=aggregate_of, errors=(400, 404)),
+    Op("DELETE", _ITEM_PATH, delete, policy=_RULE + "delete", policy_first=True, target=find_aggregate, errors=(400, 404)),
     Op(
-        "POST", _ACTION, add_host, action="add_host", policy=_RULE + "add_host", policy_first=True, target=number_of,
+        "POST", _ACTION_PATH, add_host, action="add_host", policy=_RULE + "add_host", policy_first=True, target=parse_aggregate_id,
         body=HOST, errors=(400, 404, 409),
-        response=_ONE_SHOWN,
+        response=_RESPONSE,
     ),
     Op(
-        "POST", _ACTION, remove_host, action="remove_host", policy=_RULE + "remove_host", policy_first=True,
-        target=number_of, body=HOST, errors=(400, 404, 409),
-        response=_ONE_SHOWN,
+        "POST", _ACTION_PATH, remove_host, action="remove_host", policy=_RULE + "remove_host", policy_first=True,
+        target=parse_aggregate_id, body=HOST, errors=(400, 404, 409),
+        response=_RESPONSE,
     ),
     Op(
-        "POST", _ACTION, set_metadata, action="set_metadata", policy=_RULE + "set_metadata", policy_first=True,
-        target=aggregate_of, body=METADATA, errors=(400, 404), faults={ZoneConflict: 400},
-        response=_ONE_SHOWN,
+        "POST", _ACTION_PATH, set_metadata, action="set_metadata", policy=_RULE + "set_metadata", policy_first=True,
+        target=find_aggregate, body=METADATA, errors=(400, 404), faults={ZoneConflict: 400},
+        response=_RESPONSE,
     ),
     Op(
-        "POST", _ONE + "/images", cache_images, policy="compute:aggregates:images", policy_first=True,
-        target=aggregate_of, body=IMAGES, ok=202, errors=(400, 404), since="2.81",
+        "POST", _ITEM_PATH + "/images", cache_images, policy="compute:aggregates:images", policy_first=True,
+        target=find_aggregate, body=IMAGES, ok=202, errors=(400, 404), since="2.81",
     ),
 )  # fmt: skip

@@ -13,7 +13,7 @@ from kilonova.core import json
 from kilonova.http import openapi
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import COMPUTE_FAULT, ComputeErrorFormat
-from kilonova.http.links import link_base, with_link_prefix
+from kilonova.http.links import get_link_base, with_link_prefix
 from kilonova.http.op import Policy
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
@@ -54,7 +54,7 @@ def make_app(
         first, _, rest = path[1:].partition("/")
         app = current if first == "v2.1" else legacy if first == "v2" else None
         if app is None:
-            return _outside(environ, path, start_response)
+            return _serve_unversioned(environ, path, start_response)
         environ["SCRIPT_NAME"] = f"{environ.get('SCRIPT_NAME', '')}/{first}"
         environ["PATH_INFO"] = f"/{rest}"
         return app(environ, start_response)
@@ -62,23 +62,25 @@ def make_app(
     return with_link_prefix(dispatch, link_prefix)
 
 
-def _outside(environ: dict[str, Any], path: str, start_response: Callable[..., Any]) -> Iterable[bytes]:
-    base = link_base(environ) + environ.get("SCRIPT_NAME", "")
+def _serve_unversioned(environ: dict[str, Any], path: str, start_response: Callable[..., Any]) -> Iterable[bytes]:
+    base = get_link_base(environ) + environ.get("SCRIPT_NAME", "")
     if path in ("", "/"):
-        documents = [versions.brief("v2.0", base), versions.brief("v2.1", base)]
+        documents = [versions.format_summary("v2.0", base), versions.format_summary("v2.1", base)]
         status, body = "200 OK", json.dumps({"versions": documents})
     elif path == "/openapi.json":
-        status, body = "200 OK", openapi_document()
+        status, body = "200 OK", build_openapi_document()
     else:
-        status, body = "300 Multiple Choices", json.dumps(versions.choices(path, base))
+        status, body = "300 Multiple Choices", json.dumps(versions.format_choices(path, base))
     start_response(status, [("Content-Type", "application/json"), ("Content-Length", str(len(body)))])
     return (body,)
 
 
 @cache
-def openapi_document() -> bytes:
+def build_openapi_document() -> bytes:
     """Return the OpenAPI 3.1 document of the latest microversion. It is built once and cached."""
     microversions = versions.VERSIONS
     return json.dumps(
-        openapi.document("Kilonova Compute", "v2.1", OPS, microversions, microversions.maximum, fault=COMPUTE_FAULT)
+        openapi.build_document(
+            "Kilonova Compute", "v2.1", OPS, microversions, microversions.maximum, fault=COMPUTE_FAULT
+        )
     )

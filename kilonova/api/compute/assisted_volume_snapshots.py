@@ -12,7 +12,7 @@ from kilonova.core import json
 from kilonova.core.errors import Invalid, KilonovaError
 from kilonova.http.fields import Enum, Field, Obj, Param, Query, Str, wrap
 from kilonova.http.op import Op
-from kilonova.http.validate import Body, BodyInvalid
+from kilonova.http.validate import BodyInvalid, BodyReader
 
 _PATH, _RULE = "/os-assisted-volume-snapshots", "os_compute_api:os-assisted-volume-snapshots:"
 _NAME = Str(1)
@@ -53,13 +53,13 @@ def create(req: ComputeRequest) -> dict[str, Any]:
 
 def delete(req: ComputeRequest) -> None:
     """Delete a snapshot of an attached volume for the volume service, by merging its file."""
-    info = _delete_info(req.query.get("delete_info"))
+    info = _parse_delete_info(req.query.get("delete_info"))
     merge, into = info.get("file_to_merge"), info.get("merge_target_file")
     snapshot = AssistedSnapshot(req.path["id"], info["volume_id"], merge=merge, into=into)
     assisted_snapshots.start_snapshot(req.api, req.ctx, snapshot)
 
 
-def _delete_info(text: str | None) -> dict[str, Any]:
+def _parse_delete_info(text: str | None) -> dict[str, Any]:
     """Parse the `delete_info` query parameter. Raises DeleteInfoInvalid if it is malformed."""
     try:
         info: dict[str, Any] = _DELETE_INFO.read(json.loads(text or ""))
@@ -69,7 +69,7 @@ def _delete_info(text: str | None) -> dict[str, Any]:
 
 
 _FILE = Str(1, null=True)
-_DELETE_INFO = Body(
+_DELETE_INFO = BodyReader(
     Obj(
         Field("volume_id", _NAME, required=True),
         Field("file_to_merge", _FILE),
@@ -78,12 +78,12 @@ _DELETE_INFO = Body(
     ),
     None,
 )
-_TAKEN = wrap("snapshot", Obj(Field("id", _NAME, required=True), Field("volumeId", _NAME, required=True)))
+_RESPONSE = wrap("snapshot", Obj(Field("id", _NAME, required=True), Field("volumeId", _NAME, required=True)))
 _FAULTS: Final[dict[type[KilonovaError], int]] = {WrongState: 400, ServerHasNoHost: 400}
 
 OPS: Final = (
     Op("POST", _PATH, create, policy=_RULE + "create", body=CREATE, errors=(400,), faults=_FAULTS,
-       response=_TAKEN),
+       response=_RESPONSE),
     Op(
         "DELETE", _PATH + "/{id}", delete, policy=_RULE + "delete", query=Query((Param("delete_info"),), strict="2.75"),
         ok=204, errors=(400, 404), faults=_FAULTS,

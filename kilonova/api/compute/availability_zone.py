@@ -17,7 +17,7 @@ _RULE = "os_compute_api:os-availability-zone:"
 NO_QUERY = Query(strict="2.102")
 
 
-def _hosts(zone: Zone, req: ComputeRequest) -> dict[str, Any] | None:
+def _format_hosts(zone: Zone, req: ComputeRequest) -> dict[str, Any] | None:
     if not zone.available:
         return None
     now, down_time = clock.utcnow(), req.api.settings.service_down_time
@@ -26,7 +26,7 @@ def _hosts(zone: Zone, req: ComputeRequest) -> dict[str, Any] | None:
             service.binary: {
                 "available": service.is_up(now, down_time),
                 "active": True,
-                "updated_at": clock.raw(service.updated_at),
+                "updated_at": clock.iso_micro(service.updated_at),
             }
             for service in services
         }
@@ -39,7 +39,7 @@ ZONE = View(
     Out("zoneName", lambda zone, req: zone.name),
     Out("zoneState", lambda zone, req: {"available": zone.available}, type=whole(available=FLAG)),
     Out("hosts", lambda zone, req: None, at={"index": "2.1"}, type=Raw({"type": ["object", "null"]})),
-    Out("hosts", _hosts, at={"detail": "2.1"}, type=Raw({"type": ["object", "null"]})),
+    Out("hosts", _format_hosts, at={"detail": "2.1"}, type=Raw({"type": ["object", "null"]})),
 )
 
 
@@ -47,12 +47,12 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     """List the availability zones that can hold servers."""
     internal = req.api.settings.internal_service_availability_zone
     zones = [zone for zone in availability_zones.list_zones(req.api, req.ctx) if zone.name != internal]
-    return {"availabilityZoneInfo": ZONE.many(zones, req, "index")}
+    return {"availabilityZoneInfo": ZONE.render_list(zones, req, "index")}
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """List all availability zones with their hosts and services."""
-    return {"availabilityZoneInfo": ZONE.many(availability_zones.list_zones(req.api, req.ctx), req, "detail")}
+    return {"availabilityZoneInfo": ZONE.render_list(availability_zones.list_zones(req.api, req.ctx), req, "detail")}
 
 
 OPS: Final = (

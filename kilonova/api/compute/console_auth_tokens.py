@@ -14,13 +14,13 @@ from kilonova.http.versions import Since
 from kilonova.http.views import ABSENT, Out, View, attr
 
 
-class OnlyForRdp(Invalid):
+class ConsoleTypeInvalid(Invalid):
     """Before microversion 2.31 only RDP console tokens can be shown, and RDP consoles no longer exist."""
 
     code, message = "only_for_rdp", "The requested console type details are not accessible"
 
 
-def _tls_port(token: Any, req: ComputeRequest) -> Any:
+def _get_tls_port(token: Any, req: ComputeRequest) -> Any:
     return token.tls_port if token.console_type == "spice-direct" else ABSENT
 
 
@@ -29,7 +29,7 @@ CONSOLE = View(
     Out("instance_uuid", attr("instance_uuid")),
     Out("host", attr("host")),
     Out("port", attr("port"), type=NUMBER),
-    Out("tls_port", _tls_port, since="2.99", type=NUMBER_OR_NONE, optional=True),
+    Out("tls_port", _get_tls_port, since="2.99", type=NUMBER_OR_NONE, optional=True),
     Out("internal_access_path", attr("internal_access_path"), type=TEXT_OR_NONE),
 )
 
@@ -37,8 +37,8 @@ CONSOLE = View(
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the connection details (host and port) for a console token."""
     if not req.flag("every_type"):
-        raise OnlyForRdp
-    return {"console": CONSOLE.one(remote_consoles.find_token(req.api, req.path["id"]), req)}
+        raise ConsoleTypeInvalid
+    return {"console": CONSOLE.render(remote_consoles.find_token(req.api, req.path["id"]), req)}
 
 
 OPS: Final = (

@@ -25,7 +25,7 @@ os-availability-zone=AvailabilityZone os-baremetal-ext-status=BareMetalExtStatus
 os-baremetal-nodes=BareMetalNodes os-block-device-mapping=BlockDeviceMapping
 os-block-device-mapping-v2-boot=BlockDeviceMappingV2Boot os-cell-capacities=CellCapacities os-cells=Cells
 os-certificates=Certificates os-cloudpipe=Cloudpipe os-cloudpipe-update=CloudpipeUpdate
-os-config-drive=ConfigDrive os-console-auth-tokens=ConsoleAuthTokens os-console-output=ConsoleOutput
+os-config-drive=ConfigDrive os-console-auth-tokens=ConsoleAuthTokens os-console-output=GetConsoleOutput
 os-consoles=Consoles os-create-backup=CreateBackup os-create-server-ext=Createserverext
 os-deferred-delete=DeferredDelete os-evacuate=Evacuate os-extended-evacuate-find-host=ExtendedEvacuateFindHost
 os-extended-floating-ips=ExtendedFloatingIps os-extended-hypervisors=ExtendedHypervisors
@@ -64,7 +64,7 @@ class ExtensionNotFound(NotFound):
     code, message = "extension_not_found", "Extension {alias} could not be found."
 
 
-def _extension(alias: str, name: str) -> dict[str, Any]:
+def _format_extension(alias: str, name: str) -> dict[str, Any]:
     return {
         "alias": alias,
         "name": name,
@@ -79,21 +79,21 @@ EXTENSION = whole(alias=TEXT, name=TEXT, description=TEXT, links=LINKS, namespac
 _NAMES: Final = dict(entry.split("=") for entry in NAMES.split())
 
 
-def _names(req: ComputeRequest) -> dict[str, str]:
+def _get_names(req: ComputeRequest) -> dict[str, str]:
     return _NAMES | LEGACY if req.relaxed else _NAMES
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the extensions, sorted by alias."""
-    return {"extensions": [_extension(alias, name) for alias, name in sorted(_names(req).items())]}
+    return {"extensions": [_format_extension(alias, name) for alias, name in sorted(_get_names(req).items())]}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show an extension."""
     alias = req.path["id"]
-    if alias not in _names(req):
+    if alias not in _get_names(req):
         raise ExtensionNotFound(alias=alias)
-    return {"extension": _extension(alias, _names(req)[alias])}
+    return {"extension": _format_extension(alias, _get_names(req)[alias])}
 
 
 OPS: Final = (

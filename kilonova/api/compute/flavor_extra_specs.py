@@ -17,8 +17,8 @@ from kilonova.http.response_types import LABELS
 _RULE = "os_compute_api:os-flavor-extra-specs:"
 _PATH = "/flavors/{flavor_id}/os-extra_specs"
 _VALUE = Raw({"type": ["string", "number"], "maxLength": 255})
-_MANY = Obj(Field("extra_specs", Map(METADATA_KEY, _VALUE), required=True))
-_ONE = Map(METADATA_KEY, _VALUE, 1, 1)
+_CREATE = Obj(Field("extra_specs", Map(METADATA_KEY, _VALUE), required=True))
+_UPDATE = Map(METADATA_KEY, _VALUE, 1, 1)
 _NO_QUERY = Query(strict="2.102")
 
 
@@ -28,7 +28,7 @@ class KeyMismatch(Invalid):
     code, message = "key_mismatch", "Request body and URI mismatch"
 
 
-def flavor_of(req: ComputeRequest) -> FlavorSpec:
+def find_flavor(req: ComputeRequest) -> FlavorSpec:
     """Validate the extra specs in the body, then return the flavor that the URL path identifies.
 
     Validation comes first because clients get its error even for an unknown flavor.
@@ -73,14 +73,14 @@ def delete(req: FlavorRequest) -> None:
 _FLAGS = {"validated": "2.86"}
 
 OPS: Final = (
-    Op("GET", _PATH, index, policy=_RULE + "index", policy_first=True, target=flavor_of, query=_NO_QUERY,
+    Op("GET", _PATH, index, policy=_RULE + "index", policy_first=True, target=find_flavor, query=_NO_QUERY,
        errors=(404,), response=wrap("extra_specs", LABELS)),
-    Op("POST", _PATH, create, policy=_RULE + "create", policy_first=True, target=flavor_of, body=_MANY,
+    Op("POST", _PATH, create, policy=_RULE + "create", policy_first=True, target=find_flavor, body=_CREATE,
        errors=(400, 404, 409), flags=_FLAGS, response=wrap("extra_specs", LABELS)),
-    Op("GET", _PATH + "/{id}", show, policy=_RULE + "show", policy_first=True, target=flavor_of, query=_NO_QUERY,
+    Op("GET", _PATH + "/{id}", show, policy=_RULE + "show", policy_first=True, target=find_flavor, query=_NO_QUERY,
        errors=(404,), response=LABELS),
-    Op("PUT", _PATH + "/{id}", update, policy=_RULE + "update", policy_first=True, target=flavor_of, body=_ONE,
+    Op("PUT", _PATH + "/{id}", update, policy=_RULE + "update", policy_first=True, target=find_flavor, body=_UPDATE,
        errors=(400, 404, 409), flags=_FLAGS, response=LABELS),
-    Op("DELETE", _PATH + "/{id}", delete, policy=_RULE + "delete", policy_first=True, target=flavor_of,
+    Op("DELETE", _PATH + "/{id}", delete, policy=_RULE + "delete", policy_first=True, target=find_flavor,
        errors=(404,)),
 )  # fmt: skip

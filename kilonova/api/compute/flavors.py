@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ComputeRequest
-from kilonova.api.compute.server_view import links_to
+from kilonova.api.compute.server_view import build_links
 from kilonova.compute import flavors
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import FlavorFilter
@@ -36,9 +36,9 @@ from kilonova.http.views import Out, View
 
 FlavorRequest = Request[ApiContext, FlavorSpec]
 
-_SPECS = "os_compute_api:os-flavor-extra-specs:index"
-_MANAGE = "os_compute_api:os-flavor-manage:"
-_ACCESS = "os_compute_api:os-flavor-access"
+_EXTRA_SPECS_RULE = "os_compute_api:os-flavor-extra-specs:index"
+_MANAGE_RULE = "os_compute_api:os-flavor-manage:"
+_ACCESS_RULE = "os_compute_api:os-flavor-access"
 
 _MAX_FACTOR = 3.40282e38
 
@@ -104,7 +104,7 @@ FLAVOR = View(
     "flavor",
     Out("id", lambda flavor, req: flavor.flavorid),
     Out("name", lambda flavor, req: flavor.name),
-    Out("links", lambda flavor, req: links_to(req, "flavors", flavor.flavorid), type=LINKS),
+    Out("links", lambda flavor, req: build_links(req, "flavors", flavor.flavorid), type=LINKS),
     Out("description", lambda flavor, req: flavor.description, since="2.55", type=TEXT_OR_NONE),
     Out("ram", lambda flavor, req: flavor.memory_mb, at={"show": "2.1"}, type=NUMBER),
     Out("vcpus", lambda flavor, req: flavor.vcpus, at={"show": "2.1"}, type=NUMBER),
@@ -120,7 +120,9 @@ FLAVOR = View(
     ),
     Out("OS-FLV-DISABLED:disabled", lambda flavor, req: flavor.disabled, at={"show": "-2.101"}, type=FLAG),
     Out("os-flavor-access:is_public", lambda flavor, req: flavor.is_public, at={"show": "2.1"}, type=FLAG),
-    Out("extra_specs", lambda flavor, req: flavor.extra_specs, at={"show": "2.61"}, gate=_SPECS, type=LABELS),
+    Out(
+        "extra_specs", lambda flavor, req: flavor.extra_specs, at={"show": "2.61"}, gate=_EXTRA_SPECS_RULE, type=LABELS
+    ),
 )
 
 
@@ -130,12 +132,12 @@ class FlavorQueryInvalid(Invalid):
     code, message = "flavor_query_invalid", "Invalid {name} filter {value!r}."
 
 
-def flavor_of(req: ComputeRequest) -> FlavorSpec:
+def find_flavor(req: ComputeRequest) -> FlavorSpec:
     """Return the flavor that the URL path identifies."""
     return flavors.find(req.api, req.ctx, req.path["id"])
 
 
-def _filter(req: ComputeRequest) -> FlavorFilter:
+def _parse_filter(req: ComputeRequest) -> FlavorFilter:
     query = req.query
     public: bool | None = True
     if req.ctx.is_admin and "is_public" in query:
@@ -147,15 +149,15 @@ def _filter(req: ComputeRequest) -> FlavorFilter:
         public=public,
         project=None if req.ctx.is_admin else req.ctx.project_id,
         disabled=None if req.ctx.is_admin else False,
-        min_ram=_number(query, "minRam"),
-        min_disk=_number(query, "minDisk"),
+        min_ram=_parse_minimum(query, "minRam"),
+        min_disk=_parse_minimum(query, "minDisk"),
         name=query.get("name"),
         sort=SORT_COLUMNS[query.get("sort_key", "flavorid")],
         descending=query.get("sort_dir") == "desc",
     )
 
 
-def _number(query: dict[str, Any], name: str) -> int | None:
+def _parse_minimum(query: dict[str, Any], name: str) -> int | None:
     if name not in query:
         return None
     try:
@@ -166,11 +168,11 @@ def _number(query: dict[str, Any], name: str) -> int | None:
 
 
 def _list(req: ComputeRequest, path: str, shape: str) -> dict[str, Any]:
-    size = paging.page_size(req, req.api.settings.max_limit)
-    records = flavors.list_page(req.api, req.ctx, _filter(req), size, req.query.get("marker"))
-    document = {"flavors": FLAVOR.many(records, req, shape)}
-    link = paging.next_link(req, path, len(records), size, records[-1].flavorid if records else "")
-    return paging.with_links(document, "flavors_links", link)
+    size = paging.get_page_size(req, req.api.settings.max_limit)
+    records = flavors.list_page(req.api, req.ctx, _parse_filter(req), size, req.query.get("marker"))
+    document = {"flavors": FLAVOR.render_list(records, req, shape)}
+    link = paging.build_next_link(req, path, len(records), size, records[-1].flavorid if records else "")
+    return paging.add_links(document, "flavors_links", link)
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
@@ -185,16 +187,16 @@ def detail(req: ComputeRequest) -> dict[str, Any]:
 
 def show(req: FlavorRequest) -> dict[str, Any]:
     """Show a flavor."""
-    return {"flavor": FLAVOR.one(req.target, req, "show")}
+    return {"flavor": FLAVOR.render(req.target, req, "show")}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
     """Create a flavor."""
-    flavor = flavors.create(req.api, _values(req.body["flavor"]))
-    return {"flavor": FLAVOR.one(flavor, req, "show")}
+    flavor = flavors.create(req.api, _to_columns(req.body["flavor"]))
+    return {"flavor": FLAVOR.render(flavor, req, "show")}
 
 
-def _values(body: dict[str, Any]) -> dict[str, Any]:
+def _to_columns(body: dict[str, Any]) -> dict[str, Any]:
     """Convert the body of a create request to the column values of the new flavor."""
     return {
         "name": body["name"].strip(),
@@ -213,7 +215,7 @@ def _values(body: dict[str, Any]) -> dict[str, Any]:
 def update(req: FlavorRequest) -> dict[str, Any]:
     """Update the description of a flavor."""
     flavor = flavors.set_description(req.api, req.ctx, req.target, req.body["flavor"]["description"])
-    return {"flavor": FLAVOR.one(flavor, req, "show")}
+    return {"flavor": FLAVOR.render(flavor, req, "show")}
 
 
 def delete(req: FlavorRequest) -> None:
@@ -221,65 +223,65 @@ def delete(req: FlavorRequest) -> None:
     flavors.delete(req.api, req.target)
 
 
-def _grants(flavor: FlavorSpec, projects: list[str]) -> dict[str, Any]:
+def _format_access(flavor: FlavorSpec, projects: list[str]) -> dict[str, Any]:
     return {"flavor_access": [{"flavor_id": flavor.flavorid, "tenant_id": project} for project in projects]}
 
 
 def list_access(req: FlavorRequest) -> dict[str, Any]:
     """List the projects that may use a private flavor."""
-    return _grants(req.target, flavors.list_access(req.api, req.target))
+    return _format_access(req.target, flavors.list_access(req.api, req.target))
 
 
 def add_access(req: FlavorRequest) -> dict[str, Any]:
     """Give a project access to a private flavor."""
     projects = flavors.grant(req.api, req.target, req.body["tenant"], refuse_public=req.flag("refuse_public"))
-    return _grants(req.target, projects)
+    return _format_access(req.target, projects)
 
 
 def remove_access(req: FlavorRequest) -> dict[str, Any]:
     """Remove a project's access to a private flavor."""
-    return _grants(req.target, flavors.revoke(req.api, req.target, req.body["tenant"]))
+    return _format_access(req.target, flavors.revoke(req.api, req.target, req.body["tenant"]))
 
 
-_SHOWN = wrap("flavor", FLAVOR.type())
-_GRANTED = wrap("flavor_access", Arr(whole(flavor_id=TEXT, tenant_id=TEXT)))
+_RESPONSE = wrap("flavor", FLAVOR.type())
+_ACCESS_RESPONSE = wrap("flavor_access", Arr(whole(flavor_id=TEXT, tenant_id=TEXT)))
 _TENANT = Obj(Field("tenant", Str(1, 255), required=True))
 
 OPS: Final = (
     Op("GET", "/flavors", index, query=LIST, errors=(400,), response=page("flavors", FLAVOR.type("basic"))),
     Op(
-        "POST", "/flavors", create, policy=_MANAGE + "create", also=(_SPECS,), body=CREATE, errors=(400, 409),
-        response=_SHOWN,
+        "POST", "/flavors", create, policy=_MANAGE_RULE + "create", also=(_EXTRA_SPECS_RULE,), body=CREATE, errors=(400, 409),
+        response=_RESPONSE,
     ),
     Op(
-        "GET", "/flavors/detail", detail, also=(_SPECS,), query=LIST, errors=(400,),
+        "GET", "/flavors/detail", detail, also=(_EXTRA_SPECS_RULE,), query=LIST, errors=(400,),
         response=page("flavors", FLAVOR.type()),
     ),
-    Op("GET", "/flavors/{id}", show, also=(_SPECS,), target=flavor_of, query=NO_QUERY, errors=(404,), response=_SHOWN),
+    Op("GET", "/flavors/{id}", show, also=(_EXTRA_SPECS_RULE,), target=find_flavor, query=NO_QUERY, errors=(404,), response=_RESPONSE),
     Op(
-        "PUT", "/flavors/{id}", update, policy=_MANAGE + "update", policy_first=True, also=(_SPECS,),
-        target=flavor_of, body=UPDATE, errors=(400, 404), since="2.55",
-        response=_SHOWN,
+        "PUT", "/flavors/{id}", update, policy=_MANAGE_RULE + "update", policy_first=True, also=(_EXTRA_SPECS_RULE,),
+        target=find_flavor, body=UPDATE, errors=(400, 404), since="2.55",
+        response=_RESPONSE,
     ),
     Op(
-        "DELETE", "/flavors/{id}", delete, policy=_MANAGE + "delete", policy_first=True, target=flavor_of, ok=202,
+        "DELETE", "/flavors/{id}", delete, policy=_MANAGE_RULE + "delete", policy_first=True, target=find_flavor, ok=202,
         errors=(404,),
     ),
     Op(
         "POST", "/flavors/{id}/action", add_access, action="addTenantAccess",
-        policy=_ACCESS + ":add_tenant_access", policy_first=True, target=flavor_of, body=_TENANT,
+        policy=_ACCESS_RULE + ":add_tenant_access", policy_first=True, target=find_flavor, body=_TENANT,
         errors=(400, 403, 404, 409), flags={"refuse_public": "2.7"},
-        response=_GRANTED,
+        response=_ACCESS_RESPONSE,
     ),
     Op(
         "POST", "/flavors/{id}/action", remove_access, action="removeTenantAccess",
-        policy=_ACCESS + ":remove_tenant_access", policy_first=True, target=flavor_of, body=_TENANT,
+        policy=_ACCESS_RULE + ":remove_tenant_access", policy_first=True, target=find_flavor, body=_TENANT,
         errors=(400, 403, 404),
-        response=_GRANTED,
+        response=_ACCESS_RESPONSE,
     ),
     Op(
-        "GET", "/flavors/{id}/os-flavor-access", list_access, policy=_ACCESS, policy_first=True, target=flavor_of,
+        "GET", "/flavors/{id}/os-flavor-access", list_access, policy=_ACCESS_RULE, policy_first=True, target=find_flavor,
         query=NO_QUERY, errors=(404,),
-        response=_GRANTED,
+        response=_ACCESS_RESPONSE,
     ),
 )  # fmt: skip

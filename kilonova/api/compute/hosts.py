@@ -33,12 +33,12 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     """List the services by host."""
     zone = req.query.get("zone", "")
     entries = [entry for entry in services.list_all(req.api) if entry.service is not None and zone in ("", entry.zone)]
-    return {"hosts": HOST.many(entries, req)}
+    return {"hosts": HOST.render_list(entries, req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the resources of a compute host and each project's usage of them."""
-    resources = RESOURCE.many(legacy_hosts.list_resources(req.api, req.path["id"]), req)
+    resources = RESOURCE.render_list(legacy_hosts.list_resources(req.api, req.path["id"]), req)
     return {"host": [{"resource": resource} for resource in resources]}
 
 
@@ -52,7 +52,7 @@ def update(req: ComputeRequest) -> dict[str, Any]:
     return {"host": host, "status": "enabled" if enabled else "disabled"}
 
 
-def _power(action: str) -> Callable[[ComputeRequest], None]:
+def _build_power_handler(action: str) -> Callable[[ComputeRequest], None]:
     def handler(req: ComputeRequest) -> None:
         legacy_hosts.reject_action(req.api, req.path["id"], action)
 
@@ -66,7 +66,14 @@ OPS: Final = (
     Op("GET", "/os-hosts", index, policy=_RULE + "list", query=LIST, until="2.42"),
     Op("GET", _PATH, show, policy=_RULE + "show", errors=(404,), until="2.42"),
     Op("PUT", _PATH, update, policy=_RULE + "update", body=UPDATE, errors=_ERRORS, until="2.42"),
-    Op("GET", _PATH + "/reboot", _power("reboot"), policy=_RULE + "reboot", errors=_ERRORS, until="2.42"),
-    Op("GET", _PATH + "/shutdown", _power("shut down"), policy=_RULE + "shutdown", errors=_ERRORS, until="2.42"),
-    Op("GET", _PATH + "/startup", _power("start"), policy=_RULE + "start", errors=_ERRORS, until="2.42"),
+    Op("GET", _PATH + "/reboot", _build_power_handler("reboot"), policy=_RULE + "reboot", errors=_ERRORS, until="2.42"),
+    Op(
+        "GET",
+        _PATH + "/shutdown",
+        _build_power_handler("shut down"),
+        policy=_RULE + "shutdown",
+        errors=_ERRORS,
+        until="2.42",
+    ),
+    Op("GET", _PATH + "/startup", _build_power_handler("start"), policy=_RULE + "start", errors=_ERRORS, until="2.42"),
 )

@@ -31,15 +31,15 @@ LIST = Query(
     ),
     strict="2.53",
 )  # fmt: skip
-ONE = Query((_WITH_SERVERS,), strict="2.53")
+SHOW = Query((_WITH_SERVERS,), strict="2.53")
 
 
-def of(name: str) -> Getter:
+def node_attr(name: str) -> Getter:
     """Return a getter for a column of the compute node."""
     return lambda hypervisor, req: getattr(hypervisor.node, name)
 
 
-def _service(id_column: str) -> Getter:
+def _service_getter(id_column: str) -> Getter:
     def get(hypervisor: Hypervisor, req: ComputeRequest) -> dict[str, Any]:
         node = hypervisor.node
         return {"id": getattr(node, id_column), "host": node.host, "disabled_reason": node.disabled_reason}
@@ -47,17 +47,17 @@ def _service(id_column: str) -> Getter:
     return get
 
 
-def _servers(hypervisor: Hypervisor, req: ComputeRequest) -> Any:
+def _format_servers(hypervisor: Hypervisor, req: ComputeRequest) -> Any:
     if hypervisor.servers is None:
         return ABSENT
     return [{"name": server.name, "uuid": server.uuid} for server in hypervisor.servers]
 
 
-def _servers_if_any(hypervisor: Hypervisor, req: ComputeRequest) -> Any:
-    return _servers(hypervisor, req) or ABSENT
+def _format_nonempty_servers(hypervisor: Hypervisor, req: ComputeRequest) -> Any:
+    return _format_servers(hypervisor, req) or ABSENT
 
 
-_OLD_FULL = {"full": "-2.87"}
+_FULL_BEFORE_2_88 = {"full": "-2.87"}
 
 _SERVERS = Arr(whole(name=TEXT, uuid=TEXT))
 
@@ -68,18 +68,18 @@ def _service_type(identifier: Type) -> Type:
 
 HYPERVISOR = View(
     "hypervisor",
-    Out("id", of("id"), until="2.52", type=NUMBER),
-    Out("id", of("uuid"), since="2.53"),
-    Out("hypervisor_hostname", of("hypervisor_hostname")),
+    Out("id", node_attr("id"), until="2.52", type=NUMBER),
+    Out("id", node_attr("uuid"), since="2.53"),
+    Out("hypervisor_hostname", node_attr("hypervisor_hostname")),
     Out("state", lambda hypervisor, req: "up" if hypervisor.up else "down"),
     Out("status", lambda hypervisor, req: "disabled" if hypervisor.node.disabled else "enabled"),
-    Out("hypervisor_type", of("hypervisor_type"), at={"full": "2.1"}),
-    Out("hypervisor_version", of("hypervisor_version"), at={"full": "2.1"}, type=NUMBER),
-    Out("host_ip", of("host_ip"), at={"full": "2.1"}),
-    Out("service", _service("service_id"), at={"full": "-2.52"}, type=_service_type(NUMBER)),
-    Out("service", _service("service_uuid"), at={"full": "2.53"}, type=_service_type(TEXT)),
+    Out("hypervisor_type", node_attr("hypervisor_type"), at={"full": "2.1"}),
+    Out("hypervisor_version", node_attr("hypervisor_version"), at={"full": "2.1"}, type=NUMBER),
+    Out("host_ip", node_attr("host_ip"), at={"full": "2.1"}),
+    Out("service", _service_getter("service_id"), at={"full": "-2.52"}, type=_service_type(NUMBER)),
+    Out("service", _service_getter("service_uuid"), at={"full": "2.53"}, type=_service_type(TEXT)),
     *(
-        Out(name, of(name), at=_OLD_FULL, type=NUMBER_OR_NONE)
+        Out(name, node_attr(name), at=_FULL_BEFORE_2_88, type=NUMBER_OR_NONE)
         for name in (
             "vcpus",
             "memory_mb",
@@ -95,20 +95,20 @@ HYPERVISOR = View(
         )
     ),
     Out("cpu_info", lambda hypervisor, req: json.dump_str(hypervisor.node.cpu_info), at={"full": "-2.27"}),
-    Out("cpu_info", of("cpu_info"), at={"full": "2.28-2.87"}, type=OBJECT),
+    Out("cpu_info", node_attr("cpu_info"), at={"full": "2.28-2.87"}, type=OBJECT),
     Out("uptime", lambda hypervisor, req: hypervisor.uptime, at={"full": "2.88"}, type=TEXT_OR_NONE),
     Out(
         "servers",
-        _servers_if_any,
+        _format_nonempty_servers,
         at={"servers": "2.1", "basic": "2.53-2.74", "full": "2.53-2.74"},
         type=_SERVERS,
         optional=True,
     ),
-    Out("servers", _servers, at={"basic": "2.75", "full": "2.75"}, type=_SERVERS, optional=True),
+    Out("servers", _format_servers, at={"basic": "2.75", "full": "2.75"}, type=_SERVERS, optional=True),
 )
 
 
-def _marker(req: ComputeRequest) -> str | int | None:
+def _parse_marker(req: ComputeRequest) -> str | int | None:
     marker = req.query.get("marker")
     if marker is None or req.flag("by_uuid"):
         return None if marker is None else str(marker)
@@ -126,21 +126,21 @@ def _list(req: ComputeRequest, path: str, shape: str) -> dict[str, Any]:
         records = hypervisors.search_by_hostname(
             req.api, query["hypervisor_hostname_pattern"], with_servers=with_servers
         )
-        return {"hypervisors": HYPERVISOR.many(records, req, shape)}
-    size = paging.page_size(req, req.api.settings.max_limit) if req.flag("paged") else None
-    records = hypervisors.list_page(req.api, size, _marker(req), with_servers=with_servers)
-    document = {"hypervisors": HYPERVISOR.many(records, req, shape)}
+        return {"hypervisors": HYPERVISOR.render_list(records, req, shape)}
+    size = paging.get_page_size(req, req.api.settings.max_limit) if req.flag("paged") else None
+    records = hypervisors.list_page(req.api, size, _parse_marker(req), with_servers=with_servers)
+    document = {"hypervisors": HYPERVISOR.render_list(records, req, shape)}
     if size is None:
         return document
-    link = paging.next_link(req, path, len(records), size, _identifier(records[-1], req) if records else "")
-    return paging.with_links(document, "hypervisors_links", link)
+    link = paging.build_next_link(req, path, len(records), size, _get_marker(records[-1], req) if records else "")
+    return paging.add_links(document, "hypervisors_links", link)
 
 
-def _identifier(hypervisor: Hypervisor, req: ComputeRequest) -> str:
+def _get_marker(hypervisor: Hypervisor, req: ComputeRequest) -> str:
     return hypervisor.node.uuid if req.flag("by_uuid") else str(hypervisor.node.id)
 
 
-def hypervisor_of(req: ComputeRequest) -> Hypervisor:
+def find_hypervisor(req: ComputeRequest) -> Hypervisor:
     """Return the hypervisor that the URL path identifies."""
     if not req.flag("by_uuid"):
         return hypervisors.get_by_id(req.api, req.path["id"])
@@ -160,7 +160,7 @@ def detail(req: ComputeRequest) -> dict[str, Any]:
 
 def show(req: HypervisorRequest) -> dict[str, Any]:
     """Show a hypervisor."""
-    return {"hypervisor": HYPERVISOR.one(req.target, req, "full")}
+    return {"hypervisor": HYPERVISOR.render(req.target, req, "full")}
 
 
 def statistics(req: ComputeRequest) -> dict[str, Any]:
@@ -170,24 +170,26 @@ def statistics(req: ComputeRequest) -> dict[str, Any]:
 
 def search(req: ComputeRequest) -> dict[str, Any]:
     """List the hypervisors whose host name contains a given string."""
-    return {"hypervisors": HYPERVISOR.many(hypervisors.search_by_hostname(req.api, req.path["id"]), req, "basic")}
+    return {
+        "hypervisors": HYPERVISOR.render_list(hypervisors.search_by_hostname(req.api, req.path["id"]), req, "basic")
+    }
 
 
 def servers(req: ComputeRequest) -> dict[str, Any]:
     """List the hypervisors whose host name contains a given string, with their servers."""
     records = hypervisors.search_by_hostname(req.api, req.path["id"], with_servers=True)
-    return {"hypervisors": HYPERVISOR.many(records, req, "servers")}
+    return {"hypervisors": HYPERVISOR.render_list(records, req, "servers")}
 
 
 def uptime(req: HypervisorRequest) -> dict[str, Any]:
     """Show the uptime of a hypervisor."""
     text = hypervisors.get_uptime(req.target)
-    return {"hypervisor": HYPERVISOR.one(req.target, req, "basic") | {"uptime": text}}
+    return {"hypervisor": HYPERVISOR.render(req.target, req, "basic") | {"uptime": text}}
 
 
 _LIST_ERRORS = Since[tuple[int, ...]]((), ("2.33", (400,)), ("2.53", (400, 404)))
 _LIST_FLAGS = {"paged": "2.33", "by_uuid": "2.53"}
-_ONE = "/os-hypervisors/{id}"
+_ITEM_PATH = "/os-hypervisors/{id}"
 
 OPS: Final = (
     Op(
@@ -201,14 +203,14 @@ OPS: Final = (
     ),
     Op("GET", "/os-hypervisors/statistics", statistics, policy=_RULE + "statistics", until="2.87"),
     Op(
-        "GET", _ONE, show, policy=_RULE + "show", policy_first=True, target=hypervisor_of, query=ONE,
+        "GET", _ITEM_PATH, show, policy=_RULE + "show", policy_first=True, target=find_hypervisor, query=SHOW,
         errors=Since((404,), ("2.53", (400, 404))), flags={"by_uuid": "2.53"},
         response=wrap("hypervisor", HYPERVISOR.type("full")),
     ),
-    Op("GET", _ONE + "/search", search, policy=_RULE + "search", errors=(404,), until="2.52"),
-    Op("GET", _ONE + "/servers", servers, policy=_RULE + "servers", errors=(404,), until="2.52"),
+    Op("GET", _ITEM_PATH + "/search", search, policy=_RULE + "search", errors=(404,), until="2.52"),
+    Op("GET", _ITEM_PATH + "/servers", servers, policy=_RULE + "servers", errors=(404,), until="2.52"),
     Op(
-        "GET", _ONE + "/uptime", uptime, policy=_RULE + "uptime", policy_first=True, target=hypervisor_of,
+        "GET", _ITEM_PATH + "/uptime", uptime, policy=_RULE + "uptime", policy_first=True, target=find_hypervisor,
         errors=(400, 404, 501), until="2.87", flags={"by_uuid": "2.53"},
     ),
 )  # fmt: skip

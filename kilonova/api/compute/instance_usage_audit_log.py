@@ -36,7 +36,7 @@ LOG = View(
     Out("overall_status", attr("status")),
     Out(
         "log",
-        lambda log, req: {record.host: HOST.one(record, req) for record in log.records},
+        lambda log, req: {record.host: HOST.render(record, req) for record in log.records},
         type=Map("", HOST.type()),
     ),
 )
@@ -44,12 +44,12 @@ LOG = View(
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """Show the log of the last audit period."""
-    return {"instance_usage_audit_logs": LOG.one(usage_audit_log.get_log_before(req.api), req)}
+    return {"instance_usage_audit_logs": LOG.render(usage_audit_log.get_log_before(req.api), req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the log of the last audit period before a given time."""
-    return {"instance_usage_audit_log": LOG.one(usage_audit_log.get_log_before(req.api, req.path["id"]), req)}
+    return {"instance_usage_audit_log": LOG.render(usage_audit_log.get_log_before(req.api, req.path["id"]), req)}
 
 
 OPS: Final = (

@@ -10,7 +10,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.http import paging
 from kilonova.http.fields import Enum, Field, Obj, Param, Query, Str, wrap
-from kilonova.http.formats import name as is_name
+from kilonova.http.formats import is_valid_name as is_name
 from kilonova.http.formats import register
 from kilonova.http.op import Op, Request
 from kilonova.http.paging import LIMIT, MARKER
@@ -24,14 +24,20 @@ _RULE = "os_compute_api:os-keypairs:"
 _OLD_CHARS, _NEW_CHARS = " _-", " _-@."
 
 
-def _named(extra: str) -> Any:
+def _build_name_validator(extra: str) -> Any:
     return lambda text: is_name(text) and all((char.isascii() and char.isalnum()) or char in extra for char in text)
 
 
-_ENDS = "and must not begin or end with white space."
-register("keypair_name", _named(_OLD_CHARS), f"It may hold only letters, digits, spaces, '_' and '-', {_ENDS}")
+_WHITESPACE_HINT = "and must not begin or end with white space."
 register(
-    "keypair_name_2_92", _named(_NEW_CHARS), f"It may hold only letters, digits, spaces, '_', '-', '@' and '.', {_ENDS}"
+    "keypair_name",
+    _build_name_validator(_OLD_CHARS),
+    f"It may hold only letters, digits, spaces, '_' and '-', {_WHITESPACE_HINT}",
+)
+register(
+    "keypair_name_2_92",
+    _build_name_validator(_NEW_CHARS),
+    f"It may hold only letters, digits, spaces, '_', '-', '@' and '.', {_WHITESPACE_HINT}",
 )
 
 CREATE = wrap(
@@ -47,7 +53,7 @@ _USER = Param("user_id", since="2.10")
 LIST = Query(
     (_USER, Param("limit", LIMIT.type, since="2.35"), Param("marker", MARKER.type, since="2.35")), strict="2.75"
 )
-ONE = Query((_USER,), strict="2.75")
+SHOW = Query((_USER,), strict="2.75")
 
 KEYPAIR = View(
     "keypair",
@@ -57,14 +63,14 @@ KEYPAIR = View(
     Out("type", lambda row, req: row.type, since="2.2"),
     Out("user_id", lambda row, req: row.user_id, at={"show": "2.1", "create": "2.1"}),
     Out("id", lambda row, req: row.id, at={"show": "2.1"}, type=NUMBER),
-    Out("created_at", lambda row, req: clock.raw(row.created_at), at={"show": "2.1"}),
-    Out("updated_at", lambda row, req: clock.raw(row.updated_at), at={"show": "2.1"}, type=TEXT_OR_NONE),
+    Out("created_at", lambda row, req: clock.iso_micro(row.created_at), at={"show": "2.1"}),
+    Out("updated_at", lambda row, req: clock.iso_micro(row.updated_at), at={"show": "2.1"}, type=TEXT_OR_NONE),
     Out("deleted", lambda row, req: False, at={"show": "2.1"}, type=FLAG),
     Out("deleted_at", lambda row, req: None, at={"show": "2.1"}, type=TEXT_OR_NONE),
 )
 
 
-def whose(req: ComputeRequest) -> dict[str, Any]:
+def get_owner(req: ComputeRequest) -> dict[str, Any]:
     """Return the owner of the key pairs as policy target: the `user_id` of the request, or else the caller."""
     body = req.body.get("keypair", {}) if isinstance(req.body, dict) else {}
     user = req.query.get("user_id") or body.get("user_id") or req.ctx.user_id
@@ -73,13 +79,13 @@ def whose(req: ComputeRequest) -> dict[str, Any]:
 
 def index(req: OwnerRequest) -> dict[str, Any]:
     """List a user's key pairs, sorted by name."""
-    size = paging.page_size(req, req.api.settings.max_limit)
+    size = paging.get_page_size(req, req.api.settings.max_limit)
     rows = keypairs.list_page(req.api, req.target["user_id"], size, req.query.get("marker"))
-    document = {"keypairs": [{"keypair": keypair} for keypair in KEYPAIR.many(rows, req, "list")]}
+    document = {"keypairs": [{"keypair": keypair} for keypair in KEYPAIR.render_list(rows, req, "list")]}
     if not req.flag("paged"):
         return document
-    link = paging.next_link(req, "os-keypairs", len(rows), size, rows[-1].name if rows else "")
-    return paging.with_links(document, "keypairs_links", link)
+    link = paging.build_next_link(req, "os-keypairs", len(rows), size, rows[-1].name if rows else "")
+    return paging.add_links(document, "keypairs_links", link)
 
 
 def create(req: OwnerRequest) -> dict[str, Any]:
@@ -93,13 +99,13 @@ def create(req: OwnerRequest) -> dict[str, Any]:
         body.get("type", "ssh"),
         body.get("public_key"),
     )
-    document = KEYPAIR.one(row, req, "create")
+    document = KEYPAIR.render(row, req, "create")
     return {"keypair": document | ({"private_key": private} if private else {})}
 
 
 def show(req: OwnerRequest) -> dict[str, Any]:
     """Show a key pair."""
-    return {"keypair": KEYPAIR.one(keypairs.find(req.api, req.target["user_id"], req.path["id"]), req, "show")}
+    return {"keypair": KEYPAIR.render(keypairs.find(req.api, req.target["user_id"], req.path["id"]), req, "show")}
 
 
 def delete(req: OwnerRequest) -> None:
@@ -109,21 +115,21 @@ def delete(req: OwnerRequest) -> None:
 
 OPS: Final = (
     Op(
-        "GET", "/os-keypairs", index, policy=_RULE + "index", target=whose, query=LIST,
+        "GET", "/os-keypairs", index, policy=_RULE + "index", target=get_owner, query=LIST,
         errors=Since((), ("2.35", (400,))), flags={"paged": "2.35"},
         response=page("keypairs", wrap("keypair", KEYPAIR.type("list"))),
     ),
     Op(
-        "POST", "/os-keypairs", create, policy=_RULE + "create", target=whose, body=CREATE,
+        "POST", "/os-keypairs", create, policy=_RULE + "create", target=get_owner, body=CREATE,
         ok=Since(200, ("2.2", 201)), errors=(400, 403, 409),
         response=wrap("keypair", KEYPAIR.type("create", Field("private_key", TEXT))),
     ),
     Op(
-        "GET", "/os-keypairs/{id}", show, policy=_RULE + "show", target=whose, query=ONE, errors=(404,),
+        "GET", "/os-keypairs/{id}", show, policy=_RULE + "show", target=get_owner, query=SHOW, errors=(404,),
         response=wrap("keypair", KEYPAIR.type()),
     ),
     Op(
-        "DELETE", "/os-keypairs/{id}", delete, policy=_RULE + "delete", target=whose, query=ONE,
+        "DELETE", "/os-keypairs/{id}", delete, policy=_RULE + "delete", target=get_owner, query=SHOW,
         ok=Since(202, ("2.2", 204)), errors=(404,),
     ),
 )  # fmt: skip

@@ -11,40 +11,40 @@ from kilonova.http.op import Op
 from kilonova.http.response_types import NUMBER, OBJECT, whole
 from kilonova.http.views import Getter, Out, View
 
-_OTHER = "os_compute_api:limits:other_project"
+_OTHER_PROJECT_RULE = "os_compute_api:limits:other_project"
 
 QUERY = Query((Param("tenant_id"),), strict="2.75")
 
 
-def _limit(name: str) -> Getter:
+def _limit_getter(name: str) -> Getter:
     return lambda usage, req: usage[name].limit
 
 
-def _used(name: str) -> Getter:
+def _usage_getter(name: str) -> Getter:
     return lambda usage, req: usage[name].in_use
 
 
 ABSOLUTE = View(
     "absolute limits",
-    Out("maxTotalCores", _limit("cores"), type=NUMBER),
-    Out("maxTotalInstances", _limit("instances"), type=NUMBER),
-    Out("maxTotalRAMSize", _limit("ram"), type=NUMBER),
-    Out("maxTotalKeypairs", _limit("key_pairs"), type=NUMBER),
-    Out("maxServerMeta", _limit("metadata_items"), type=NUMBER),
-    Out("maxServerGroups", _limit("server_groups"), type=NUMBER),
-    Out("maxServerGroupMembers", _limit("server_group_members"), type=NUMBER),
-    Out("maxImageMeta", _limit("metadata_items"), until="2.38", type=NUMBER),
-    Out("maxPersonality", _limit("injected_files"), until="2.56", type=NUMBER),
-    Out("maxPersonalitySize", _limit("injected_file_content_bytes"), until="2.56", type=NUMBER),
-    Out("maxSecurityGroups", _limit("security_groups"), until="2.35", type=NUMBER),
-    Out("maxSecurityGroupRules", _limit("security_group_rules"), until="2.35", type=NUMBER),
-    Out("maxTotalFloatingIps", _limit("floating_ips"), until="2.35", type=NUMBER),
-    Out("totalCoresUsed", _used("cores"), type=NUMBER),
-    Out("totalInstancesUsed", _used("instances"), type=NUMBER),
-    Out("totalRAMUsed", _used("ram"), type=NUMBER),
-    Out("totalServerGroupsUsed", _used("server_groups"), type=NUMBER),
-    Out("totalFloatingIpsUsed", _used("floating_ips"), until="2.35", type=NUMBER),
-    Out("totalSecurityGroupsUsed", _used("security_groups"), until="2.35", type=NUMBER),
+    Out("maxTotalCores", _limit_getter("cores"), type=NUMBER),
+    Out("maxTotalInstances", _limit_getter("instances"), type=NUMBER),
+    Out("maxTotalRAMSize", _limit_getter("ram"), type=NUMBER),
+    Out("maxTotalKeypairs", _limit_getter("key_pairs"), type=NUMBER),
+    Out("maxServerMeta", _limit_getter("metadata_items"), type=NUMBER),
+    Out("maxServerGroups", _limit_getter("server_groups"), type=NUMBER),
+    Out("maxServerGroupMembers", _limit_getter("server_group_members"), type=NUMBER),
+    Out("maxImageMeta", _limit_getter("metadata_items"), until="2.38", type=NUMBER),
+    Out("maxPersonality", _limit_getter("injected_files"), until="2.56", type=NUMBER),
+    Out("maxPersonalitySize", _limit_getter("injected_file_content_bytes"), until="2.56", type=NUMBER),
+    Out("maxSecurityGroups", _limit_getter("security_groups"), until="2.35", type=NUMBER),
+    Out("maxSecurityGroupRules", _limit_getter("security_group_rules"), until="2.35", type=NUMBER),
+    Out("maxTotalFloatingIps", _limit_getter("floating_ips"), until="2.35", type=NUMBER),
+    Out("totalCoresUsed", _usage_getter("cores"), type=NUMBER),
+    Out("totalInstancesUsed", _usage_getter("instances"), type=NUMBER),
+    Out("totalRAMUsed", _usage_getter("ram"), type=NUMBER),
+    Out("totalServerGroupsUsed", _usage_getter("server_groups"), type=NUMBER),
+    Out("totalFloatingIpsUsed", _usage_getter("floating_ips"), until="2.35", type=NUMBER),
+    Out("totalSecurityGroupsUsed", _usage_getter("security_groups"), until="2.35", type=NUMBER),
 )
 
 
@@ -52,9 +52,9 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     """Show the limits and the usage of a project."""
     project = str(req.query.get("tenant_id") or req.ctx.project_id)
     if project != req.ctx.project_id:
-        req.authorize(_OTHER, {"project_id": project})
+        req.authorize(_OTHER_PROJECT_RULE, {"project_id": project})
     usage = quota_sets.get_own_usage(req.api, project)
-    return {"limits": {"rate": [], "absolute": ABSOLUTE.one(usage, req)}}
+    return {"limits": {"rate": [], "absolute": ABSOLUTE.render(usage, req)}}
 
 
 OPS: Final = (
@@ -63,7 +63,7 @@ OPS: Final = (
         "/limits",
         index,
         policy="os_compute_api:limits",
-        also=(_OTHER,),
+        also=(_OTHER_PROJECT_RULE,),
         query=QUERY,
         response=wrap("limits", whole(rate=Arr(OBJECT), absolute=ABSOLUTE.type())),
     ),

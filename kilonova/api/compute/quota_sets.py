@@ -15,16 +15,16 @@ from kilonova.http.views import Out, View, item
 _RULE = "os_compute_api:os-quota-sets:"
 
 LIMIT = Int(-1, 2147483647)
-LASTING = ("cores", "instances", "key_pairs", "metadata_items", "ram")
-GROUPS = ("server_groups", "server_group_members")
-FILES = ("injected_files", "injected_file_content_bytes", "injected_file_path_bytes")
+BASE_RESOURCES = ("cores", "instances", "key_pairs", "metadata_items", "ram")
+GROUP_RESOURCES = ("server_groups", "server_group_members")
+FILE_RESOURCES = ("injected_files", "injected_file_content_bytes", "injected_file_path_bytes")
 
 UPDATE = wrap(
     "quota_set",
     Obj(
-        *(Field(name, LIMIT) for name in (*LASTING, *GROUPS)),
+        *(Field(name, LIMIT) for name in (*BASE_RESOURCES, *GROUP_RESOURCES)),
         *(Field(name, LIMIT, until="2.35") for name in NETWORK_RESOURCES),
-        *(Field(name, LIMIT, until="2.56") for name in FILES),
+        *(Field(name, LIMIT, until="2.56") for name in FILE_RESOURCES),
         Field("force", BOOL),
     ),
 )
@@ -34,39 +34,39 @@ _LIMIT = AnyOf(NUMBER, whole(limit=NUMBER, in_use=NUMBER, reserved=NUMBER))
 
 QUOTA_SET = View(
     "quota_set",
-    *(Out(name, item(name), type=_LIMIT) for name in (*LASTING, *GROUPS)),
+    *(Out(name, item(name), type=_LIMIT) for name in (*BASE_RESOURCES, *GROUP_RESOURCES)),
     *(Out(name, item(name), until="2.35", type=_LIMIT) for name in NETWORK_RESOURCES),
-    *(Out(name, item(name), until="2.56", type=_LIMIT) for name in FILES),
+    *(Out(name, item(name), until="2.56", type=_LIMIT) for name in FILE_RESOURCES),
 )
 
 
-def project_of(req: ComputeRequest) -> dict[str, Any]:
+def get_project_target(req: ComputeRequest) -> dict[str, Any]:
     """Return the project id from the URL path as the policy target. The project need not exist."""
     return {"project_id": req.path["id"], "user_id": None}
 
 
-def _answer(limits: dict[str, Any], req: ComputeRequest) -> dict[str, Any]:
-    return {"quota_set": {"id": req.path["id"]} | QUOTA_SET.one(limits, req)}
+def _format_response(limits: dict[str, Any], req: ComputeRequest) -> dict[str, Any]:
+    return {"quota_set": {"id": req.path["id"]} | QUOTA_SET.render(limits, req)}
 
 
-def _detailed(usage: Usage) -> dict[str, int]:
+def _format_usage(usage: Usage) -> dict[str, int]:
     return {"limit": usage.limit, "in_use": usage.in_use, "reserved": 0}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show the quota limits of a project or user."""
-    return _answer(quota_sets.get_limits(req.api, req.path["id"], req.query.get("user_id")), req)
+    return _format_response(quota_sets.get_limits(req.api, req.path["id"], req.query.get("user_id")), req)
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """Show the quota limits and usage of a project or user."""
     usages = quota_sets.get_usage(req.api, req.path["id"], req.query.get("user_id"))
-    return _answer({name: _detailed(usage) for name, usage in usages.items()}, req)
+    return _format_response({name: _format_usage(usage) for name, usage in usages.items()}, req)
 
 
 def defaults(req: ComputeRequest) -> dict[str, Any]:
     """Show the default quota limits."""
-    return _answer(quota_sets.get_defaults(req.api, req.path["id"]), req)
+    return _format_response(quota_sets.get_defaults(req.api, req.path["id"]), req)
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def update(req: ComputeRequest) -> dict[str, Any]:
     requested = dict(req.body["quota_set"])
     force = requested.pop("force", False)
     limits = quota_sets.set_limits(req.api, req.path["id"], req.query.get("user_id"), requested, force=force)
-    return {"quota_set": QUOTA_SET.one(limits, req)}
+    return {"quota_set": QUOTA_SET.render(limits, req)}
 
 
 def delete(req: ComputeRequest) -> None:
@@ -82,41 +82,50 @@ def delete(req: ComputeRequest) -> None:
     quota_sets.reset_limits(req.api, req.path["id"], req.query.get("user_id"))
 
 
-_ONE = "/os-quota-sets/{id}"
+_ITEM_PATH = "/os-quota-sets/{id}"
 
-_SHOWN = wrap("quota_set", QUOTA_SET.type("show", Field("id", TEXT)))
+_RESPONSE = wrap("quota_set", QUOTA_SET.type("show", Field("id", TEXT)))
 
 OPS: Final = (
-    Op("GET", _ONE, show, policy=_RULE + "show", target=project_of, query=QUERY, errors=(400,), response=_SHOWN),
+    Op(
+        "GET",
+        _ITEM_PATH,
+        show,
+        policy=_RULE + "show",
+        target=get_project_target,
+        query=QUERY,
+        errors=(400,),
+        response=_RESPONSE,
+    ),
     Op(
         "PUT",
-        _ONE,
+        _ITEM_PATH,
         update,
         policy=_RULE + "update",
-        target=project_of,
+        target=get_project_target,
         query=QUERY,
         body=UPDATE,
         errors=(400,),
-        response=_SHOWN,
+        response=_RESPONSE,
     ),
-    Op("DELETE", _ONE, delete, policy=_RULE + "delete", target=project_of, query=QUERY, ok=202),
+    Op("DELETE", _ITEM_PATH, delete, policy=_RULE + "delete", target=get_project_target, query=QUERY, ok=202),
     Op(
         "GET",
-        _ONE + "/detail",
+        _ITEM_PATH + "/detail",
         detail,
         policy=_RULE + "detail",
-        target=project_of,
+        target=get_project_target,
         query=QUERY,
         errors=(400,),
-        response=_SHOWN,
+        response=_RESPONSE,
     ),
     Op(
         "GET",
-        _ONE + "/defaults",
+        _ITEM_PATH + "/defaults",
         defaults,
         policy=_RULE + "defaults",
-        target=project_of,
+        target=get_project_target,
         errors=(400,),
-        response=_SHOWN,
+        response=_RESPONSE,
     ),
 )

@@ -63,7 +63,7 @@ _REMOVED: Final = {
 """The removed operations (method, path, action), keyed by the sentence that names their replacement."""
 
 
-def _refusing(operation: str, instead: str) -> Callable[[ComputeRequest], NoReturn]:
+def _build_handler(operation: str, instead: str) -> Callable[[ComputeRequest], NoReturn]:
     def handler(req: ComputeRequest) -> NoReturn:
         raise OperationRemoved(operation=operation, instead=instead)
 
@@ -71,10 +71,14 @@ def _refusing(operation: str, instead: str) -> Callable[[ComputeRequest], NoRetu
     return handler
 
 
-def _row(operation: str, instead: str) -> Op[ApiContext, Any]:
+def _build_op(operation: str, instead: str) -> Op[ApiContext, Any]:
     method, path, *action = operation.split()
-    return Op(method, path, _refusing(operation, instead), ok=410, errors=(410,), action=action[0] if action else None)
+    return Op(
+        method, path, _build_handler(operation, instead), ok=410, errors=(410,), action=action[0] if action else None
+    )
 
 
 # `ok` is 410 because that is the only status that an authenticated caller gets.
-OPS: Final = tuple(_row(operation, instead) for instead, operations in _REMOVED.items() for operation in operations)
+OPS: Final = tuple(
+    _build_op(operation, instead) for instead, operations in _REMOVED.items() for operation in operations
+)

@@ -7,6 +7,6 @@ from typing import Any, Final
 from kilonova.api import compute
 from kilonova.compute.api_context import ApiContext
 from kilonova.http.op import Op
-from kilonova.http.registration import operations_in
+from kilonova.http.registration import collect_operations
 
-OPS: Final[tuple[Op[ApiContext, Any], ...]] = operations_in(compute, besides=("app", "rows"))
+OPS: Final[tuple[Op[ApiContext, Any], ...]] = collect_operations(compute, besides=("app", "rows"))

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import diagnostics
 from kilonova.core import states
 from kilonova.http.fields import Arr, Query
@@ -19,11 +19,11 @@ from kilonova.http.versions import Since
 from kilonova.http.views import Getter, Out, View, attr
 
 
-def _count(name: str) -> Getter:
+def _count_getter(name: str) -> Getter:
     return lambda report, req: len(getattr(report, name))
 
 
-def _details(name: str) -> Getter:
+def _details_getter(name: str) -> Getter:
     return lambda report, req: msgspec.to_builtins(getattr(report, name))
 
 
@@ -37,13 +37,13 @@ DIAGNOSTICS = View(
     Out("hypervisor_os", attr("hypervisor_os"), type=TEXT_OR_NONE),
     Out("uptime", attr("uptime"), type=NUMBER_OR_NONE),
     Out("config_drive", attr("config_drive"), type=FLAG),
-    Out("num_cpus", _count("cpus"), type=NUMBER),
-    Out("num_nics", _count("nics"), type=NUMBER),
-    Out("num_disks", _count("disks"), type=NUMBER),
-    Out("cpu_details", _details("cpus"), type=_COUNTERS),
-    Out("nic_details", _details("nics"), type=_COUNTERS),
-    Out("disk_details", lambda report, req: [_counters(disk) for disk in report.disks], type=_COUNTERS),
-    Out("memory_details", _details("memory"), type=OBJECT),
+    Out("num_cpus", _count_getter("cpus"), type=NUMBER),
+    Out("num_nics", _count_getter("nics"), type=NUMBER),
+    Out("num_disks", _count_getter("disks"), type=NUMBER),
+    Out("cpu_details", _details_getter("cpus"), type=_COUNTERS),
+    Out("nic_details", _details_getter("nics"), type=_COUNTERS),
+    Out("disk_details", lambda report, req: [_get_disk_counters(disk) for disk in report.disks], type=_COUNTERS),
+    Out("memory_details", _details_getter("memory"), type=OBJECT),
 )
 
 _DISK = {
@@ -57,11 +57,11 @@ _NIC = {
 }
 
 
-def _counters(disk: Any) -> dict[str, int | None]:
+def _get_disk_counters(disk: Any) -> dict[str, int | None]:
     return {name: getattr(disk, name) for name in _DISK.values()}
 
 
-def _flat(report: Any) -> Iterator[tuple[str, int | None]]:
+def _iter_legacy_counters(report: Any) -> Iterator[tuple[str, int | None]]:
     """Yield the counters under the names that the libvirt driver of Nova gave them before 2.48. Memory is in KiB."""
     for number, cpu in enumerate(report.cpus):
         yield f"cpu{number}_time", cpu.time
@@ -76,8 +76,8 @@ def index(req: ServerRequest) -> dict[str, Any]:
     """Show the counters of a running guest. From 2.48 on, their names are the same for all drivers."""
     report = diagnostics.get_diagnostics(req.api, req.ctx, req.target)
     if req.flag("same_names"):
-        return DIAGNOSTICS.one(report, req)
-    return {name: value for name, value in _flat(report) if value is not None}
+        return DIAGNOSTICS.render(report, req)
+    return {name: value for name, value in _iter_legacy_counters(report) if value is not None}
 
 
 OPS: Final = (
@@ -86,7 +86,7 @@ OPS: Final = (
         "/servers/{server_id}/diagnostics",
         index,
         policy="os_compute_api:os-server-diagnostics",
-        target=server_of,
+        target=find_server,
         query=Query(strict="2.102"),
         errors=(400, 404, 409, 501),
         flags={"same_names": "2.48"},

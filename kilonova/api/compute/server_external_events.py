@@ -7,7 +7,7 @@ from typing import Any, Final
 from kilonova.api.compute.requests import ComputeRequest
 from kilonova.compute.servers import external_events
 from kilonova.http.fields import UUID, Arr, Enum, Field, Obj, Str, wrap
-from kilonova.http.op import Answer, Op
+from kilonova.http.op import Op, Response
 from kilonova.http.response_types import NUMBER, TEXT, whole
 
 _NAME = Enum(
@@ -38,23 +38,23 @@ _BODY = Obj(
 )
 
 
-_TOLD = whole(name=TEXT, server_uuid=TEXT, status=TEXT, code=NUMBER).plus(Field("tag", TEXT))
+_EVENT_RESULT = whole(name=TEXT, server_uuid=TEXT, status=TEXT, code=NUMBER).plus(Field("tag", TEXT))
 
 
-def post(req: ComputeRequest) -> Answer:
+def create(req: ComputeRequest) -> Response:
     """Deliver external events to servers. Each event gets its own status; the response is 207 if any is rejected."""
     events = [
         (event["name"], event["server_uuid"], event.get("status", "completed"), event.get("tag"))
         for event in req.body["events"]
     ]
     results = external_events.deliver(req.api, req.ctx, events)
-    return Answer(
-        {"events": [_shown(result) for result in results]},
+    return Response(
+        {"events": [_format_result(result) for result in results]},
         status=200 if all(result.accepted for result in results) else 207,
     )
 
 
-def _shown(result: external_events.EventResult) -> dict[str, Any]:
+def _format_result(result: external_events.EventResult) -> dict[str, Any]:
     document: dict[str, Any] = {
         "name": result.name,
         "server_uuid": result.server,
@@ -70,11 +70,11 @@ OPS: Final = (
     Op(
         "POST",
         "/os-server-external-events",
-        post,
+        create,
         policy="os_compute_api:os-server-external-events:create",
         body=_BODY,
         or_ok=(207,),
         errors=(403,),
-        response=wrap("events", Arr(_TOLD)),
+        response=wrap("events", Arr(_EVENT_RESULT)),
     ),
 )

@@ -90,7 +90,7 @@ HINTS: Final = Obj(
     open=True,
 )
 
-_NEW: Final = Obj(
+_NEW_SERVER: Final = Obj(
     Field("name", NAME, required=True),
     Field("flavorRef", FLAVOR_REF, required=True),
     Field("imageRef", AnyOf(UUID, Enum(""))),
@@ -124,7 +124,7 @@ _NEW: Final = Obj(
 )
 
 CREATE: Final = Obj(
-    Field("server", _NEW, required=True),
+    Field("server", _NEW_SERVER, required=True),
     Field("os:scheduler_hints", HINTS),
     Field("OS-SCH-HNT:scheduler_hints", HINTS),
 )
@@ -171,7 +171,7 @@ _IGNORED_SORT_KEYS: Final = (
     "reservation_id", "root_gb", "memory_mb", "shutdown_terminate", "user_data", "vcpus", "vm_mode",
 )  # fmt: skip
 
-SORTED_BY: Final = NamesSince(dict.fromkeys(_SORT_KEYS, "2.1") | {"locked": "2.73"})
+EFFECTIVE_SORT_KEYS: Final = NamesSince(dict.fromkeys(_SORT_KEYS, "2.1") | {"locked": "2.73"})
 """The sort keys that take effect. SORT_KEY accepts further keys from old clients, which are ignored."""
 
 SORT_KEY: Final = Enum(
@@ -201,7 +201,7 @@ ADMIN_FILTERS: Final = NamesSince(
     | {"changes-before": "2.66", "locked": "2.73"}
 )
 """Filters for callers who pass the `allow_all_filters` rule. Later microversions opened several to every user."""
-REFUSED_TO_ADMIN: Final = (
+INVALID_ADMIN_FILTERS: Final = (
     "block_device_mapping", "services", "metadata", "system_metadata", "info_cache", "security_groups", "pci_devices",
 )  # fmt: skip
 
@@ -215,7 +215,7 @@ _REGEX_FILTERS = frozenset((
 _TIMES = frozenset(("changes-since", "changes-before"))
 
 
-def _filter(name: str) -> Param:
+def _build_filter_param(name: str) -> Param:
     kind = _REGEX if name in _REGEX_FILTERS else Str(format="date-time") if name in _TIMES else Str()
     return Param(name, kind, many=True, since=ADMIN_FILTERS.since[name])
 
@@ -223,11 +223,11 @@ def _filter(name: str) -> Param:
 LIST: Final = Query(
     (
         LIMIT, MARKER, Param("sort_key", SORT_KEY, many=True), Param("sort_dir", Enum("asc", "desc"), many=True),
-        Param("all_tenants", Str()), *[_filter(name) for name in ADMIN_FILTERS.since],
+        Param("all_tenants", Str()), *[_build_filter_param(name) for name in ADMIN_FILTERS.since],
     ),
     strict="2.75",
     open=True,
-    passed=lambda name: name.startswith("_") or name in REFUSED_TO_ADMIN,
+    passed=lambda name: name.startswith("_") or name in INVALID_ADMIN_FILTERS,
 )  # fmt: skip
 
 NO_QUERY: Final = Query(strict="2.102")

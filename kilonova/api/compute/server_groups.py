@@ -44,7 +44,7 @@ GROUP = View(
 )
 
 
-def group_of(req: ComputeRequest) -> ServerGroup:
+def find_group(req: ComputeRequest) -> ServerGroup:
     """Return the server group that the URL path identifies."""
     return server_groups.find(req.api, req.path["id"])
 
@@ -57,7 +57,7 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     max_limit = req.api.settings.max_limit
     start, size = req.query.get("offset", 0), min(req.query.get("limit") or max_limit, max_limit)
     groups = server_groups.list_page(req.api, None if all_projects else req.ctx.project_id, start, size)
-    return {"server_groups": GROUP.many(groups, req)}
+    return {"server_groups": GROUP.render_list(groups, req)}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
@@ -65,12 +65,12 @@ def create(req: ComputeRequest) -> dict[str, Any]:
     body = req.body["server_group"]
     policy = body["policy"] if "policy" in body else body["policies"][0]
     group = server_groups.create(req.api, req.ctx, body["name"].strip(), policy, body.get("rules", {}))
-    return {"server_group": GROUP.one(group, req)}
+    return {"server_group": GROUP.render(group, req)}
 
 
 def show(req: GroupRequest) -> dict[str, Any]:
     """Show a server group."""
-    return {"server_group": GROUP.one(req.target, req)}
+    return {"server_group": GROUP.render(req.target, req)}
 
 
 def delete(req: GroupRequest) -> None:
@@ -78,9 +78,9 @@ def delete(req: GroupRequest) -> None:
     server_groups.delete(req.api, req.target)
 
 
-_ONE = "/os-server-groups/{id}"
+_ITEM_PATH = "/os-server-groups/{id}"
 
-_SHOWN = wrap("server_group", GROUP.type())
+_RESPONSE = wrap("server_group", GROUP.type())
 
 OPS: Final = (
     Op(
@@ -99,8 +99,17 @@ OPS: Final = (
         policy=_RULE + "create",
         body=CREATE,
         errors=(400, 403, 409),
-        response=_SHOWN,
+        response=_RESPONSE,
     ),
-    Op("GET", _ONE, show, policy=_RULE + "show", target=group_of, query=NO_QUERY, errors=(404,), response=_SHOWN),
-    Op("DELETE", _ONE, delete, policy=_RULE + "delete", target=group_of, ok=204, errors=(404,)),
+    Op(
+        "GET",
+        _ITEM_PATH,
+        show,
+        policy=_RULE + "show",
+        target=find_group,
+        query=NO_QUERY,
+        errors=(404,),
+        response=_RESPONSE,
+    ),
+    Op("DELETE", _ITEM_PATH, delete, policy=_RULE + "delete", target=find_group, ok=204, errors=(404,)),
 )

@@ -21,8 +21,8 @@ from kilonova.http.versions import Since
 from kilonova.http.views import Out, View
 
 _RULE = "os_compute_api:os-instance-actions:"
-_EVENTS = _RULE + "events"
-_DETAILS = _RULE + "events:details"
+_EVENTS_RULE = _RULE + "events"
+_DETAILS_RULE = _RULE + "events:details"
 
 TIME = Str(format="date-time")
 LIST = Query(
@@ -33,7 +33,7 @@ LIST = Query(
     ),
     strict="2.58",
 )  # fmt: skip
-ONE = Query(strict="2.102")
+SHOW = Query(strict="2.102")
 
 ACTION = View(
     "instance_action",
@@ -42,76 +42,76 @@ ACTION = View(
     Out("request_id", lambda row, req: row.request_id),
     Out("user_id", lambda row, req: row.user_id, type=TEXT_OR_NONE),
     Out("project_id", lambda row, req: row.project_id, type=TEXT_OR_NONE),
-    Out("start_time", lambda row, req: clock.raw(row.start_time)),
+    Out("start_time", lambda row, req: clock.iso_micro(row.start_time)),
     Out("message", lambda row, req: row.message, type=TEXT_OR_NONE),
-    Out("updated_at", lambda row, req: clock.raw(row.updated_at or row.created_at), since="2.58"),
+    Out("updated_at", lambda row, req: clock.iso_micro(row.updated_at or row.created_at), since="2.58"),
 )
 
 
-def _host_id(event: Any, req: ServerRequest) -> str:
+def _get_host_id(event: Any, req: ServerRequest) -> str:
     if not event.host:
         return ""
     return hashlib.sha224((req.target.server.project_id + event.host).encode()).hexdigest()
 
 
-def _details(event: Any, req: ServerRequest) -> Any:
+def _format_details(event: Any, req: ServerRequest) -> Any:
     return redact(event.details) if event.details and not req.ctx.is_admin else event.details
 
 
 EVENT = View(
     "instance_action_event",
     Out("event", lambda row, req: row.event),
-    Out("start_time", lambda row, req: clock.raw(row.start_time)),
-    Out("finish_time", lambda row, req: clock.raw(row.finish_time), type=TEXT_OR_NONE),
+    Out("start_time", lambda row, req: clock.iso_micro(row.start_time)),
+    Out("finish_time", lambda row, req: clock.iso_micro(row.finish_time), type=TEXT_OR_NONE),
     Out("result", lambda row, req: row.result, type=TEXT_OR_NONE),
-    Out("traceback", lambda row, req: row.traceback, gate=_EVENTS, type=TEXT_OR_NONE),
-    Out("hostId", _host_id, since="2.62"),
-    Out("host", lambda row, req: row.host or "", since="2.62", gate=_EVENTS),
-    Out("details", _details, since="2.84", gate=_DETAILS, type=TEXT_OR_NONE),
+    Out("traceback", lambda row, req: row.traceback, gate=_EVENTS_RULE, type=TEXT_OR_NONE),
+    Out("hostId", _get_host_id, since="2.62"),
+    Out("host", lambda row, req: row.host or "", since="2.62", gate=_EVENTS_RULE),
+    Out("details", _format_details, since="2.84", gate=_DETAILS_RULE, type=TEXT_OR_NONE),
 )
 
 
-class TimesReversed(Invalid):
+class TimeRangeInvalid(Invalid):
     """The query's `changes-since` is later than its `changes-before`."""
 
     code, message = "times_reversed", "The value of changes-since must be less than or equal to changes-before."
 
 
-def server_of(req: ComputeRequest) -> FoundServer:
+def find_server(req: ComputeRequest) -> FoundServer:
     """Return the server that the URL path identifies. From microversion 2.21 it may be a deleted server."""
     return lookup.find(req.api, req.ctx, req.path["server_id"], deleted=req.flag("of_deleted"))
 
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the actions on a server, newest first."""
-    size = paging.page_size(req, req.api.settings.max_limit)
-    since, before = changed_between(req.query)
+    size = paging.get_page_size(req, req.api.settings.max_limit)
+    since, before = parse_time_range(req.query)
     rows = instance_actions.list_actions(
         req.api, req.target, since=since, before=before, marker=req.query.get("marker"), limit=size
     )
-    document = {"instanceActions": ACTION.many(rows, req, "list")}
+    document = {"instanceActions": ACTION.render_list(rows, req, "list")}
     if not req.flag("paged"):
         return document
     path = f"servers/{req.target.server.uuid}/os-instance-actions"
-    link = paging.next_link(req, path, len(rows), size, rows[-1].request_id if rows else "")
-    return paging.with_links(document, "links", link)
+    link = paging.build_next_link(req, path, len(rows), size, rows[-1].request_id if rows else "")
+    return paging.add_links(document, "links", link)
 
 
-def changed_between(query: dict[str, Any]) -> tuple[datetime | None, datetime | None]:
+def parse_time_range(query: dict[str, Any]) -> tuple[datetime | None, datetime | None]:
     """Parse the `changes-since` and `changes-before` filters. Raises TimeRangeInvalid if they are reversed."""
     names = ("changes-since", "changes-before")
     since, before = (parse_time(name, query[name]) if name in query else None for name in names)
     if since and before and since > before:
-        raise TimesReversed
+        raise TimeRangeInvalid
     return since, before
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show an action on a server, with its events."""
     action, events = instance_actions.get_action(req.api, req.target, req.path["id"])
-    document = ACTION.one(action, req, "show", req.target)
-    if req.flag("events_for_all") or req.allowed(_EVENTS, req.target):
-        document["events"] = [EVENT.one(event, req, "show", req.target) for event in events]
+    document = ACTION.render(action, req, "show", req.target)
+    if req.flag("events_for_all") or req.allowed(_EVENTS_RULE, req.target):
+        document["events"] = [EVENT.render(event, req, "show", req.target) for event in events]
     return {"instanceAction": document}
 
 
@@ -123,7 +123,7 @@ OPS: Final = (
         "/servers/{server_id}/os-instance-actions",
         index,
         policy=_RULE + "list",
-        target=server_of,
+        target=find_server,
         query=LIST,
         errors=Since((404,), ("2.58", (400, 404))),
         flags=_FLAGS,
@@ -134,9 +134,9 @@ OPS: Final = (
         "/servers/{server_id}/os-instance-actions/{id}",
         show,
         policy=_RULE + "show",
-        also=(_EVENTS, _DETAILS),
-        target=server_of,
-        query=ONE,
+        also=(_EVENTS_RULE, _DETAILS_RULE),
+        target=find_server,
+        query=SHOW,
         errors=(404,),
         flags=_FLAGS,
         response=wrap("instanceAction", ACTION.type("show", Field("events", Arr(EVENT.type())))),

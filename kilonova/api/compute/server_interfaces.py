@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.clients.network import NoMoreFixedIps
 from kilonova.compute.servers import interfaces
 from kilonova.compute.servers.boot_networks import (
@@ -37,34 +37,34 @@ CREATE = Obj(
 )
 
 
-def _of(name: str) -> Any:
+def _port_getter(name: str) -> Any:
     return lambda interface, req: interface.port[name]
 
 
-def _fixed_ips(interface: Interface, req: ServerRequest) -> Any:
+def _format_fixed_ips(interface: Interface, req: ServerRequest) -> Any:
     fixed = interface.port.get("fixed_ips") or ()
     return [{"subnet_id": entry["subnet_id"], "ip_address": entry["ip_address"]} for entry in fixed] or None
 
 
 INTERFACE = View(
     "interface_attachment",
-    Out("port_id", _of("id")),
-    Out("net_id", _of("network_id")),
-    Out("mac_addr", _of("mac_address")),
-    Out("port_state", _of("status")),
-    Out("fixed_ips", _fixed_ips, type=Arr(whole(subnet_id=TEXT, ip_address=TEXT))),
+    Out("port_id", _port_getter("id")),
+    Out("net_id", _port_getter("network_id")),
+    Out("mac_addr", _port_getter("mac_address")),
+    Out("port_state", _port_getter("status")),
+    Out("fixed_ips", _format_fixed_ips, type=Arr(whole(subnet_id=TEXT, ip_address=TEXT))),
     Out("tag", attr("tag"), since="2.70", type=TEXT_OR_NONE),
 )
 
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the interfaces of a server."""
-    return {"interfaceAttachments": INTERFACE.many(interfaces.list_interfaces(req.api, req.target), req)}
+    return {"interfaceAttachments": INTERFACE.render_list(interfaces.list_interfaces(req.api, req.target), req)}
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show an interface of a server."""
-    return {"interfaceAttachment": INTERFACE.one(interfaces.get_interface(req.api, req.target, req.path["id"]), req)}
+    return {"interfaceAttachment": INTERFACE.render(interfaces.get_interface(req.api, req.target, req.path["id"]), req)}
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def create(req: ServerRequest) -> dict[str, Any]:
     requested = InterfaceRequest(body.get("net_id"), body.get("port_id"), fixed_ip, body.get("tag"))
     external = req.allowed(EXTERNAL_RULE)
     interface = interfaces.attach(req.api, req.ctx, req.target, requested, may_attach_external=external)
-    return {"interfaceAttachment": INTERFACE.one(interface, req)}
+    return {"interfaceAttachment": INTERFACE.render(interface, req)}
 
 
 def delete(req: ServerRequest) -> None:
@@ -86,21 +86,21 @@ _QUERY = Query(strict="2.102")
 
 OPS: Final = (
     Op(
-        "GET", _PATH, index, policy=_RULE + "list", target=server_of, query=_QUERY, errors=(404, 501),
+        "GET", _PATH, index, policy=_RULE + "list", target=find_server, query=_QUERY, errors=(404, 501),
         response=wrap("interfaceAttachments", Arr(INTERFACE.type())),
     ),
     Op(
-        "POST", _PATH, create, policy=_RULE + "create", also=(EXTERNAL_RULE,), target=server_of, body=CREATE,
+        "POST", _PATH, create, policy=_RULE + "create", also=(EXTERNAL_RULE,), target=find_server, body=CREATE,
         errors=(400, 403, 404, 409, 500, 501),
         faults={RequestedNetworkNotFound: 404, AddressInUse: 409, NetworkAmbiguous: 400, NoMoreFixedIps: 400},
         response=wrap("interfaceAttachment", INTERFACE.type()),
     ),
     Op(
-        "GET", _PATH + "/{id}", show, policy=_RULE + "show", target=server_of, query=_QUERY, errors=(403, 404),
+        "GET", _PATH + "/{id}", show, policy=_RULE + "show", target=find_server, query=_QUERY, errors=(403, 404),
         response=wrap("interfaceAttachment", INTERFACE.type()),
     ),
     Op(
-        "DELETE", _PATH + "/{id}", delete, policy=_RULE + "delete", target=server_of, ok=202,
+        "DELETE", _PATH + "/{id}", delete, policy=_RULE + "delete", target=find_server, ok=202,
         errors=(400, 404, 409, 501),
     ),
 )  # fmt: skip

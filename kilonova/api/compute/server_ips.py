@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
-from kilonova.api.compute.server_view import LEAN_ADDRESSES, addresses_of
+from kilonova.api.compute.server_metadata import find_server
+from kilonova.api.compute.server_view import LEAN_ADDRESSES, format_addresses
 from kilonova.core.errors import NotFound
 from kilonova.http.fields import Query, wrap
 from kilonova.http.op import Op
@@ -15,7 +15,7 @@ _RULE = "os_compute_api:ips:"
 _NO_QUERY = Query(strict="2.102")
 
 
-class NotOnNetwork(NotFound):
+class ServerNetworkNotFound(NotFound):
     """The server has no address on a network of that name."""
 
     code, message = "not_on_network", "Instance is not a member of specified network"
@@ -23,14 +23,14 @@ class NotOnNetwork(NotFound):
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List a server's addresses by network."""
-    return {"addresses": addresses_of(req.target.server, lean=True)}
+    return {"addresses": format_addresses(req.target.server, lean=True)}
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """List a server's addresses on one network."""
-    addresses = addresses_of(req.target.server, lean=True)
+    addresses = format_addresses(req.target.server, lean=True)
     if req.path["id"] not in addresses:
-        raise NotOnNetwork
+        raise ServerNetworkNotFound
     return {req.path["id"]: addresses[req.path["id"]]}
 
 
@@ -40,7 +40,7 @@ OPS: Final = (
         "/servers/{server_id}/ips",
         index,
         policy=_RULE + "index",
-        target=server_of,
+        target=find_server,
         query=_NO_QUERY,
         errors=(404,),
         response=wrap("addresses", LEAN_ADDRESSES),
@@ -50,7 +50,7 @@ OPS: Final = (
         "/servers/{server_id}/ips/{id}",
         show,
         policy=_RULE + "show",
-        target=server_of,
+        target=find_server,
         query=_NO_QUERY,
         errors=(404,),
         response=LEAN_ADDRESSES,

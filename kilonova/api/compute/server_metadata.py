@@ -25,7 +25,7 @@ class KeyMismatch(Invalid):
     code, message = "key_mismatch", "Request body and URI mismatch"
 
 
-def server_of(req: ComputeRequest) -> FoundServer:
+def find_server(req: ComputeRequest) -> FoundServer:
     """Return the server that `server_id` in the URL path identifies."""
     return lookup.find(req.api, req.ctx, req.path["server_id"])
 
@@ -67,18 +67,18 @@ def delete(req: ServerRequest) -> None:
     labels.change_metadata(req.api, req.ctx, req.target, remove=req.path["id"])
 
 
-def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
+def _build_op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
     path = "/servers/{server_id}/metadata" + ("/{id}" if item else "")
-    return Op(method, path, handler, policy=_RULE + rule, target=server_of, **options)
+    return Op(method, path, handler, policy=_RULE + rule, target=find_server, **options)
 
 
 _METADATA, _ITEM = wrap("metadata", LABELS), wrap("meta", LABELS)
 
 OPS: Final = (
-    _op("GET", False, index, "index", query=_NO_QUERY, errors=(404,), response=_METADATA),
-    _op("POST", False, create, "create", body=ALL, errors=(403, 404, 409), response=_METADATA),
-    _op("PUT", False, update_all, "update_all", body=ALL, errors=(403, 404, 409), response=_METADATA),
-    _op("GET", True, show, "show", query=_NO_QUERY, errors=(404,), response=_ITEM),
-    _op("PUT", True, update, "update", body=ITEM, errors=(400, 403, 404, 409), response=_ITEM),
-    _op("DELETE", True, delete, "delete", ok=204, errors=(404, 409)),
+    _build_op("GET", False, index, "index", query=_NO_QUERY, errors=(404,), response=_METADATA),
+    _build_op("POST", False, create, "create", body=ALL, errors=(403, 404, 409), response=_METADATA),
+    _build_op("PUT", False, update_all, "update_all", body=ALL, errors=(403, 404, 409), response=_METADATA),
+    _build_op("GET", True, show, "show", query=_NO_QUERY, errors=(404,), response=_ITEM),
+    _build_op("PUT", True, update, "update", body=ITEM, errors=(400, 403, 404, 409), response=_ITEM),
+    _build_op("DELETE", True, delete, "delete", ok=204, errors=(404, 409)),
 )

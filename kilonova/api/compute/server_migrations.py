@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.migrations import HOSTS, host_of, stamp
+from kilonova.api.compute.migrations import HOST_FIELDS, host_getter, timestamp_getter
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute import migrations
 from kilonova.compute.servers import live_migration
 from kilonova.core import clock
@@ -16,10 +16,17 @@ from kilonova.http.response_types import NUMBER, NUMBER_OR_NONE, TEXT_OR_NONE
 from kilonova.http.views import Out, View, attr
 
 _RULE = "os_compute_api:servers:migrations:"
-_HOST = _RULE + "index:host"
+_HOST_RULE = _RULE + "index:host"
 _PATH = "/servers/{server_id}/migrations"
 
-_AMOUNTS = ("memory_total", "memory_processed", "memory_remaining", "disk_total", "disk_processed", "disk_remaining")
+_PROGRESS_FIELDS = (
+    "memory_total",
+    "memory_processed",
+    "memory_remaining",
+    "disk_total",
+    "disk_processed",
+    "disk_remaining",
+)
 
 MIGRATION = View(
     "server_migration",
@@ -27,11 +34,11 @@ MIGRATION = View(
     Out("uuid", attr("uuid"), since="2.59"),
     Out("server_uuid", attr("instance_uuid")),
     Out("status", attr("status")),
-    *(Out(name, host_of(name, _HOST), at={"list": "2.1"}, type=TEXT_OR_NONE) for name in HOSTS),
-    *(Out(name, attr(name), at={"show": "2.1"}, type=TEXT_OR_NONE) for name in HOSTS),
-    *(Out(f"{name}_bytes", attr(name), type=NUMBER_OR_NONE) for name in _AMOUNTS),
-    Out("created_at", stamp("created_at")),
-    Out("updated_at", lambda row, req: clock.raw(row.updated_at or row.created_at)),
+    *(Out(name, host_getter(name, _HOST_RULE), at={"list": "2.1"}, type=TEXT_OR_NONE) for name in HOST_FIELDS),
+    *(Out(name, attr(name), at={"show": "2.1"}, type=TEXT_OR_NONE) for name in HOST_FIELDS),
+    *(Out(f"{name}_bytes", attr(name), type=NUMBER_OR_NONE) for name in _PROGRESS_FIELDS),
+    Out("created_at", timestamp_getter("created_at")),
+    Out("updated_at", lambda row, req: clock.iso_micro(row.updated_at or row.created_at)),
     Out("user_id", attr("user_id"), since="2.80"),
     Out("project_id", attr("project_id"), since="2.80"),
 )
@@ -39,13 +46,13 @@ MIGRATION = View(
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List a server's in-progress live migrations."""
-    return {"migrations": MIGRATION.many(migrations.list_in_progress(req.api, req.target), req, "list")}
+    return {"migrations": MIGRATION.render_list(migrations.list_in_progress(req.api, req.target), req, "list")}
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show a live migration in progress, with its hosts."""
     migration = migrations.get_in_progress(req.api, req.target, req.path["id"])
-    return {"migration": MIGRATION.one(migration, req, "show")}
+    return {"migration": MIGRATION.render(migration, req, "show")}
 
 
 def abort(req: ServerRequest) -> None:
@@ -62,21 +69,21 @@ _QUERY = Query(strict="2.102")
 
 OPS: Final = (
     Op(
-        "GET", _PATH, index, policy=_RULE + "index", also=(_HOST,), target=server_of, query=_QUERY, errors=(404,),
+        "GET", _PATH, index, policy=_RULE + "index", also=(_HOST_RULE,), target=find_server, query=_QUERY, errors=(404,),
         since="2.23",
         response=wrap("migrations", Arr(MIGRATION.type("list"))),
     ),
     Op(
-        "GET", _PATH + "/{id}", show, policy=_RULE + "show", target=server_of, query=_QUERY, errors=(404,),
+        "GET", _PATH + "/{id}", show, policy=_RULE + "show", target=find_server, query=_QUERY, errors=(404,),
         since="2.23",
         response=wrap("migration", MIGRATION.type()),
     ),
     Op(
-        "DELETE", _PATH + "/{id}", abort, policy=_RULE + "delete", target=server_of, ok=202, errors=(400, 404, 409),
+        "DELETE", _PATH + "/{id}", abort, policy=_RULE + "delete", target=find_server, ok=202, errors=(400, 404, 409),
         since="2.24", flags={"also_waiting": "2.65"},
     ),
     Op(
         "POST", _PATH + "/{id}/action", force_complete, action="force_complete", policy=_RULE + "force_complete",
-        target=server_of, body=Null, ok=202, errors=(400, 403, 404, 409), since="2.22",
+        target=find_server, body=Null, ok=202, errors=(400, 403, 404, 409), since="2.22",
     ),
 )  # fmt: skip

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import instance_metadata
 from kilonova.http.fields import Query, wrap
 from kilonova.http.op import Op
@@ -31,10 +31,10 @@ OPS: Final = (
         _PATH,
         index,
         policy=_RULE + "show",
-        target=server_of,
+        target=find_server,
         query=Query(strict="2.102"),
         errors=(404,),
         response=wrap("password", TEXT),
     ),
-    Op("DELETE", _PATH, clear, policy=_RULE + "clear", target=server_of, ok=204, errors=(404,)),
+    Op("DELETE", _PATH, clear, policy=_RULE + "clear", target=find_server, ok=204, errors=(404,)),
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import remote_consoles
 from kilonova.http.fields import Enum, Field, Obj, wrap
 from kilonova.http.op import Op
@@ -31,7 +31,7 @@ OPS: Final = (
         "/servers/{server_id}/remote-consoles",
         create,
         policy="os_compute_api:os-remote-consoles",
-        target=server_of,
+        target=find_server,
         body=CREATE,
         errors=(400, 404, 409, 501),
         since="2.6",

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import security_groups
 from kilonova.http.fields import Arr, Query, wrap
 from kilonova.http.op import Op
@@ -22,7 +22,7 @@ _RULE = whole(
 GROUP = whole(id=TEXT, name=TEXT, tenant_id=TEXT, description=TEXT, rules=Arr(_RULE))
 
 
-def group_view(group: Mapping[str, Any], sources: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+def format_group(group: Mapping[str, Any], sources: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
     """Convert a security group of the network service to the Compute API's format.
 
     sources: the remote groups that rules refer to, by id. Egress rules, and rules whose remote group is not in
@@ -35,16 +35,16 @@ def group_view(group: Mapping[str, Any], sources: Mapping[str, Mapping[str, Any]
         "description": group["description"],
         "tenant_id": group["project_id"],
         "rules": [
-            rule_view(rule, sources.get(rule["remote_group_id"]))
+            format_rule(rule, sources.get(rule["remote_group_id"]))
             for rule in rules
             if not rule["remote_group_id"] or rule["remote_group_id"] in sources
         ],
     }
 
 
-def rule_view(rule: Rule, source: Mapping[str, Any] | None) -> dict[str, Any]:
+def format_rule(rule: Rule, source: Mapping[str, Any] | None) -> dict[str, Any]:
     """Convert an ingress rule to the Compute API's format. source: its remote group, or None for a CIDR rule."""
-    low, high = _port_range(rule)
+    low, high = _get_port_range(rule)
     anywhere = "::/0" if rule.get("ethertype") == "IPv6" else "0.0.0.0/0"
     return {
         "id": rule["id"],
@@ -57,7 +57,7 @@ def rule_view(rule: Rule, source: Mapping[str, Any] | None) -> dict[str, Any]:
     }
 
 
-def _port_range(rule: Rule) -> tuple[int | None, int | None]:
+def _get_port_range(rule: Rule) -> tuple[int | None, int | None]:
     """Return a rule's port range. An open range becomes 1 to 65535, or -1 for protocols without ports."""
     low, high = rule.get("port_range_min"), rule.get("port_range_max")
     if not rule["protocol"] or (low, high) != (None, None):
@@ -68,7 +68,7 @@ def _port_range(rule: Rule) -> tuple[int | None, int | None]:
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the security groups of a server."""
     result = security_groups.list_for_server(req.api, req.ctx, req.target)
-    return {"security_groups": [group_view(group, result.sources) for group in result.groups]}
+    return {"security_groups": [format_group(group, result.sources) for group in result.groups]}
 
 
 OPS: Final = (
@@ -77,7 +77,7 @@ OPS: Final = (
         "/servers/{server_id}/os-security-groups",
         index,
         policy="os_compute_api:os-security-groups:list",
-        target=server_of,
+        target=find_server,
         query=Query(strict="2.102"),
         errors=(404,),
         response=wrap("security_groups", Arr(GROUP)),

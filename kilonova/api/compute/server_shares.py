@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import shares
 from kilonova.http.fields import UUID, Arr, Field, Obj, Str, wrap
 from kilonova.http.op import Op
@@ -18,7 +18,7 @@ _TAG = Str(1, 255, pattern="^[A-Za-z0-9-]*$")
 CREATE = wrap("share", Obj(Field("share_id", UUID, required=True), Field("tag", _TAG)))
 
 
-def _for_admins(name: str) -> Callable[[Any, ServerRequest], Any]:
+def _admin_only_getter(name: str) -> Callable[[Any, ServerRequest], Any]:
     return lambda share, req: getattr(share, name) if req.ctx.is_admin else ABSENT
 
 
@@ -27,26 +27,26 @@ SHARE = View(
     Out("share_id", attr("share_id")),
     Out("status", attr("status")),
     Out("tag", attr("tag")),
-    Out("uuid", _for_admins("uuid"), at={"show": "2.97"}, optional=True),
-    Out("export_location", _for_admins("export_location"), at={"show": "2.97"}, optional=True),
+    Out("uuid", _admin_only_getter("uuid"), at={"show": "2.97"}, optional=True),
+    Out("export_location", _admin_only_getter("export_location"), at={"show": "2.97"}, optional=True),
 )
 
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List the shares attached to a server."""
-    return {"shares": SHARE.many(shares.list_shares(req.api, req.target), req)}
+    return {"shares": SHARE.render_list(shares.list_shares(req.api, req.target), req)}
 
 
 def create(req: ServerRequest) -> dict[str, Any]:
     """Attach a share to a stopped server."""
     body = req.body["share"]
     attached = shares.attach(req.api, req.ctx, req.target, body["share_id"], body.get("tag"))
-    return {"share": SHARE.one(attached, req, "show")}
+    return {"share": SHARE.render(attached, req, "show")}
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
     """Show a share that is attached to a server."""
-    return {"share": SHARE.one(shares.get_share(req.api, req.target, req.path["id"]), req, "show")}
+    return {"share": SHARE.render(shares.get_share(req.api, req.target, req.path["id"]), req, "show")}
 
 
 def delete(req: ServerRequest) -> None:
@@ -54,16 +54,16 @@ def delete(req: ServerRequest) -> None:
     shares.detach(req.api, req.ctx, req.target, req.path["id"])
 
 
-def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
+def _build_op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
     path = "/servers/{server_id}/shares" + ("/{id}" if item else "")
-    return Op(method, path, handler, policy=_RULE + rule, target=server_of, since="2.97", **options)
+    return Op(method, path, handler, policy=_RULE + rule, target=find_server, since="2.97", **options)
 
 
-_ONE = wrap("share", SHARE.type())
-_READ, _CHANGE = (400, 403, 404), (400, 403, 404, 409)
+_RESPONSE = wrap("share", SHARE.type())
+_READ_ERRORS, _WRITE_ERRORS = (400, 403, 404), (400, 403, 404, 409)
 OPS: Final = (
-    _op("GET", False, index, "index", errors=_READ, response=wrap("shares", Arr(SHARE.type("detail")))),
-    _op("POST", False, create, "create", body=CREATE, ok=201, errors=_CHANGE, response=_ONE),
-    _op("GET", True, show, "show", errors=_READ, response=_ONE),
-    _op("DELETE", True, delete, "delete", errors=_CHANGE),
+    _build_op("GET", False, index, "index", errors=_READ_ERRORS, response=wrap("shares", Arr(SHARE.type("detail")))),
+    _build_op("POST", False, create, "create", body=CREATE, ok=201, errors=_WRITE_ERRORS, response=_RESPONSE),
+    _build_op("GET", True, show, "show", errors=_READ_ERRORS, response=_RESPONSE),
+    _build_op("DELETE", True, delete, "delete", errors=_WRITE_ERRORS),
 )

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
-from kilonova.api.compute.server_metadata import server_of
-from kilonova.api.compute.server_view import links_to
+from kilonova.api.compute.server_metadata import find_server
+from kilonova.api.compute.server_view import build_links
 from kilonova.compute.servers import labels
 from kilonova.http.fields import TAGS, Field, Null, Obj, wrap
-from kilonova.http.op import Answer, Op
+from kilonova.http.op import Op, Response
 from kilonova.http.response_types import TEXTS
 
 _RULE = "os_compute_api:os-server-tags:"
@@ -37,12 +37,12 @@ def show(req: ServerRequest) -> None:
         raise labels.TagNotFound(server=req.target.server.uuid, tag=req.path["id"])
 
 
-def update(req: ServerRequest) -> Answer:
+def update(req: ServerRequest) -> Response:
     """Add a tag to a server. Returns 201 with the tag's URL, or 204 if the server already has the tag."""
     if not labels.add_tag(req.api, req.ctx, req.target, req.path["id"]):
-        return Answer(status=204)
-    server_url = links_to(req, "servers", req.target.server.uuid)[0]["href"]
-    return Answer(status=201, headers=(("Location", f"{server_url}/tags/{req.path['id']}"),))
+        return Response(status=204)
+    server_url = build_links(req, "servers", req.target.server.uuid)[0]["href"]
+    return Response(status=201, headers=(("Location", f"{server_url}/tags/{req.path['id']}"),))
 
 
 def delete(req: ServerRequest) -> None:
@@ -50,14 +50,14 @@ def delete(req: ServerRequest) -> None:
     labels.remove_tag(req.api, req.ctx, req.target, req.path["id"])
 
 
-def _op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
+def _build_op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:
     path = "/servers/{server_id}/tags" + ("/{id}" if item else "")
-    return Op(method, path, handler, policy=_RULE + rule, target=server_of, since="2.26", **options)
+    return Op(method, path, handler, policy=_RULE + rule, target=find_server, since="2.26", **options)
 
 
 OPS: Final = (
-    _op("GET", False, index, "index", errors=(404,), response=wrap("tags", TEXTS)),
-    _op(
+    _build_op("GET", False, index, "index", errors=(404,), response=wrap("tags", TEXTS)),
+    _build_op(
         "PUT",
         False,
         update_all,
@@ -66,8 +66,8 @@ OPS: Final = (
         errors=(404, 409),
         response=wrap("tags", TEXTS),
     ),
-    _op("DELETE", False, delete_all, "delete_all", ok=204, errors=(404, 409)),
-    _op("GET", True, show, "show", ok=204, errors=(404,)),
-    _op("PUT", True, update, "update", body=Null, ok=201, or_ok=(204,), errors=(400, 404, 409)),
-    _op("DELETE", True, delete, "delete", ok=204, errors=(404, 409)),
+    _build_op("DELETE", False, delete_all, "delete_all", ok=204, errors=(404, 409)),
+    _build_op("GET", True, show, "show", ok=204, errors=(404,)),
+    _build_op("PUT", True, update, "update", body=Null, ok=201, or_ok=(204,), errors=(400, 404, 409)),
+    _build_op("DELETE", True, delete, "delete", ok=204, errors=(404, 409)),
 )

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import topology
-from kilonova.core.numa.cpus import members
+from kilonova.core.numa.cpus import list_cpus
 from kilonova.core.numa.topology import GuestCell
 from kilonova.http.fields import Arr, Field, Query
 from kilonova.http.op import Op
@@ -24,15 +24,15 @@ def index(req: ServerRequest) -> dict[str, Any]:
     on_host = req.allowed(_HOST_RULE)
     size = numa.cells[0].page_size
     return {
-        "nodes": [_node(cell, on_host=on_host) for cell in numa.cells],
+        "nodes": [_format_node(cell, on_host=on_host) for cell in numa.cells],
         "pagesize_kb": size if size is not None and size > 0 else None,
     }
 
 
-def _node(cell: GuestCell, *, on_host: bool) -> dict[str, Any]:
+def _format_node(cell: GuestCell, *, on_host: bool) -> dict[str, Any]:
     document: dict[str, Any] = {
-        "vcpu_set": members(cell.cpuset | cell.pcpuset),
-        "siblings": [members(core) for core in cell.siblings],
+        "vcpu_set": list_cpus(cell.cpuset | cell.pcpuset),
+        "siblings": [list_cpus(core) for core in cell.siblings],
         "memory_mb": cell.memory_mb,
     }
     if on_host:
@@ -52,7 +52,7 @@ OPS: Final = (
         index,
         policy=_RULE,
         also=(_HOST_RULE,),
-        target=server_of,
+        target=find_server,
         query=Query(strict="2.102"),
         errors=(404,),
         since="2.78",

@@ -22,19 +22,19 @@ from kilonova.http.versions import Version
 from kilonova.http.views import ABSENT, Getter, Out, View, attr
 
 _WITH_PROGRESS = frozenset(("ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"))
-_ATTRIBUTES = "os_compute_api:os-extended-server-attributes"
+_ATTRIBUTES_RULE = "os_compute_api:os-extended-server-attributes"
 
 _READ = {"show": "2.1", "detail": "2.1"}
 _READ_AND_FULL = {**_READ, "update": "2.75", "rebuild": "2.75"}
 _ADMIN = {"show": "2.3", "detail": "2.3", "update": "2.75", "rebuild": "2.75"}
 
 
-def of(name: str) -> Getter:
+def server_attr(name: str) -> Getter:
     """Return a getter for an attribute of the server record."""
     return attr(f"server.{name}")
 
 
-def links_to(req: ComputeRequest, collection: str, identifier: str) -> list[dict[str, str]]:
+def build_links(req: ComputeRequest, collection: str, identifier: str) -> list[dict[str, str]]:
     """Return the self and bookmark links of a resource."""
     root = req.base_url.rpartition("/")[0]
     project = f"/{req.project_in_url}" if req.project_in_url else ""
@@ -44,7 +44,7 @@ def links_to(req: ComputeRequest, collection: str, identifier: str) -> list[dict
     ]
 
 
-def host_id(server: Server) -> str:
+def get_host_id(server: Server) -> str:
     """Return the server's `hostId`: a hash of its host and project.
 
     Users can tell whether their servers share a host, but learn nothing else about it.
@@ -54,30 +54,30 @@ def host_id(server: Server) -> str:
     return hashlib.sha224((server.project_id + server.host).encode()).hexdigest()
 
 
-def _image(detail: ServerDetail, req: ComputeRequest) -> Any:
+def _format_image(detail: ServerDetail, req: ComputeRequest) -> Any:
     server = detail.server
     if not server.image_ref:
         return ""
-    return {"id": server.image_ref, "links": links_to(req, "images", server.image_ref)[1:]}
+    return {"id": server.image_ref, "links": build_links(req, "images", server.image_ref)[1:]}
 
 
-def _image_with_properties(detail: ServerDetail, req: ComputeRequest) -> Any:
-    image = _image(detail, req)
-    return image and {**image, "properties": image_properties(detail.server)}
+def _format_image_with_properties(detail: ServerDetail, req: ComputeRequest) -> Any:
+    image = _format_image(detail, req)
+    return image and {**image, "properties": get_image_properties(detail.server)}
 
 
-def image_properties(server: Server) -> dict[str, Any]:
+def get_image_properties(server: Server) -> dict[str, Any]:
     """Return the server's stored image properties, without unknown keys and null values."""
     stored = server.image_properties
     return {key: value for key, value in stored.items() if key in KNOWN_PROPERTIES and value is not None}
 
 
-def _flavor(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
+def _format_flavor_link(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
     flavorid = detail.server.flavor["flavorid"]
-    return {"id": flavorid, "links": links_to(req, "flavors", flavorid)[1:]}
+    return {"id": flavorid, "links": build_links(req, "flavors", flavorid)[1:]}
 
 
-def _flavor_copy(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
+def _format_embedded_flavor(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
     flavor = detail.server.flavor
     document = {
         "vcpus": flavor["vcpus"],
@@ -92,7 +92,7 @@ def _flavor_copy(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
     return document
 
 
-def addresses_of(server: Server, *, lean: bool) -> dict[str, list[dict[str, Any]]]:
+def format_addresses(server: Server, *, lean: bool) -> dict[str, list[dict[str, Any]]]:
     """Return a server's addresses by network name, fixed before floating. lean: omit type and MAC address."""
     fixed: dict[str, list[dict[str, Any]]] = {}
     floating: dict[str, list[dict[str, Any]]] = {}
@@ -110,20 +110,20 @@ def addresses_of(server: Server, *, lean: bool) -> dict[str, list[dict[str, Any]
     return {label: fixed.get(label, []) + floating.get(label, []) for label in [*fixed, *(set(floating) - set(fixed))]}
 
 
-def _addresses(*, lean: bool) -> Getter:
+def _addresses_getter(*, lean: bool) -> Getter:
     """Return a getter for the addresses. They are empty until the server is built."""
 
     def get(detail: ServerDetail, req: ComputeRequest) -> dict[str, Any]:
-        return {} if detail.server.vm_state == states.BUILDING else addresses_of(detail.server, lean=lean)
+        return {} if detail.server.vm_state == states.BUILDING else format_addresses(detail.server, lean=lean)
 
     return get
 
 
-def _updated(detail: ServerDetail, req: ComputeRequest) -> str | None:
+def _format_updated(detail: ServerDetail, req: ComputeRequest) -> str | None:
     return clock.iso_z(detail.server.updated_at or clock.utcnow())
 
 
-def _fault(detail: ServerDetail, req: ComputeRequest) -> Any:
+def _format_fault(detail: ServerDetail, req: ComputeRequest) -> Any:
     fault = detail.fault
     if fault is None or detail.server.status not in ("ERROR", "DELETED"):
         return ABSENT
@@ -134,29 +134,29 @@ def _fault(detail: ServerDetail, req: ComputeRequest) -> Any:
     return document
 
 
-def _progress(detail: ServerDetail, req: ComputeRequest) -> Any:
+def _get_progress(detail: ServerDetail, req: ComputeRequest) -> Any:
     return detail.server.progress if detail.server.status in _WITH_PROGRESS else ABSENT
 
 
-def _attachments(detail: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
+def _format_attachments(detail: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
     return [dict(entry) for entry in detail.server.attachments]
 
 
-def _attachment_ids(detail: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
+def _format_attachment_ids(detail: ServerDetail, req: ComputeRequest) -> list[dict[str, Any]]:
     return [{"id": entry["id"]} for entry in detail.server.attachments]
 
 
-def _groups(detail: ServerDetail, req: ComputeRequest) -> Any:
+def _format_security_groups(detail: ServerDetail, req: ComputeRequest) -> Any:
     names = detail.security_groups
     return ABSENT if not names else [{"name": name} for name in names]
 
 
-def _instance_name(detail: ServerDetail, req: ComputeRequest) -> str:
+def _format_instance_name(detail: ServerDetail, req: ComputeRequest) -> str:
     template: str = req.api.settings.instance_name_template
     return "" if not detail.scheduled else template % detail.server.id
 
 
-def _host_status(detail: ServerDetail, req: ComputeRequest) -> Any:
+def _get_host_status(detail: ServerDetail, req: ComputeRequest) -> Any:
     if req.allowed("os_compute_api:servers:show:host_status", detail):
         return detail.host_status
     unknown_only = detail.host_status == "UNKNOWN" and req.allowed(
@@ -165,15 +165,15 @@ def _host_status(detail: ServerDetail, req: ComputeRequest) -> Any:
     return detail.host_status if unknown_only else ABSENT
 
 
-def _hints(detail: ServerDetail, req: ComputeRequest) -> Any:
+def _get_scheduler_hints(detail: ServerDetail, req: ComputeRequest) -> Any:
     return None if detail.spec is None else detail.spec.scheduler_hints
 
 
-def _pinned(detail: ServerDetail, req: ComputeRequest) -> Any:
+def _get_pinned_zone(detail: ServerDetail, req: ComputeRequest) -> Any:
     return None if detail.spec is None else detail.spec.availability_zone
 
 
-def _zone_or_unknown(detail: ServerDetail, req: ComputeRequest) -> str:
+def _get_zone_or_unknown(detail: ServerDetail, req: ComputeRequest) -> str:
     return detail.server.availability_zone or "UNKNOWN"
 
 
@@ -197,90 +197,96 @@ FAULT = whole(code=NUMBER, created=TEXT, message=TEXT).plus(Field("details", TEX
 
 SERVER = View(
     "server",
-    Out("id", of("uuid")),
-    Out("name", of("display_name")),
-    Out("status", of("status")),
-    Out("tenant_id", of("project_id")),
-    Out("user_id", of("user_id")),
-    Out("hostId", lambda detail, req: host_id(detail.server)),
+    Out("id", server_attr("uuid")),
+    Out("name", server_attr("display_name")),
+    Out("status", server_attr("status")),
+    Out("tenant_id", server_attr("project_id")),
+    Out("user_id", server_attr("user_id")),
+    Out("hostId", lambda detail, req: get_host_id(detail.server)),
     Out("created", lambda detail, req: clock.iso_z(detail.server.created_at)),
-    Out("updated", _updated),
-    Out("image", _image, until="2.97", type=IMAGE),
-    Out("image", _image_with_properties, since="2.98", type=IMAGE_WITH_PROPERTIES),
-    Out("flavor", _flavor, until="2.46", type=LINKED),
-    Out("flavor", _flavor_copy, since="2.47", type=FLAVOR),
-    Out("addresses", _addresses(lean=True), at={"update": "-2.74", "rebuild": "-2.74"}, type=LEAN_ADDRESSES),
-    Out("addresses", _addresses(lean=False), at=_READ_AND_FULL, type=ADDRESSES),
+    Out("updated", _format_updated),
+    Out("image", _format_image, until="2.97", type=IMAGE),
+    Out("image", _format_image_with_properties, since="2.98", type=IMAGE_WITH_PROPERTIES),
+    Out("flavor", _format_flavor_link, until="2.46", type=LINKED),
+    Out("flavor", _format_embedded_flavor, since="2.47", type=FLAVOR),
+    Out("addresses", _addresses_getter(lean=True), at={"update": "-2.74", "rebuild": "-2.74"}, type=LEAN_ADDRESSES),
+    Out("addresses", _addresses_getter(lean=False), at=_READ_AND_FULL, type=ADDRESSES),
     Out("accessIPv4", lambda detail, req: detail.server.access_ip_v4 or ""),
     Out("accessIPv6", lambda detail, req: detail.server.access_ip_v6 or ""),
-    Out("metadata", of("metadata"), type=LABELS),
-    Out("links", lambda detail, req: links_to(req, "servers", detail.server.uuid), type=LINKS),
+    Out("metadata", server_attr("metadata"), type=LABELS),
+    Out("links", lambda detail, req: build_links(req, "servers", detail.server.uuid), type=LINKS),
     Out("OS-DCF:diskConfig", lambda detail, req: "AUTO" if detail.server.auto_disk_config else "MANUAL"),
-    Out("progress", _progress, type=NUMBER, optional=True),
-    Out("fault", _fault, type=FAULT, optional=True),
+    Out("progress", _get_progress, type=NUMBER, optional=True),
+    Out("fault", _format_fault, type=FAULT, optional=True),
     Out("OS-EXT-AZ:availability_zone", lambda detail, req: detail.server.availability_zone or "", at=_READ_AND_FULL),
     Out("config_drive", lambda detail, req: "True" if detail.server.config_drive else "", at=_READ_AND_FULL),
-    Out("key_name", of("key_name"), at={**_READ_AND_FULL, "rebuild": "2.54"}, type=TEXT_OR_NONE),
+    Out("key_name", server_attr("key_name"), at={**_READ_AND_FULL, "rebuild": "2.54"}, type=TEXT_OR_NONE),
     Out(
         "OS-SRV-USG:launched_at",
-        lambda detail, req: clock.raw(detail.server.launched_at),
+        lambda detail, req: clock.iso_micro(detail.server.launched_at),
         at=_READ_AND_FULL,
         type=TEXT_OR_NONE,
     ),
     Out(
         "OS-SRV-USG:terminated_at",
-        lambda detail, req: clock.raw(detail.server.terminated_at),
+        lambda detail, req: clock.iso_micro(detail.server.terminated_at),
         at=_READ_AND_FULL,
         type=TEXT_OR_NONE,
     ),
-    Out("security_groups", _groups, at=_READ_AND_FULL, type=Arr(whole(name=TEXT)), optional=True),
-    Out("OS-EXT-STS:task_state", of("task_state"), at=_READ_AND_FULL, type=TEXT_OR_NONE),
-    Out("OS-EXT-STS:vm_state", of("vm_state"), at=_READ_AND_FULL),
-    Out("OS-EXT-STS:power_state", of("power_state"), at=_READ_AND_FULL, type=NUMBER),
+    Out("security_groups", _format_security_groups, at=_READ_AND_FULL, type=Arr(whole(name=TEXT)), optional=True),
+    Out("OS-EXT-STS:task_state", server_attr("task_state"), at=_READ_AND_FULL, type=TEXT_OR_NONE),
+    Out("OS-EXT-STS:vm_state", server_attr("vm_state"), at=_READ_AND_FULL),
+    Out("OS-EXT-STS:power_state", server_attr("power_state"), at=_READ_AND_FULL, type=NUMBER),
     Out(
         "os-extended-volumes:volumes_attached",
-        _attachment_ids,
+        _format_attachment_ids,
         at={"show": "-2.2", "detail": "-2.2"},
         type=Arr(whole(id=TEXT)),
     ),
     Out(
         "os-extended-volumes:volumes_attached",
-        _attachments,
+        _format_attachments,
         at=_ADMIN,
         type=Arr(whole(id=TEXT, delete_on_termination=FLAG)),
     ),
-    Out("OS-EXT-SRV-ATTR:host", of("host"), at=_READ_AND_FULL, gate=_ATTRIBUTES, type=TEXT_OR_NONE),
-    Out("OS-EXT-SRV-ATTR:hypervisor_hostname", of("node"), at=_READ_AND_FULL, gate=_ATTRIBUTES, type=TEXT_OR_NONE),
-    Out("OS-EXT-SRV-ATTR:instance_name", _instance_name, at=_READ_AND_FULL, gate=_ATTRIBUTES),
+    Out("OS-EXT-SRV-ATTR:host", server_attr("host"), at=_READ_AND_FULL, gate=_ATTRIBUTES_RULE, type=TEXT_OR_NONE),
+    Out(
+        "OS-EXT-SRV-ATTR:hypervisor_hostname",
+        server_attr("node"),
+        at=_READ_AND_FULL,
+        gate=_ATTRIBUTES_RULE,
+        type=TEXT_OR_NONE,
+    ),
+    Out("OS-EXT-SRV-ATTR:instance_name", _format_instance_name, at=_READ_AND_FULL, gate=_ATTRIBUTES_RULE),
     Out(
         "OS-EXT-SRV-ATTR:hostname",
-        of("hostname"),
-        gate=_ATTRIBUTES,
+        server_attr("hostname"),
+        gate=_ATTRIBUTES_RULE,
         at={"show": "2.3-2.89", "detail": "2.3-2.89", "update": "2.75-2.89", "rebuild": "2.75-2.89"},
     ),
-    Out("OS-EXT-SRV-ATTR:hostname", of("hostname"), since="2.90"),
-    Out("OS-EXT-SRV-ATTR:kernel_id", of("kernel_id"), at=_ADMIN, gate=_ATTRIBUTES),
-    Out("OS-EXT-SRV-ATTR:ramdisk_id", of("ramdisk_id"), at=_ADMIN, gate=_ATTRIBUTES),
-    Out("OS-EXT-SRV-ATTR:launch_index", of("launch_index"), at=_ADMIN, gate=_ATTRIBUTES, type=NUMBER),
-    Out("OS-EXT-SRV-ATTR:reservation_id", of("reservation_id"), at=_ADMIN, gate=_ATTRIBUTES),
-    Out("OS-EXT-SRV-ATTR:root_device_name", of("root_device_name"), at=_ADMIN, gate=_ATTRIBUTES),
+    Out("OS-EXT-SRV-ATTR:hostname", server_attr("hostname"), since="2.90"),
+    Out("OS-EXT-SRV-ATTR:kernel_id", server_attr("kernel_id"), at=_ADMIN, gate=_ATTRIBUTES_RULE),
+    Out("OS-EXT-SRV-ATTR:ramdisk_id", server_attr("ramdisk_id"), at=_ADMIN, gate=_ATTRIBUTES_RULE),
+    Out("OS-EXT-SRV-ATTR:launch_index", server_attr("launch_index"), at=_ADMIN, gate=_ATTRIBUTES_RULE, type=NUMBER),
+    Out("OS-EXT-SRV-ATTR:reservation_id", server_attr("reservation_id"), at=_ADMIN, gate=_ATTRIBUTES_RULE),
+    Out("OS-EXT-SRV-ATTR:root_device_name", server_attr("root_device_name"), at=_ADMIN, gate=_ATTRIBUTES_RULE),
     Out(
         "OS-EXT-SRV-ATTR:user_data",
         lambda detail, req: detail.extra.user_data,
-        gate=_ATTRIBUTES,
+        gate=_ATTRIBUTES_RULE,
         at={"show": "2.3", "detail": "2.3", "update": "2.75"},
         type=TEXT_OR_NONE,
     ),
     Out("user_data", lambda detail, req: detail.extra.user_data, at={"rebuild": "2.57"}, type=TEXT_OR_NONE),
     Out("locked", lambda detail, req: bool(detail.server.locked_by), since="2.9", type=FLAG),
-    Out("locked_reason", of("locked_reason"), since="2.73", type=TEXT_OR_NONE),
+    Out("locked_reason", server_attr("locked_reason"), since="2.73", type=TEXT_OR_NONE),
     Out(
         "host_status",
-        _host_status,
+        _get_host_status,
         at={"show": "2.16", "detail": "2.16", "update": "2.75", "rebuild": "2.75"},
         optional=True,
     ),
-    Out("description", of("display_description"), since="2.19", type=TEXT_OR_NONE),
+    Out("description", server_attr("display_description"), since="2.19", type=TEXT_OR_NONE),
     Out("tags", lambda detail, req: list(detail.tags), since="2.26", type=TEXTS),
     Out(
         "trusted_image_certificates",
@@ -294,32 +300,32 @@ SERVER = View(
         at={"show": "2.71", "update": "2.71", "rebuild": "2.71"},
         type=TEXTS,
     ),
-    Out("pinned_availability_zone", _pinned, since="2.96", type=TEXT_OR_NONE),
-    Out("scheduler_hints", _hints, since="2.100", type=OBJECT),
+    Out("pinned_availability_zone", _get_pinned_zone, since="2.96", type=TEXT_OR_NONE),
+    Out("scheduler_hints", _get_scheduler_hints, since="2.100", type=OBJECT),
 )
 
 
-_IN_PART = {"detail": "2.69", "show": "2.69"}
+_PARTIAL_SHAPES = {"detail": "2.69", "show": "2.69"}
 
 PARTIAL = View(
     "server whose cell does not answer",
-    Out("id", of("uuid")),
-    Out("status", of("status")),
-    Out("links", lambda detail, req: links_to(req, "servers", detail.server.uuid), type=LINKS),
-    Out("tenant_id", of("project_id"), at=_IN_PART),
-    Out("created", lambda detail, req: clock.iso_z(detail.server.created_at), at=_IN_PART),
-    Out("user_id", of("user_id"), at={"show": "2.69"}),
-    Out("image", _image, at={"show": "2.69"}, type=IMAGE),
-    Out("flavor", _flavor_copy, at={"show": "2.69"}, type=FLAVOR),
-    Out("OS-EXT-AZ:availability_zone", _zone_or_unknown, at={"show": "2.69"}),
-    Out("OS-EXT-STS:power_state", of("power_state"), at={"show": "2.69"}, type=NUMBER),
+    Out("id", server_attr("uuid")),
+    Out("status", server_attr("status")),
+    Out("links", lambda detail, req: build_links(req, "servers", detail.server.uuid), type=LINKS),
+    Out("tenant_id", server_attr("project_id"), at=_PARTIAL_SHAPES),
+    Out("created", lambda detail, req: clock.iso_z(detail.server.created_at), at=_PARTIAL_SHAPES),
+    Out("user_id", server_attr("user_id"), at={"show": "2.69"}),
+    Out("image", _format_image, at={"show": "2.69"}, type=IMAGE),
+    Out("flavor", _format_embedded_flavor, at={"show": "2.69"}, type=FLAVOR),
+    Out("OS-EXT-AZ:availability_zone", _get_zone_or_unknown, at={"show": "2.69"}),
+    Out("OS-EXT-STS:power_state", server_attr("power_state"), at={"show": "2.69"}, type=NUMBER),
     Out("server_groups", lambda detail, req: list(detail.groups), at={"show": "2.71"}, type=TEXTS),
 )
 """The view of a server in a down cell. The shape `index` has only id, status and links."""
 
 
 @cache
-def wants(version: Version | None, shape: str) -> ExpectedAttrs:
+def get_expected_attrs(version: Version | None, shape: str) -> ExpectedAttrs:
     """Return the optional server attributes that a representation needs, so that only those are loaded."""
     keys = SERVER.keys(version, shape)
     return ExpectedAttrs(
@@ -334,7 +340,7 @@ def wants(version: Version | None, shape: str) -> ExpectedAttrs:
 
 INDEX = View(
     "server_index",
-    Out("id", of("uuid")),
-    Out("name", of("display_name")),
-    Out("links", lambda detail, req: links_to(req, "servers", detail.server.uuid), type=LINKS),
+    Out("id", server_attr("uuid")),
+    Out("name", server_attr("display_name")),
+    Out("links", lambda detail, req: build_links(req, "servers", detail.server.uuid), type=LINKS),
 )

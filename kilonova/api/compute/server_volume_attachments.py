@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.server_metadata import server_of
+from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import volume_attachments, volume_swap
 from kilonova.compute.servers.volume_attachments import VolumeAttachmentNotFound
 from kilonova.core.server import BlockDevice
 from kilonova.http.fields import BOOL, DEVICE, NONNEG, TAG, UUID, Arr, Field, Obj, Param, Query, wrap
-from kilonova.http.op import Answer, Op
+from kilonova.http.op import Op, Response
 from kilonova.http.response_types import FLAG, TEXT_OR_NONE
 from kilonova.http.versions import Since
 from kilonova.http.views import ABSENT, Out, View
@@ -41,7 +41,7 @@ UPDATE = wrap(
 LIST = Query((Param("limit", NONNEG), Param("offset", NONNEG)), strict="2.75")
 
 
-def _device_name(device: BlockDevice, req: ServerRequest) -> Any:
+def _get_device_name(device: BlockDevice, req: ServerRequest) -> Any:
     if req.op.method == "POST":
         return device.device_name
     return device.device_name or ABSENT
@@ -52,7 +52,7 @@ ATTACHMENT = View(
     Out("id", lambda device, req: device.volume_id, at={"show": "-2.88", "create": "-2.100"}),
     Out("volumeId", lambda device, req: device.volume_id),
     Out("serverId", lambda device, req: req.target.server.uuid),
-    Out("device", _device_name),
+    Out("device", _get_device_name),
     Out("tag", lambda device, req: device.tag, since="2.70", type=TEXT_OR_NONE),
     Out("delete_on_termination", lambda device, req: device.delete_on_termination, since="2.79", type=FLAG),
     Out("attachment_id", lambda device, req: device.attachment_id, at={"show": "2.89"}),
@@ -68,10 +68,10 @@ def index(req: ServerRequest) -> dict[str, Any]:
     page = devices[offset : offset + limit]
     if req.flag("own_ids"):
         page = [device for device in page if device.attachment_id]
-    return {"volumeAttachments": ATTACHMENT.many(page, req, "show")}
+    return {"volumeAttachments": ATTACHMENT.render_list(page, req, "show")}
 
 
-def create(req: ServerRequest) -> Answer:
+def create(req: ServerRequest) -> Response:
     """Attach a volume to a server."""
     body = req.body["volumeAttachment"]
     device = volume_attachments.attach(
@@ -86,8 +86,8 @@ def create(req: ServerRequest) -> Answer:
         shelved_allowed=req.flag("shelved"),
     )
     if req.flag("async_attach"):
-        return Answer()
-    return Answer({"volumeAttachment": ATTACHMENT.one(device, req, "create")})
+        return Response()
+    return Response({"volumeAttachment": ATTACHMENT.render(device, req, "create")})
 
 
 def show(req: ServerRequest) -> dict[str, Any]:
@@ -95,7 +95,7 @@ def show(req: ServerRequest) -> dict[str, Any]:
     device = volume_attachments.get_attachment(req.api, req.target, req.path["id"])
     if req.flag("own_ids") and not device.attachment_id:
         raise VolumeAttachmentNotFound(volume=req.path["id"])
-    return {"volumeAttachment": ATTACHMENT.one(device, req, "show")}
+    return {"volumeAttachment": ATTACHMENT.render(device, req, "show")}
 
 
 def update(req: ServerRequest) -> None:
@@ -118,24 +118,24 @@ _FLAGS = {"async_attach": "2.101", "multiattach": "2.60", "shelved": "2.20", "ow
 
 OPS: Final = (
     Op(
-        "GET", _PATH, index, policy=_RULE + "index", target=server_of, query=LIST, errors=(404,), flags=_FLAGS,
+        "GET", _PATH, index, policy=_RULE + "index", target=find_server, query=LIST, errors=(404,), flags=_FLAGS,
         response=wrap("volumeAttachments", Arr(ATTACHMENT.type())),
     ),
     Op(
-        "POST", _PATH, create, policy=_RULE + "create", target=server_of, body=CREATE,
+        "POST", _PATH, create, policy=_RULE + "create", target=find_server, body=CREATE,
         ok=Since(200, ("2.101", 202)), errors=(400, 403, 404, 409), flags=_FLAGS,
         response=Since(wrap("volumeAttachment", ATTACHMENT.type("create")), ("2.101", None)),
     ),
     Op(
-        "GET", _PATH + "/{id}", show, policy=_RULE + "show", target=server_of, errors=(404,), flags=_FLAGS,
+        "GET", _PATH + "/{id}", show, policy=_RULE + "show", target=find_server, errors=(404,), flags=_FLAGS,
         response=wrap("volumeAttachment", ATTACHMENT.type()),
     ),
     Op(
-        "PUT", _PATH + "/{id}", update, also=(_RULE + "update", _RULE + "swap"), target=server_of, body=UPDATE,
+        "PUT", _PATH + "/{id}", update, also=(_RULE + "update", _RULE + "swap"), target=find_server, body=UPDATE,
         ok=202, errors=(400, 404, 409),
     ),
     Op(
-        "DELETE", _PATH + "/{id}", delete, policy=_RULE + "delete", target=server_of, ok=202,
+        "DELETE", _PATH + "/{id}", delete, policy=_RULE + "delete", target=find_server, ok=202,
         errors=(400, 403, 404, 409), flags=_FLAGS,
     ),
 )  # fmt: skip

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from kilonova.api.compute import server_fields as fields
 from kilonova.api.compute.requests import ComputeRequest, ServerRequest
-from kilonova.api.compute.server_view import INDEX, PARTIAL, SERVER, links_to, wants
+from kilonova.api.compute.server_view import INDEX, PARTIAL, SERVER, build_links, get_expected_attrs
 from kilonova.compute.servers import create, delete, details, down_cells, listing, lookup, update
 from kilonova.compute.servers.create import CreateRequest
 from kilonova.compute.servers.lookup import FoundServer
@@ -14,34 +14,34 @@ from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
 from kilonova.http import paging
 from kilonova.http.fields import AnyOf, Arr, Field, Obj, wrap
-from kilonova.http.op import Answer, Op
+from kilonova.http.op import Op, Response
 from kilonova.http.response_types import LINKS, OBJECT, TEXT, page, whole
 from kilonova.http.views import View
 
-_PREFIX = "os_compute_api:servers:"
-_ATTRIBUTES = "os_compute_api:os-extended-server-attributes"
-SHOWN = (
-    _ATTRIBUTES,
-    _PREFIX + "show:flavor-extra-specs",
-    _PREFIX + "show:host_status",
-    _PREFIX + "show:host_status:unknown-only",
+_RULE = "os_compute_api:servers:"
+_ATTRIBUTES_RULE = "os_compute_api:os-extended-server-attributes"
+VIEW_RULES = (
+    _ATTRIBUTES_RULE,
+    _RULE + "show:flavor-extra-specs",
+    _RULE + "show:host_status",
+    _RULE + "show:host_status:unknown-only",
 )
-_EXTERNAL = "network:attach_external_network"
-_DESTINATION = "compute:servers:create:requested_destination"
+_EXTERNAL_NETWORK_RULE = "network:attach_external_network"
+_DESTINATION_RULE = "compute:servers:create:requested_destination"
 
 
-class ListInvalid(Invalid):
+class ServerFilterInvalid(Invalid):
     """The server list query has filters that not even administrators may use."""
 
     code, message = "list_invalid", "Invalid filters {names} are specified."
 
 
-def server_of(req: ComputeRequest) -> FoundServer:
+def find_server(req: ComputeRequest) -> FoundServer:
     """Return the server that the URL path identifies."""
     return lookup.find(req.api, req.ctx, req.path["id"])
 
 
-def readable_server_of(req: ComputeRequest) -> FoundServer:
+def find_server_or_partial(req: ComputeRequest) -> FoundServer:
     """Return the server that the URL path identifies. From 2.69 it is a partial record if its cell is down."""
     find = down_cells.find if req.flag("partial") else lookup.find
     return find(req.api, req.ctx, req.path["id"])
@@ -50,24 +50,24 @@ def readable_server_of(req: ComputeRequest) -> FoundServer:
 # -- create ----------------------------------------------------------------------------------------------------------
 
 
-def post(req: ComputeRequest) -> Answer:
+def post(req: ComputeRequest) -> Response:
     """Create one or more servers."""
     server = req.body["server"]
     hints = req.body.get("os:scheduler_hints") or req.body.get("OS-SCH-HNT:scheduler_hints") or {}
     _authorize(req, server)
-    result = create.create(req.api, req.ctx, _new_servers(req, server, hints))
+    result = create.create(req.api, req.ctx, _build_create_request(req, server, hints))
     if server.get("return_reservation_id"):
-        return Answer({"reservation_id": result.reservation_id})
-    document = _created(req, result.servers[0], server.get("security_groups"))
+        return Response({"reservation_id": result.reservation_id})
+    document = _format_created(req, result.servers[0], server.get("security_groups"))
     if req.api.settings.enable_instance_password and result.admin_password is not None:
         document["adminPass"] = result.admin_password
-    return Answer({"server": document}, headers=(("Location", document["links"][0]["href"]),))
+    return Response({"server": document}, headers=(("Location", document["links"][0]["href"]),))
 
 
-def _created(req: ComputeRequest, server: Server, groups: Any) -> dict[str, Any]:
+def _format_created(req: ComputeRequest, server: Server, groups: Any) -> dict[str, Any]:
     return {
         "id": server.uuid,
-        "links": links_to(req, "servers", server.uuid),
+        "links": build_links(req, "servers", server.uuid),
         "OS-DCF:diskConfig": "AUTO" if server.auto_disk_config else "MANUAL",
         "security_groups": groups or [{"name": "default"}],
     }
@@ -75,16 +75,16 @@ def _created(req: ComputeRequest, server: Server, groups: Any) -> dict[str, Any]
 
 def _authorize(req: ComputeRequest, server: dict[str, Any]) -> None:
     if server.get("trusted_image_certificates"):
-        req.authorize(_PREFIX + "create:trusted_certs")
+        req.authorize(_RULE + "create:trusted_certs")
     if server.get("host") or server.get("hypervisor_hostname"):
-        req.authorize(_DESTINATION)
+        req.authorize(_DESTINATION_RULE)
     if server.get("block_device_mapping") or server.get("block_device_mapping_v2"):
-        req.authorize(_PREFIX + "create:attach_volume")
+        req.authorize(_RULE + "create:attach_volume")
     if server.get("networks") and server["networks"] != "none":
-        req.authorize(_PREFIX + "create:attach_network")
+        req.authorize(_RULE + "create:attach_network")
 
 
-def hints_as_lists(hints: dict[str, Any]) -> dict[str, list[str]]:
+def normalize_hints(hints: dict[str, Any]) -> dict[str, list[str]]:
     """Return the scheduler hints with each value as a list of strings. Keys starting with `_nova` are dropped."""
     return {
         key: [str(item) for item in (value if isinstance(value, list) else [value])]
@@ -93,7 +93,7 @@ def hints_as_lists(hints: dict[str, Any]) -> dict[str, list[str]]:
     }
 
 
-def _new_servers(req: ComputeRequest, server: dict[str, Any], hints: dict[str, Any]) -> CreateRequest:
+def _build_create_request(req: ComputeRequest, server: dict[str, Any], hints: dict[str, Any]) -> CreateRequest:
     min_count = server.get("min_count") or 1
     return CreateRequest(
         name=server["name"].strip(),
@@ -119,14 +119,14 @@ def _new_servers(req: ComputeRequest, server: dict[str, Any], hints: dict[str, A
         trusted_certs=server.get("trusted_image_certificates"),
         legacy_devices=server.get("block_device_mapping"),
         devices=server.get("block_device_mapping_v2"),
-        hints=hints_as_lists(hints),
+        hints=normalize_hints(hints),
         host=server.get("host"),
         node=server.get("hypervisor_hostname"),
         multiattach_allowed=req.flag("multiattach"),
         port_resources_allowed=req.flag("port_resources"),
-        may_force_host=req.allowed(_PREFIX + "create:forced_host"),
-        may_attach_external=req.allowed(_EXTERNAL),
-        may_zero_disk=req.allowed(_PREFIX + "create:zero_disk_flavor"),
+        may_force_host=req.allowed(_RULE + "create:forced_host"),
+        may_attach_external=req.allowed(_EXTERNAL_NETWORK_RULE),
+        may_zero_disk=req.allowed(_RULE + "create:zero_disk_flavor"),
     )
 
 
@@ -137,23 +137,31 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     """List the ids and names of servers."""
     servers, list_request = _list(req, "index")
     records = [details.ServerDetail(item.server, item.cell is not None, partial=item.partial) for item in servers]
-    return _with_next(req, "servers", {"servers": _many(req, INDEX, records, "index")}, servers, list_request)
+    return _add_next_link(
+        req, "servers", {"servers": _format_servers(req, INDEX, records, "index")}, servers, list_request
+    )
 
 
 def detail(req: ComputeRequest) -> dict[str, Any]:
     """List servers with all their details."""
     servers, list_request = _list(req, "detail")
-    records = details.load_details(req.api, req.ctx, servers, wants(req.version, "detail"))
-    return _with_next(req, "servers/detail", {"servers": _many(req, SERVER, records, "detail")}, servers, list_request)
+    records = details.load_details(req.api, req.ctx, servers, get_expected_attrs(req.version, "detail"))
+    return _add_next_link(
+        req, "servers/detail", {"servers": _format_servers(req, SERVER, records, "detail")}, servers, list_request
+    )
 
 
-def _many(req: ComputeRequest, view: View, records: list[details.ServerDetail], shape: str) -> list[dict[str, Any]]:
+def _format_servers(
+    req: ComputeRequest, view: View, records: list[details.ServerDetail], shape: str
+) -> list[dict[str, Any]]:
     """Format a list of servers. The partial servers of down cells must come first in the list."""
     partial_count = next((position for position, record in enumerate(records) if not record.partial), len(records))
-    return PARTIAL.many(records[:partial_count], req, shape) + view.many(records[partial_count:], req, shape)
+    return PARTIAL.render_list(records[:partial_count], req, shape) + view.render_list(
+        records[partial_count:], req, shape
+    )
 
 
-def _with_next(
+def _add_next_link(
     req: ComputeRequest,
     path: str,
     document: dict[str, Any],
@@ -161,8 +169,8 @@ def _with_next(
     list_request: listing.ListRequest,
 ) -> dict[str, Any]:
     marker = servers[-1].server.uuid if servers else ""
-    return paging.with_links(
-        document, "servers_links", paging.next_link(req, path, len(servers), list_request.limit, marker)
+    return paging.add_links(
+        document, "servers_links", paging.build_next_link(req, path, len(servers), list_request.limit, marker)
     )
 
 
@@ -171,14 +179,14 @@ def _list(req: ComputeRequest, name: str) -> tuple[list[FoundServer], listing.Li
     all_tenants_param = query.get("all_tenants")
     all_tenants = all_tenants_param is not None and listing.parse_boolean("all_tenants", all_tenants_param)
     if all_tenants:
-        req.authorize(f"{_PREFIX}{name}:get_all_tenants")
-    keys, dirs = _sort(req)
+        req.authorize(f"{_RULE}{name}:get_all_tenants")
+    keys, dirs = _parse_sort(req)
     list_request = listing.ListRequest(
-        filters=_filters(req),
+        filters=_parse_filters(req),
         all_tenants=all_tenants,
         sort_keys=keys,
         sort_dirs=dirs,
-        limit=paging.page_size(req, req.api.settings.max_limit),
+        limit=paging.get_page_size(req, req.api.settings.max_limit),
         marker=query.get("marker"),
         status_strict=req.flag("strict_status"),
         partial=req.flag("partial") and query.keys() <= {"all_tenants"},
@@ -186,25 +194,25 @@ def _list(req: ComputeRequest, name: str) -> tuple[list[FoundServer], listing.Li
     return listing.list_page(req.api, req.ctx, list_request), list_request
 
 
-def _sort(req: ComputeRequest) -> tuple[list[str], list[str]]:
+def _parse_sort(req: ComputeRequest) -> tuple[list[str], list[str]]:
     keys, dirs = req.query.get("sort_key", []), req.query.get("sort_dir", [])
     if len(dirs) > len(keys) > 0:
         return keys, dirs
-    known = fields.SORTED_BY.at(req.version)
+    known = fields.EFFECTIVE_SORT_KEYS.at(req.version)
     positions = [index for index, key in enumerate(keys) if key in known]
     return [keys[index] for index in positions], [
         dirs[index] for index in positions if index < len(dirs)
     ] if keys else dirs
 
 
-def _filters(req: ComputeRequest) -> dict[str, list[str]]:
-    allow_all = req.allowed(_PREFIX + "allow_all_filters")
+def _parse_filters(req: ComputeRequest) -> dict[str, list[str]]:
+    allow_all = req.allowed(_RULE + "allow_all_filters")
     special = {"limit", "marker", "sort_key", "sort_dir", "all_tenants"}
     filters = {name: values for name, values in req.query.items() if name not in special}
     if allow_all:
-        invalid = [name for name in filters if name.startswith("_") or name in fields.REFUSED_TO_ADMIN]
+        invalid = [name for name in filters if name.startswith("_") or name in fields.INVALID_ADMIN_FILTERS]
         if invalid:
-            raise ListInvalid(names=", ".join(invalid))
+            raise ServerFilterInvalid(names=", ".join(invalid))
     known = (fields.ADMIN_FILTERS if allow_all else fields.FILTERS).at(req.version)
     return {name: values for name, values in filters.items() if name in known}
 
@@ -214,24 +222,24 @@ def _filters(req: ComputeRequest) -> dict[str, list[str]]:
 
 def get(req: ServerRequest) -> dict[str, Any]:
     """Show a server."""
-    return {"server": shown(req, req.target, "show")}
+    return {"server": format_server(req, req.target, "show")}
 
 
-def _with_task(req: ServerRequest) -> str | None:
+def _get_uuid_if_busy(req: ServerRequest) -> str | None:
     return req.target.uuid if req.target.server.task_state else None
 
 
-def shown(req: ComputeRequest, found: FoundServer, shape: str) -> dict[str, Any]:
+def format_server(req: ComputeRequest, found: FoundServer, shape: str) -> dict[str, Any]:
     """Load a server's details and return its representation in one of the shapes of `server_view`."""
-    record = details.load_detail(req.api, req.ctx, found, wants(req.version, shape))
-    return (PARTIAL if found.partial else SERVER).one(record, req, shape, record)
+    record = details.load_detail(req.api, req.ctx, found, get_expected_attrs(req.version, shape))
+    return (PARTIAL if found.partial else SERVER).render(record, req, shape, record)
 
 
 def put(req: ServerRequest) -> dict[str, Any]:
     """Change a server's name, access addresses, description, host name or pinned zone."""
     server = req.body["server"]
     updated = update.update(req.api, req.ctx, req.target, server)
-    return {"server": shown(req, updated, "update")}
+    return {"server": format_server(req, updated, "update")}
 
 
 def remove(req: ServerRequest) -> None:
@@ -258,35 +266,35 @@ CREATED = AnyOf(
 
 OPS: Final = (
     Op(
-        "GET", "/servers", index, policy=_PREFIX + "index", query=fields.LIST, errors=(400, 403), flags=_LIST_FLAGS,
-        also=(_PREFIX + "index:get_all_tenants", _PREFIX + "allow_all_filters"),
+        "GET", "/servers", index, policy=_RULE + "index", query=fields.LIST, errors=(400, 403), flags=_LIST_FLAGS,
+        also=(_RULE + "index:get_all_tenants", _RULE + "allow_all_filters"),
         response=page("servers", AnyOf(INDEX.type(), PARTIAL.type("index"))),
     ),
     Op(
-        "POST", "/servers", post, policy=_PREFIX + "create", body=fields.CREATE, ok=202, errors=(400, 403, 409),
+        "POST", "/servers", post, policy=_RULE + "create", body=fields.CREATE, ok=202, errors=(400, 403, 409),
         flags={"description": "2.19", "multiattach": "2.60", "port_resources": "2.72"},
         also=(
-            _PREFIX + "create:forced_host", _DESTINATION, _PREFIX + "create:attach_volume",
-            _PREFIX + "create:attach_network", _PREFIX + "create:trusted_certs",
-            _PREFIX + "create:zero_disk_flavor", _EXTERNAL,
+            _RULE + "create:forced_host", _DESTINATION_RULE, _RULE + "create:attach_volume",
+            _RULE + "create:attach_network", _RULE + "create:trusted_certs",
+            _RULE + "create:zero_disk_flavor", _EXTERNAL_NETWORK_RULE,
         ),
         response=CREATED,
     ),
     Op(
-        "GET", "/servers/detail", detail, policy=_PREFIX + "detail", query=fields.LIST, errors=(400, 403),
+        "GET", "/servers/detail", detail, policy=_RULE + "detail", query=fields.LIST, errors=(400, 403),
         flags=_LIST_FLAGS,
-        also=(*SHOWN, _PREFIX + "detail:get_all_tenants", _PREFIX + "allow_all_filters"),
+        also=(*VIEW_RULES, _RULE + "detail:get_all_tenants", _RULE + "allow_all_filters"),
         response=page("servers", AnyOf(SERVER.type("detail"), PARTIAL.type("detail"))),
     ),
     Op(
-        "GET", "/servers/{id}", get, policy=_PREFIX + "show", target=readable_server_of, query=fields.NO_QUERY,
-        errors=(404,), also=SHOWN, flags=_PARTIAL, task_on=_with_task,
+        "GET", "/servers/{id}", get, policy=_RULE + "show", target=find_server_or_partial, query=fields.NO_QUERY,
+        errors=(404,), also=VIEW_RULES, flags=_PARTIAL, task_on=_get_uuid_if_busy,
         response=wrap("server", AnyOf(SERVER.type(), PARTIAL.type())),
     ),
     Op(
-        "PUT", "/servers/{id}", put, policy=_PREFIX + "update", target=server_of, body=fields.UPDATE,
-        errors=(404, 409), also=SHOWN,
+        "PUT", "/servers/{id}", put, policy=_RULE + "update", target=find_server, body=fields.UPDATE,
+        errors=(404, 409), also=VIEW_RULES,
         response=wrap("server", SERVER.type("update")),
     ),
-    Op("DELETE", "/servers/{id}", remove, policy=_PREFIX + "delete", target=server_of, ok=204, errors=(404, 409)),
+    Op("DELETE", "/servers/{id}", remove, policy=_RULE + "delete", target=find_server, ok=204, errors=(404, 409)),
 )  # fmt: skip

@@ -35,29 +35,29 @@ BY_UUID = Obj(
 )
 
 
-def _status(entry: ServiceStatus, req: ComputeRequest) -> str:
+def _format_status(entry: ServiceStatus, req: ComputeRequest) -> str:
     assert entry.service is not None
     return "disabled" if entry.service.disabled else "enabled"
 
 
-def _of(name: str) -> Any:
+def _service_getter(name: str) -> Any:
     return lambda entry, req: getattr(entry.service, name)
 
 
 SERVICE = View(
     "service",
-    Out("id", _of("id"), until="2.52", type=NUMBER),
-    Out("id", _of("uuid"), since="2.53"),
+    Out("id", _service_getter("id"), until="2.52", type=NUMBER),
+    Out("id", _service_getter("uuid"), since="2.53"),
     Out("binary", lambda entry, req: entry.binary),
     Out("host", lambda entry, req: entry.host),
     Out("zone", lambda entry, req: entry.zone),
-    Out("status", _status),
+    Out("status", _format_status),
     Out("state", lambda entry, req: "up" if entry.up else "down"),
-    Out("updated_at", lambda entry, req: clock.raw(entry.service.updated_at)),
-    Out("disabled_reason", _of("disabled_reason"), type=TEXT_OR_NONE),
-    Out("forced_down", _of("forced_down"), since="2.11", type=FLAG),
+    Out("updated_at", lambda entry, req: clock.iso_micro(entry.service.updated_at)),
+    Out("disabled_reason", _service_getter("disabled_reason"), type=TEXT_OR_NONE),
+    Out("forced_down", _service_getter("forced_down"), since="2.11", type=FLAG),
 )
-UNKNOWN = View(
+DOWN_CELL_SERVICE = View(
     "service of a cell that is down",
     Out("binary", lambda entry, req: entry.binary),
     Out("host", lambda entry, req: entry.host),
@@ -65,7 +65,7 @@ UNKNOWN = View(
 )
 
 
-class NoSuchServiceAction(NotFound):
+class ServiceActionNotFound(NotFound):
     """The service action does not exist at the request's microversion."""
 
     code, message = "no_such_service_action", "There is no action {action!r} of services."
@@ -77,7 +77,7 @@ class FieldMissing(Invalid):
     code, message = "field_missing", "Missing {field} in the request."
 
 
-def service_of(req: ComputeRequest) -> FoundService:
+def find_service(req: ComputeRequest) -> FoundService:
     """Return the service that the URL path identifies, with its cell."""
     find = services.get_by_uuid if req.flag("by_uuid") else services.get_by_id
     return find(req.api, req.path["id"])
@@ -87,26 +87,26 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     """List the services."""
     entries = services.list_all(req.api, req.query.get("host"), req.query.get("binary"))
     down = [entry for entry in entries if entry.service is None] if req.flag("down_cells") else []
-    known = SERVICE.many([entry for entry in entries if entry.service is not None], req)
-    return {"services": known + UNKNOWN.many(down, req)}
+    known = SERVICE.render_list([entry for entry in entries if entry.service is not None], req)
+    return {"services": known + DOWN_CELL_SERVICE.render_list(down, req)}
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
     """Update a compute service. Until 2.52 the path names an action; from 2.53 it identifies the service."""
     if not req.flag("by_uuid"):
-        return {"service": _act(req)}
-    service, cell = service_of(req)
+        return {"service": _run_legacy_action(req)}
+    service, cell = find_service(req)
     body = req.body
     updated = services.update(
         req.api, service, cell, body.get("status"), body.get("disabled_reason"), body.get("forced_down")
     )
-    return {"service": SERVICE.one(updated, req)}
+    return {"service": SERVICE.render(updated, req)}
 
 
-def _act(req: ComputeRequest) -> dict[str, Any]:
+def _run_legacy_action(req: ComputeRequest) -> dict[str, Any]:
     action = _ACTIONS.get(req.path["id"])
     if action is None or (action is _force_down and not req.flag("force_down")):
-        raise NoSuchServiceAction(action=req.path["id"])
+        raise ServiceActionNotFound(action=req.path["id"])
     names = {"host": req.body["host"], "binary": req.body["binary"]}
     return names | action(req)
 
@@ -160,7 +160,7 @@ OPS: Final = (
         policy=_RULE + "list",
         query=LIST,
         flags={"down_cells": "2.69"},
-        response=wrap("services", Arr(AnyOf(SERVICE.type(), UNKNOWN.type()))),
+        response=wrap("services", Arr(AnyOf(SERVICE.type(), DOWN_CELL_SERVICE.type()))),
     ),
     Op(
         "PUT",
@@ -178,7 +178,7 @@ OPS: Final = (
         delete,
         policy=_RULE + "delete",
         policy_first=True,
-        target=service_of,
+        target=find_service,
         ok=204,
         errors=(400, 404, 409),
         flags={"by_uuid": "2.53"},

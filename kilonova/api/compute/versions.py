@@ -13,11 +13,11 @@ from kilonova.api.compute.requests import ComputeRequest
 from kilonova.core.errors import NotFound
 from kilonova.http import versions
 from kilonova.http.fields import wrap
-from kilonova.http.op import Answer, Op
+from kilonova.http.op import Op, Response
 from kilonova.http.response_types import OBJECT
 from kilonova.http.versions import Versions
 
-LINES: Final[dict[str, str]] = {
+MICROVERSIONS: Final[dict[str, str]] = {
     "2.1": "The Compute API with strict validation of requests.",
     "2.2": "Key pairs have a type; creating one answers 201, deleting one 204.",
     "2.3": "Servers show host name, kernel, ramdisk, launch index, reservation, root device and user data to admins.",
@@ -124,13 +124,13 @@ LINES: Final[dict[str, str]] = {
     "2.104": "A server's zone can be pinned and unpinned.",
 }
 
-VERSIONS: Final = Versions("compute", LINES, legacy_header="X-OpenStack-Nova-API-Version")
+VERSIONS: Final = Versions("compute", MICROVERSIONS, legacy_header="X-OpenStack-Nova-API-Version")
 
 _MEDIA = "application/vnd.openstack.compute+json;version="
 
 
 @dataclass(frozen=True, slots=True)
-class _Document:
+class _MajorVersion:
     """A major API version. path: its URL segment. media: the version number in its media type."""
 
     status: str
@@ -140,34 +140,34 @@ class _Document:
     has_microversions: bool
 
 
-_DOCUMENTS: Final = {
-    "v2.0": _Document("DEPRECATED", "2025-07-04T12:00:00Z", "v2", "2", has_microversions=False),
-    "v2.1": _Document("CURRENT", "2013-07-23T11:33:21Z", "v2.1", "2.1", has_microversions=True),
+_MAJOR_VERSIONS: Final = {
+    "v2.0": _MajorVersion("DEPRECATED", "2025-07-04T12:00:00Z", "v2", "2", has_microversions=False),
+    "v2.1": _MajorVersion("CURRENT", "2013-07-23T11:33:21Z", "v2.1", "2.1", has_microversions=True),
 }
 
 
-def brief(identifier: str, base: str) -> dict[str, Any]:
+def format_summary(identifier: str, base: str) -> dict[str, Any]:
     """Return a major version's entry in the version list at `/`. base: the service's scheme, host and prefix."""
-    row = _DOCUMENTS[identifier]
+    row = _MAJOR_VERSIONS[identifier]
     return {
         "id": identifier,
         "status": row.status,
-        "version": versions.show(VERSIONS.maximum) if row.has_microversions else "",
-        "min_version": versions.show(VERSIONS.minimum) if row.has_microversions else "",
+        "version": versions.format_version(VERSIONS.maximum) if row.has_microversions else "",
+        "min_version": versions.format_version(VERSIONS.minimum) if row.has_microversions else "",
         "updated": row.updated,
         "links": [{"rel": "self", "href": f"{base}/{row.path}/"}],
     }
 
 
-def full(identifier: str, base: str) -> dict[str, Any]:
+def format_document(identifier: str, base: str) -> dict[str, Any]:
     """Return the full version document of a major version."""
-    document = brief(identifier, base)
+    document = format_summary(identifier, base)
     document["links"].append({"rel": "describedby", "type": "text/html", "href": "http://docs.openstack.org/"})
-    document["media-types"] = [{"base": "application/json", "type": _MEDIA + _DOCUMENTS[identifier].media}]
+    document["media-types"] = [{"base": "application/json", "type": _MEDIA + _MAJOR_VERSIONS[identifier].media}]
     return {"version": document}
 
 
-def choices(path: str, base: str) -> dict[str, Any]:
+def format_choices(path: str, base: str) -> dict[str, Any]:
     """Return the body of the 300 Multiple Choices response to a path without a version prefix."""
     return {
         "choices": [
@@ -177,26 +177,26 @@ def choices(path: str, base: str) -> dict[str, Any]:
                 "links": [{"rel": "self", "href": f"{base}/{row.path}{path}"}],
                 "media-types": [{"base": "application/json", "type": _MEDIA + row.media}],
             }
-            for identifier, row in _DOCUMENTS.items()
+            for identifier, row in _MAJOR_VERSIONS.items()
         ]
     }
 
 
-def _service_base(req: ComputeRequest) -> str:
+def _get_service_url(req: ComputeRequest) -> str:
     return req.base_url.rpartition("/")[0]
 
 
 def show_root(req: ComputeRequest) -> dict[str, Any]:
     """Show the major version that the request was sent to."""
-    return full("v2.0" if req.relaxed else "v2.1", _service_base(req))
+    return format_document("v2.0" if req.relaxed else "v2.1", _get_service_url(req))
 
 
 def show(req: ComputeRequest) -> Any:
     """Show a major version by its id."""
     identifier = req.path["id"]
-    if identifier not in _DOCUMENTS:
+    if identifier not in _MAJOR_VERSIONS:
         raise NotFound(f"Version {identifier} could not be found.")
-    return Answer(full(identifier, _service_base(req)))
+    return Response(format_document(identifier, _get_service_url(req)))
 
 
 OPS: Final = (

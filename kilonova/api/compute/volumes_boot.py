@@ -8,7 +8,7 @@ from typing import Final
 
 from kilonova.api.compute import server_actions, servers
 from kilonova.http.op import AnyOp
-from kilonova.http.registration import operations_in
+from kilonova.http.registration import collect_operations
 
 ACTIONS: Final = (
     "confirmResize", "createImage", "os-start", "os-stop", "reboot", "rebuild", "resize", "revertResize",
@@ -17,9 +17,9 @@ ACTIONS: Final = (
 """The server actions that are also available under /os-volumes_boot."""
 
 
-def aliases(ops: Iterable[AnyOp]) -> tuple[AnyOp, ...]:
+def build_aliases(ops: Iterable[AnyOp]) -> tuple[AnyOp, ...]:
     """Return copies of the given /servers operations under the path /os-volumes_boot."""
     return tuple(replace(op, path=op.path.replace("/servers", "/os-volumes_boot", 1), until="2.102") for op in ops)
 
 
-OPS: Final = aliases((*servers.OPS, *(op for op in operations_in(server_actions) if op.action in ACTIONS)))
+OPS: Final = build_aliases((*servers.OPS, *(op for op in collect_operations(server_actions) if op.action in ACTIONS)))

@@ -14,7 +14,7 @@ from kilonova.http import openapi
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import COMPUTE_FAULT
 from kilonova.http.op import Op, Policy
-from kilonova.http.own_api import OwnErrorFormat, with_documents
+from kilonova.http.own_api import OwnErrorFormat, with_discovery_documents
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
@@ -36,10 +36,12 @@ def make_app(api: ApiContext, policy: Policy | None, *, auth_uri: str, behind: C
     behind: wraps the application in the middleware. The version and OpenAPI documents need no token.
     """
     service = HttpService("scheduler", OPS, api, OwnErrorFormat(), VERSIONS, policy, auth_uri=auth_uri)
-    return with_documents(behind(App(service)), VERSIONS, openapi_document)
+    return with_discovery_documents(behind(App(service)), VERSIONS, build_openapi_document)
 
 
 @cache
-def openapi_document() -> bytes:
+def build_openapi_document() -> bytes:
     """Return the OpenAPI 3.1 document of the newest version."""
-    return json.dumps(openapi.document("Kilonova Scheduler", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT))
+    return json.dumps(
+        openapi.build_document("Kilonova Scheduler", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
+    )

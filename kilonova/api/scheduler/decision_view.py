@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.api.scheduler.summary import answer, owner_answer, why
+from kilonova.api.scheduler.summary import explain_choice, summarize, summarize_for_owner
 from kilonova.core import clock
-from kilonova.core.scheduling.decision import Decision, Filtered, Round
+from kilonova.core.scheduling.decision import Decision, FilterRound, FilterSummary
 
 Doc = dict[str, Any]
 
@@ -21,7 +21,7 @@ STAGES: Final = (
 """The scheduling stages in order, numbered from 1. Alternate hosts are chosen in the last stage."""
 
 
-def story(decision: Decision, server: str | None = None) -> Doc:
+def format_decision(decision: Decision, server: str | None = None) -> Doc:
     """Return the JSON document of a scheduling decision.
 
     server: the server that the summary should describe, if the request was for several servers.
@@ -34,15 +34,15 @@ def story(decision: Decision, server: str | None = None) -> Doc:
         "candidates": {
             "all_hosts": decision.all_hosts,
             "candidates": decision.candidates,
-            "shortage": None if decision.shortage is None else _filter(decision.shortage),
+            "shortage": None if decision.shortage is None else _format_filter(decision.shortage),
         },
         "host states": {
             "hosts": decision.known_hosts,
             "listed_at": clock.iso_z(decision.listed_at),
             "looked_at": decision.looked_at if decision.listed_at is not None else decision.known_hosts,
         },
-        "filters": {"rounds": [_round(row) for row in decision.rounds]},
-        "weighers": {"ranking": _ranking(decision), "why": why(decision)},
+        "filters": {"rounds": [_format_round(row) for row in decision.rounds]},
+        "weighers": {"ranking": _format_ranking(decision), "why": explain_choice(decision)},
         "claim": {
             "tries": [msgspec.to_builtins(row) for row in decision.tries],
             "try_count": decision.try_count,
@@ -54,8 +54,8 @@ def story(decision: Decision, server: str | None = None) -> Doc:
     return {
         "at": clock.iso_z(decision.at),
         "outcome": decision.outcome,
-        "answer": answer(decision, server),
-        "owner_answer": owner_answer(decision),
+        "answer": summarize(decision, server),
+        "owner_answer": summarize_for_owner(decision),
         "request_id": decision.request_id,
         "scheduler": decision.scheduler or None,
         "project_id": decision.project_id,
@@ -67,24 +67,24 @@ def story(decision: Decision, server: str | None = None) -> Doc:
         "explanation": decision.explanation or None,
         "milliseconds": round(sum(decision.milliseconds.values()), 3),
         "stages": [
-            {"number": number, "name": name, "milliseconds": _spent(decision, name), **contents[name]}
+            {"number": number, "name": name, "milliseconds": _get_stage_milliseconds(decision, name), **contents[name]}
             for number, name in enumerate(STAGES, 1)
         ],
     }
 
 
-def _spent(decision: Decision, stage: str) -> float | None:
+def _get_stage_milliseconds(decision: Decision, stage: str) -> float | None:
     spent = decision.milliseconds
     if stage == "claim" and "alternates" in spent:
         return round(spent.get("claim", 0.0) + spent["alternates"], 3)
     return spent.get(stage)
 
 
-def _round(row: Round) -> Doc:
-    return {"server": row.server, "filters": [_filter(filtered) for filtered in row.filters]}
+def _format_round(row: FilterRound) -> Doc:
+    return {"server": row.server, "filters": [_format_filter(filtered) for filtered in row.filters]}
 
 
-def _filter(row: Filtered) -> Doc:
+def _format_filter(row: FilterSummary) -> Doc:
     return {
         "name": row.name,
         "before": row.before,
@@ -94,14 +94,14 @@ def _filter(row: Filtered) -> Doc:
     }
 
 
-def _ranking(decision: Decision) -> list[Doc]:
+def _format_ranking(decision: Decision) -> list[Doc]:
     return [
         {"host": row.host, "total": row.total, "shares": dict(zip(decision.weighers, row.shares, strict=False))}
         for row in decision.scores
     ]
 
 
-def host_names(decision: Decision) -> Doc:
+def format_host_names(decision: Decision) -> Doc:
     """Return the candidate hosts and, for each filtering round, the hosts that each filter rejected."""
     dropped = [
         {
@@ -117,13 +117,13 @@ def host_names(decision: Decision) -> Doc:
     return {"candidates": decision.hosts, "dropped": dropped}
 
 
-def fate(decision: Decision, host: str) -> Doc:
+def format_host_outcome(decision: Decision, host: str) -> Doc:
     """Return a decision's outcome for one host, such as chosen, alternate, filtered out or not a candidate."""
-    outcome, text = _fate(decision, host)
+    outcome, text = _explain_host_outcome(decision, host)
     return {"host": host, "what": outcome, "text": text}
 
 
-def _fate(decision: Decision, host: str) -> tuple[str, str]:
+def _explain_host_outcome(decision: Decision, host: str) -> tuple[str, str]:
     won = [server for server, winner in decision.winners.items() if winner == host]
     if won:
         return "winner", f"It won {len(won)} of {decision.server_count} servers: {', '.join(won[:5])}."
@@ -137,8 +137,8 @@ def _fate(decision: Decision, host: str) -> tuple[str, str]:
             f"Placement has no candidate on it: {host_reason or f'as on all others, of which {groups}'}.",
         )
     if host not in decision.hosts:
-        return "unknown", _absent(decision)
-    if dropped := _dropped(decision, host):
+        return "unknown", _explain_missing_host(decision)
+    if dropped := _explain_filtered_host(decision, host):
         return "dropped", dropped
     if any(row.host == host and not row.taken for row in decision.tries):
         return "refused", "It passed every filter; Placement refused the claim, because its room was taken meanwhile."
@@ -149,14 +149,14 @@ def _fate(decision: Decision, host: str) -> tuple[str, str]:
     return "passed", f"It passed every filter and was {ranked}."
 
 
-def _absent(decision: Decision) -> str:
+def _explain_missing_host(decision: Decision) -> str:
     if decision.known_hosts > len(decision.hosts):
         recorded = f"{len(decision.hosts)} of {decision.known_hosts}"
         return f"It was not a candidate, or is not among the {recorded} hosts in the record."
     return "Placement had no candidate on it: it has no room or lacks a trait, is in another aggregate, or unknown."
 
 
-def _dropped(decision: Decision, host: str) -> str:
+def _explain_filtered_host(decision: Decision, host: str) -> str:
     index = decision.hosts.index(host)
     for row in decision.rounds:
         number = row.dropped_by[index] if index < len(row.dropped_by) else 0

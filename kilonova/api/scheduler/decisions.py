@@ -5,23 +5,23 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any, Final
 
-from kilonova.api.scheduler.decision_view import fate, host_names, story
+from kilonova.api.scheduler.decision_view import format_decision, format_host_names, format_host_outcome
 from kilonova.api.scheduler.policy import LIST, SHOW, SUMMARY
 from kilonova.api.scheduler.requests import SchedulerRequest
-from kilonova.api.scheduler.summary import owner_answer
+from kilonova.api.scheduler.summary import summarize_for_owner
 from kilonova.compute import scheduling_decisions
 from kilonova.compute.scheduling_decisions import DecisionFilter
 from kilonova.core import clock, ids
 from kilonova.core.scheduling.decision import Outcome
 from kilonova.http.fields import UUID, Bool, Enum, Param, Query, Str
 from kilonova.http.op import Op
-from kilonova.http.paging import LIMIT, MARKER, next_link, page_size, with_links
+from kilonova.http.paging import LIMIT, MARKER, add_links, build_next_link, get_page_size
 from kilonova.http.views import Out, View
 
 _TEXT = Str(1, 255)
 _TIME = Str(format="date-time")
 
-INDEX = Query(
+LIST_QUERY = Query(
     (
         LIMIT, MARKER, Param("server", UUID), Param("request_id", _TEXT), Param("project_id", _TEXT),
         Param("outcome", Enum(*(outcome.value for outcome in Outcome))), Param("host", _TEXT), Param("since", _TIME),
@@ -29,9 +29,9 @@ INDEX = Query(
     ),
     strict=True,
 )  # fmt: skip
-ONE = Query((Param("host", _TEXT), Param("with_hosts", Bool())), strict=True)
+SHOW_QUERY = Query((Param("host", _TEXT), Param("with_hosts", Bool())), strict=True)
 
-LISTED = View(
+DECISION = View(
     "decision",
     Out("id", lambda row, req: row.id),
     Out("at", lambda row, req: clock.iso_z(row.created_at)),
@@ -48,14 +48,14 @@ LISTED = View(
 
 def index(req: SchedulerRequest) -> dict[str, Any]:
     """List scheduling decisions, newest first."""
-    size = page_size(req, req.api.settings.max_limit)
-    rows = scheduling_decisions.list_page(req.api, _wanted(req.query), size, req.query.get("marker"))
-    document = {"decisions": LISTED.many(rows, req)}
+    size = get_page_size(req, req.api.settings.max_limit)
+    rows = scheduling_decisions.list_page(req.api, _parse_filter(req.query), size, req.query.get("marker"))
+    document = {"decisions": DECISION.render_list(rows, req)}
     marker = str(rows[-1].id) if rows else ""
-    return with_links(document, "decisions_links", next_link(req, "decisions", len(rows), size, marker))
+    return add_links(document, "decisions_links", build_next_link(req, "decisions", len(rows), size, marker))
 
 
-def _wanted(query: dict[str, Any]) -> DecisionFilter:
+def _parse_filter(query: dict[str, Any]) -> DecisionFilter:
     server = query.get("server")
     return DecisionFilter(
         server=ids.canonical_uuid(server) if server else None,
@@ -63,12 +63,12 @@ def _wanted(query: dict[str, Any]) -> DecisionFilter:
         project_id=query.get("project_id"),
         outcome=query.get("outcome"),
         host=query.get("host"),
-        since=_moment(query.get("since")),
-        before=_moment(query.get("before")),
+        since=_parse_time(query.get("since")),
+        before=_parse_time(query.get("before")),
     )
 
 
-def _moment(text: str | None) -> datetime | None:
+def _parse_time(text: str | None) -> datetime | None:
     return None if text is None else clock.from_iso(text)
 
 
@@ -77,24 +77,30 @@ def show(req: SchedulerRequest) -> dict[str, Any]:
     record = scheduling_decisions.find(req.api, req.path["reference"])
     document = {
         "id": record.number,
-        **story(record.decision, req.path["reference"].lower()),
+        **format_decision(record.decision, req.path["reference"].lower()),
         "older": list(record.older),
     }
     if "host" in req.query:
-        document["fate"] = fate(record.decision, req.query["host"])
+        document["fate"] = format_host_outcome(record.decision, req.query["host"])
     if req.query.get("with_hosts"):
-        document["hosts"] = host_names(record.decision)
+        document["hosts"] = format_host_names(record.decision)
     return {"decision": document}
 
 
-def summary(req: SchedulerRequest) -> dict[str, Any]:
+def show_summary(req: SchedulerRequest) -> dict[str, Any]:
     """Show a decision's outcome and reason to the server's owner, without any host details."""
     decision = scheduling_decisions.find_own(req.api, req.ctx, req.path["reference"])
-    return {"summary": {"at": clock.iso_z(decision.at), "outcome": decision.outcome, "answer": owner_answer(decision)}}
+    return {
+        "summary": {
+            "at": clock.iso_z(decision.at),
+            "outcome": decision.outcome,
+            "answer": summarize_for_owner(decision),
+        }
+    }
 
 
 OPS: Final = (
-    Op("GET", "/decisions", index, policy=LIST, query=INDEX, errors=(400,)),
-    Op("GET", "/decisions/{reference}", show, policy=SHOW, policy_first=True, query=ONE, errors=(404,)),
-    Op("GET", "/decisions/{reference}/summary", summary, policy=SUMMARY, errors=(404,)),
+    Op("GET", "/decisions", index, policy=LIST, query=LIST_QUERY, errors=(400,)),
+    Op("GET", "/decisions/{reference}", show, policy=SHOW, policy_first=True, query=SHOW_QUERY, errors=(404,)),
+    Op("GET", "/decisions/{reference}/summary", show_summary, policy=SUMMARY, errors=(404,)),
 )

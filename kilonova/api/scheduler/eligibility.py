@@ -6,11 +6,11 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.api.scheduler.dry_runs import SWITCHES
-from kilonova.api.scheduler.policy import BOARD, FILTERS
+from kilonova.api.scheduler.dry_runs import FILTER_SWITCHES
+from kilonova.api.scheduler.policy import ELIGIBILITY, FILTERS
 from kilonova.api.scheduler.requests import SchedulerRequest
 from kilonova.compute import eligibility
-from kilonova.core.scheduling.eligibility import MOST_COLUMNS, MOST_ROWS
+from kilonova.core.scheduling.eligibility import MAX_COLUMNS, MAX_ROWS
 from kilonova.http.fields import Arr, Field, Obj, Str, wrap
 from kilonova.http.op import Op
 
@@ -18,10 +18,10 @@ _TEXT = Str(1, 255)
 _BODY = wrap(
     "board",
     Obj(
-        *(Field(name, Arr(_TEXT, max=MOST_ROWS)) for name in ("flavors", "images", "projects")),
-        Field("aggregates", Arr(_TEXT, max=MOST_COLUMNS)),
+        *(Field(name, Arr(_TEXT, max=MAX_ROWS)) for name in ("flavors", "images", "projects")),
+        Field("aggregates", Arr(_TEXT, max=MAX_COLUMNS)),
         *(Field(name, _TEXT) for name in ("flavor", "image", "project_id")),
-        SWITCHES,
+        FILTER_SWITCHES,
     ),
 )
 
@@ -39,12 +39,12 @@ def compute(req: SchedulerRequest) -> dict[str, Any]:
     return {"board": {"base": base, **msgspec.to_builtins(matrix)}}
 
 
-def filters(req: SchedulerRequest) -> dict[str, Any]:
+def list_filters(req: SchedulerRequest) -> dict[str, Any]:
     """List the filters and request filters that a dry run can switch on and off."""
     return {"filters": msgspec.to_builtins(eligibility.list_filter_switches(req.api, req.ctx))}
 
 
 OPS: Final = (
-    Op("POST", "/board", compute, policy=BOARD, body=_BODY, errors=(400, 503)),
-    Op("GET", "/filters", filters, policy=FILTERS, errors=(503,)),
+    Op("POST", "/board", compute, policy=ELIGIBILITY, body=_BODY, errors=(400, 503)),
+    Op("GET", "/filters", list_filters, policy=FILTERS, errors=(503,)),
 )

@@ -17,10 +17,10 @@ def show(req: SchedulerRequest) -> dict[str, Any]:
     """Show zones, hosts and their servers. The map is null if the parameter `known` equals its current version."""
     version = host_map.get_version(req.api)
     unchanged = req.query.get("known") == version
-    return {"version": version, "map": None if unchanged else host_map.read(req.api, _wanted(req.query))}
+    return {"version": version, "map": None if unchanged else host_map.read(req.api, _parse_selection(req.query))}
 
 
-def _wanted(query: dict[str, Any]) -> host_map.HostSelection:
+def _parse_selection(query: dict[str, Any]) -> host_map.HostSelection:
     hosts = query.get("hosts", "").split(",")
     return host_map.HostSelection(query.get("zone", ""), query.get("search", ""), int(query.get("offset", 0)), hosts)
 

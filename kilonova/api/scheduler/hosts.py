@@ -27,7 +27,7 @@ def show(req: SchedulerRequest) -> dict[str, Any]:
     return {"batch": msgspec.to_builtins(move_batches.get_latest(req.api, req.path["host"]))}
 
 
-def steer(req: SchedulerRequest) -> dict[str, Any]:
+def control(req: SchedulerRequest) -> dict[str, Any]:
     """Pause, resume or cancel a drain or restore."""
     return {
         "batch": msgspec.to_builtins(
@@ -38,11 +38,11 @@ def steer(req: SchedulerRequest) -> dict[str, Any]:
 
 _RULE, _BATCH = "scheduler:hosts:", "/hosts/{host}/batch"
 _START = wrap("batch", Obj(Field("kind", Enum(*move_batches.KINDS), required=True), Field("parallel", Int(1, 100))))
-_STEER = wrap("batch", Obj(Field("order", Enum(*move_batches.STATUS_BY_COMMAND), required=True)))
+_CONTROL = wrap("batch", Obj(Field("order", Enum(*move_batches.STATUS_BY_COMMAND), required=True)))
 
 OPS: Final = (
     Op("GET", "/hosts/{host}/drain-plan", plan, policy=_RULE + "plan", errors=(404, 503)),
     Op("POST", _BATCH, start, policy=_RULE + "start", body=_START, ok=202, errors=(404, 409)),
     Op("GET", _BATCH, show, policy=_RULE + "show", errors=(404,)),
-    Op("PUT", _BATCH, steer, policy=_RULE + "steer", body=_STEER, errors=(404, 409)),
+    Op("PUT", _BATCH, control, policy=_RULE + "steer", body=_CONTROL, errors=(404, 409)),
 )

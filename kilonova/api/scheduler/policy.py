@@ -16,17 +16,17 @@ SHOW: Final = "scheduler:decisions:show"
 SIMULATE: Final = "scheduler:simulate"
 CAPACITY: Final = "scheduler:capacity"
 SUMMARY: Final = "scheduler:decisions:summary"
-BOARD: Final = "scheduler:board"
+ELIGIBILITY: Final = "scheduler:board"
 FILTERS: Final = "scheduler:filters"
 RECORD: Final = "scheduler:recording"
 REQUESTS: Final = "scheduler:requests:index"
 RECONCILERS: Final = "scheduler:reconcilers:index"
 RECONCILE: Final = "scheduler:reconcilers:run"
-STORY: Final = "scheduler:servers:story"
-STORY_INTERNALS: Final = "scheduler:servers:story:internals"
+TIMELINE: Final = "scheduler:servers:story"
+TIMELINE_INTERNALS: Final = "scheduler:servers:story:internals"
 SERVER_ACTIONS: Final = "scheduler:servers:actions"
 
-FOR_READERS: Final = frozenset({SUMMARY, STORY, SERVER_ACTIONS, REQUESTS})
+READER_RULES: Final = frozenset({SUMMARY, TIMELINE, SERVER_ACTIONS, REQUESTS})
 """The rules that by default also allow users with the reader role in the project."""
 
 _ADMIN: Final = "rule:context_is_admin"
@@ -34,10 +34,10 @@ _READER: Final = f"{_ADMIN} or (role:reader and project_id:%(project_id)s)"
 _SHARED: Final = (Rule("context_is_admin", "role:admin"),)
 
 
-def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
+def build_rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
     """Return the default policy rules of the given operations, plus `context_is_admin`."""
     return _SHARED + tuple(
-        Rule(name, _READER if name in FOR_READERS else _ADMIN, ("project",), (f"{op.method} {op.path}",))
+        Rule(name, _READER if name in READER_RULES else _ADMIN, ("project",), (f"{op.method} {op.path}",))
         for op in ops
         for name in (op.policy, *op.also)
         if name
@@ -46,4 +46,4 @@ def rules(ops: Iterable[AnyOp]) -> tuple[Rule, ...]:
 
 def make_policy(ops: Iterable[AnyOp], conf: Any) -> Policy:
     """Create the policy engine for the given operations."""
-    return Policy(rules(ops), conf)
+    return Policy(build_rules(ops), conf)

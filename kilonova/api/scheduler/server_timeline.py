@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any, Final
 
-from kilonova.api.scheduler.summary import answer, owner_answer
+from kilonova.api.scheduler.summary import summarize, summarize_for_owner
 from kilonova.core import clock
 from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.workflows.engine.state_machine import CANCELLED
@@ -20,7 +20,7 @@ from kilonova.workflows.engine.step import COMMAND, ENDED
 from kilonova.workflows.engine.timeline import POLLING, Activity, Period
 from kilonova.workflows.server_timeline import RUNNING, ActionTimeline, to_milliseconds
 
-_AWAITED: Final = {
+_WAIT_LABELS: Final = {
     COMMAND: "the host",
     ENDED: "another action",
     POLLING: "a service",
@@ -28,7 +28,7 @@ _AWAITED: Final = {
     "volume-reimaged": "the volume",
     "accelerator-request-bound": "accelerators",
 }
-_NOTICEABLE_S: Final = 0.1
+_MIN_WAIT_S: Final = 0.1
 """Waits shorter than this many seconds get no entry."""
 _SLOW_S: Final = 1.0
 """The summary names the longest entry if it took at least this many seconds."""
@@ -54,36 +54,36 @@ class Entry:
     decision: int | None = None
 
 
-def document(timeline: ActionTimeline, server: str, *, internals: bool) -> dict[str, Any]:
+def format_action(timeline: ActionTimeline, server: str, *, internals: bool) -> dict[str, Any]:
     """Return the timeline document of one server action. server: the server's UUID."""
-    decisions = [_decision(timeline, number, server, internals) for number in timeline.decisions]
-    entries = list(_steps(timeline, internals))
+    decisions = [_build_decision_entry(timeline, number, server, internals) for number in timeline.decisions]
+    entries = list(_iter_entries(timeline, internals))
     for decision in decisions:
-        entries.insert(_place_of(decision, entries), decision)
+        entries.insert(_find_insert_index(decision, entries), decision)
     return {
         "action": timeline.name,
         "request_id": timeline.request_id,
         "started_at": clock.iso_z(datetime.fromtimestamp(timeline.start / 1000, UTC).replace(tzinfo=None)),
         "seconds": max(0, timeline.end - timeline.start) / 1000,
         "result": timeline.result,
-        "summary": " ".join((*_failures(timeline, entries, internals), *_delays(entries))),
+        "summary": " ".join((*_describe_failures(timeline, entries, internals), *_describe_delays(entries))),
         "entries": [asdict(entry) for entry in entries],
     }
 
 
-def _steps(timeline: ActionTimeline, internals: bool) -> Iterator[Entry]:
+def _iter_entries(timeline: ActionTimeline, internals: bool) -> Iterator[Entry]:
     """Yield the timeline entries of the workflow steps, of their parts, and of the pauses between steps."""
     end, reason = timeline.start, "queued"
     for period in timeline.periods:
-        if (pause := (min(period.start, timeline.end) - end) / 1000) >= _NOTICEABLE_S:
+        if (pause := (min(period.start, timeline.end) - end) / 1000) >= _MIN_WAIT_S:
             yield Entry("pause", reason, (end - timeline.start) / 1000, pause, attempt=period.attempt)
         if period.start <= timeline.end:  # otherwise the retry has not started yet
-            yield from _step(period, timeline.start, internals)
+            yield from _iter_step_entries(period, timeline.start, internals)
         end = period.start + period.milliseconds
         reason = "wait to retry" if period.result == "retried" else "queued"
 
 
-def _step(period: Period, origin: int, internals: bool) -> Iterator[Entry]:
+def _iter_step_entries(period: Period, origin: int, internals: bool) -> Iterator[Entry]:
     activity = period.activity or Activity()
     step = Entry(
         kind="undo" if period.undo else "step",
@@ -93,20 +93,20 @@ def _step(period: Period, origin: int, internals: bool) -> Iterator[Entry]:
         result=period.result,
         attempt=period.attempt,
         host=(activity.host or None) if internals else None,
-        text=_error(period, internals),
+        text=_format_error(period, internals),
     )
     yield step
     part = replace(step, result="done", text=None)
     for (event, since), (following, until) in pairwise((*activity.waits, ("", period.start + period.milliseconds))):
-        if (seconds := (until - since) / 1000) >= _NOTICEABLE_S:
-            name, start = f"wait for {_AWAITED.get(event, event)}", (since - origin) / 1000
+        if (seconds := (until - since) / 1000) >= _MIN_WAIT_S:
+            name, start = f"wait for {_WAIT_LABELS.get(event, event)}", (since - origin) / 1000
             result = RUNNING if period.result == RUNNING and not following else "done"
             yield replace(part, kind="wait", name=name, start=start, seconds=seconds, result=result)
     for name, spent in activity.phases.items():  # agents report how long a phase took, not when it began
         yield replace(part, kind="phase", name=name, seconds=spent / 1000)
 
 
-def _error(period: Period, internals: bool) -> str | None:
+def _format_error(period: Period, internals: bool) -> str | None:
     failure = period.failure
     if failure is None:
         return None
@@ -116,7 +116,7 @@ def _error(period: Period, internals: bool) -> str | None:
     return f"{culprit} could not do it ({failure.code})."
 
 
-def _decision(timeline: ActionTimeline, number: int, server: str, internals: bool) -> Entry:
+def _build_decision_entry(timeline: ActionTimeline, number: int, server: str, internals: bool) -> Entry:
     decision = timeline.decisions[number]
     spent = int(sum(decision.milliseconds.values()))
     results: dict[str, str] = {Outcome.PLACED: "done", Outcome.OUTDATED: "retried"}
@@ -127,18 +127,18 @@ def _decision(timeline: ActionTimeline, number: int, server: str, internals: boo
         seconds=spent / 1000,
         result=results.get(decision.outcome, "failed"),
         host=decision.winners.get(server) if internals else None,
-        text=_refusal(decision, internals),
+        text=_explain_no_host(decision, internals),
         decision=number,
     )
 
 
-def _refusal(decision: Decision, internals: bool) -> str | None:
+def _explain_no_host(decision: Decision, internals: bool) -> str | None:
     if decision.outcome == Outcome.PLACED:
         return None
-    return answer(decision) if internals else owner_answer(decision)
+    return summarize(decision) if internals else summarize_for_owner(decision)
 
 
-def _place_of(decision: Entry, entries: list[Entry]) -> int:
+def _find_insert_index(decision: Entry, entries: list[Entry]) -> int:
     """Return the index after the step that requested the scheduling decision, or the end of the list."""
     positions = [
         index for index, entry in enumerate(entries, 1) if entry.name == "schedule" and entry.start <= decision.start
@@ -146,7 +146,7 @@ def _place_of(decision: Entry, entries: list[Entry]) -> int:
     return max(positions, default=len(entries))
 
 
-def _failures(timeline: ActionTimeline, entries: list[Entry], internals: bool) -> Iterator[str]:
+def _describe_failures(timeline: ActionTimeline, entries: list[Entry], internals: bool) -> Iterator[str]:
     """Yield summary sentences about the last failure, and about the attempt that succeeded after it."""
     failed = [entry for entry in entries if entry.text]
     if timeline.result == "cancelled":
@@ -156,28 +156,28 @@ def _failures(timeline: ActionTimeline, entries: list[Entry], internals: bool) -
         same_name = [entry for entry in failed if entry.name == last.name]
         times = f" {len(same_name)} times" if len(same_name) > 1 else ""
         if last.kind != "decision":
-            yield f"The step '{last.name}' failed{times}{_on_hosts(same_name)}:"
+            yield f"The step '{last.name}' failed{times}{_format_hosts(same_name)}:"
         yield f"{str(last.text).rstrip('.')}."
         if timeline.result == "done":
             later = [entry for entry in entries if entry.attempt > last.attempt]
-            yield f"It then succeeded{_on_hosts(later) or (' on another host' if later else '')}."
+            yield f"It then succeeded{_format_hosts(later) or (' on another host' if later else '')}."
     elif timeline.result == "failed":
         yield timeline.error if internals and timeline.error else "The action failed."
 
 
-def _delays(entries: list[Entry]) -> Iterator[str]:
+def _describe_delays(entries: list[Entry]) -> Iterator[str]:
     """Yield a summary sentence about the entry that is still running, or else about the slowest entry."""
     if running := [entry for entry in entries if entry.result == RUNNING]:
         names = ", ".join(entry.name for entry in running)
-        yield f"In progress for {running[-1].seconds:.1f} s{_on_hosts(running)}: {names}."
+        yield f"In progress for {running[-1].seconds:.1f} s{_format_hosts(running)}: {names}."
         return
     longest = max(entries, key=lambda entry: entry.seconds, default=None)
     if longest is not None and longest.seconds >= _SLOW_S:
         phases = (entry for entry in entries if entry.kind == "phase" and entry.seconds > longest.seconds / 2)
         cause = next(phases, longest)
-        yield f"The longest part was '{cause.name}'{_on_hosts([cause])}: {cause.seconds:.1f} s."
+        yield f"The longest part was '{cause.name}'{_format_hosts([cause])}: {cause.seconds:.1f} s."
 
 
-def _on_hosts(entries: list[Entry]) -> str:
+def _format_hosts(entries: list[Entry]) -> str:
     hosts = dict.fromkeys(entry.host for entry in entries if entry.host)
     return f" on {', '.join(hosts)}" if hosts else ""

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Final
 
 from kilonova.api.scheduler import server_timeline as scheduler_server_timeline
-from kilonova.api.scheduler.policy import SERVER_ACTIONS, STORY, STORY_INTERNALS
+from kilonova.api.scheduler.policy import SERVER_ACTIONS, TIMELINE, TIMELINE_INTERNALS
 from kilonova.api.scheduler.requests import SchedulerRequest
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, lookup
@@ -20,11 +20,11 @@ from kilonova.workflows import server_timeline
 ServerRequest = Request[ApiContext, FoundServer]
 
 
-def show_story(req: ServerRequest) -> dict[str, Any]:
+def show_timeline(req: ServerRequest) -> dict[str, Any]:
     """Show a timeline of the latest actions on a server: decisions, steps, waits, retries and undo steps."""
-    server, internals = req.target.server, req.allowed(STORY_INTERNALS, req.target)
+    server, internals = req.target.server, req.allowed(TIMELINE_INTERNALS, req.target)
     documents = [
-        scheduler_server_timeline.document(action, server.uuid, internals=internals)
+        scheduler_server_timeline.format_action(action, server.uuid, internals=internals)
         for action in server_timeline.read(req.api, req.target)
     ]
     return {
@@ -35,10 +35,14 @@ def show_story(req: ServerRequest) -> dict[str, Any]:
 def list_actions(req: ServerRequest) -> dict[str, Any]:
     """List the server actions, each with whether the server's state allows it now and, if not, the reason."""
     rows = (row for row in actions.ACTIONS if row.action)
-    return {"actions": [_action(row, actions.find_rejection(req.api, row, req.target.server, req.ctx)) for row in rows]}
+    return {
+        "actions": [
+            _format_action(row, actions.find_rejection(req.api, row, req.target.server, req.ctx)) for row in rows
+        ]
+    }
 
 
-def _action(row: actions.Action, rejection: KilonovaError | None) -> dict[str, Any]:
+def _format_action(row: actions.Action, rejection: KilonovaError | None) -> dict[str, Any]:
     return {
         "name": row.name,
         "allowed": rejection is None,
@@ -48,7 +52,7 @@ def _action(row: actions.Action, rejection: KilonovaError | None) -> dict[str, A
     }
 
 
-def _server_of(req: SchedulerRequest, *, deleted: bool = False) -> FoundServer:
+def _find_server(req: SchedulerRequest, *, deleted: bool = False) -> FoundServer:
     return lookup.find(req.api, req.ctx, req.path["id"], deleted=deleted)
 
 
@@ -59,13 +63,13 @@ _ENTRY = whole(
 _PAST_ACTION = whole(
     action=TEXT, request_id=TEXT, started_at=TEXT, seconds=DECIMAL, result=TEXT, summary=TEXT, entries=Arr(_ENTRY)
 )
-_STORY = whole(story=whole(server=TEXT, name=TEXT, status=TEXT, actions=Arr(_PAST_ACTION)))
+_TIMELINE = whole(story=whole(server=TEXT, name=TEXT, status=TEXT, actions=Arr(_PAST_ACTION)))
 _STATES = Raw({"type": ["array", "null"], "items": {"type": "string"}})
 _ACTIONS = whole(actions=Arr(whole(name=TEXT, allowed=FLAG, code=TEXT_OR_NONE, reason=TEXT_OR_NONE, vm_states=_STATES)))
 
 OPS: Final = (
-    Op("GET", "/servers/{id}/story", show_story, policy=STORY, also=(STORY_INTERNALS,),
-       target=partial(_server_of, deleted=True), response=_STORY, errors=(404,)),
-    Op("GET", "/servers/{id}/actions", list_actions, policy=SERVER_ACTIONS, target=_server_of,
+    Op("GET", "/servers/{id}/story", show_timeline, policy=TIMELINE, also=(TIMELINE_INTERNALS,),
+       target=partial(_find_server, deleted=True), response=_TIMELINE, errors=(404,)),
+    Op("GET", "/servers/{id}/actions", list_actions, policy=SERVER_ACTIONS, target=_find_server,
        response=_ACTIONS, errors=(404,)),
 )  # fmt: skip

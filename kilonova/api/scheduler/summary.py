@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kilonova.core.scheduling.decision import Decision, Outcome
-from kilonova.core.wording import counted, listed
+from kilonova.core.wording import format_count, format_list
 
 _POLICIES: Final = {
     "affinity": "keeps all members on one host",
@@ -13,7 +13,7 @@ _POLICIES: Final = {
     "soft-affinity": "prefers hosts with more members",
     "soft-anti-affinity": "prefers hosts with fewer members",
 }
-_FOR_OWNERS: Final[dict[str, str]] = {
+_OWNER_TEXTS: Final[dict[str, str]] = {
     Outcome.PLACED: "The scheduler found a host for the server.",
     Outcome.NO_VALID_HOST: "No host was found. An administrator can see the reason.",
     Outcome.OUTDATED: "The decision was repeated, because other members of the server group got hosts meanwhile.",
@@ -21,45 +21,49 @@ _FOR_OWNERS: Final[dict[str, str]] = {
 }
 
 
-def answer(decision: Decision, server: str | None = None) -> str:
+def summarize(decision: Decision, server: str | None = None) -> str:
     """Return a decision's outcome and main reason, in words for an administrator.
 
     server: the server to describe, if the request was for several servers.
     """
     if decision.outcome != Outcome.PLACED:
-        return _no_host(decision, decision.cause) if decision.cause else decision.explanation or decision.failure
+        return (
+            _explain_no_host(decision, decision.cause) if decision.cause else decision.explanation or decision.failure
+        )
     hosts = list(dict.fromkeys(decision.winners.values()))
     chose = "The scheduler chose" if decision.scheduler else "The scheduler would choose"
     if decision.server_count == 1:
-        return f"{chose} {listed(hosts)}.{_group(decision)} {why(decision) or ''}".rstrip()
-    servers = counted(decision.server_count, "server")
+        return (
+            f"{chose} {format_list(hosts)}.{_describe_group_policy(decision)} {explain_choice(decision) or ''}".rstrip()
+        )
+    servers = format_count(decision.server_count, "server")
     if server is not None and server in decision.winners:
-        return f"{chose} {decision.winners[server]} for this one of {servers}.{_group(decision)}"
-    return f"{chose} {listed(hosts, 5)} for the {servers}.{_group(decision)}"
+        return f"{chose} {decision.winners[server]} for this one of {servers}.{_describe_group_policy(decision)}"
+    return f"{chose} {format_list(hosts, 5)} for the {servers}.{_describe_group_policy(decision)}"
 
 
-def owner_answer(decision: Decision) -> str:
+def summarize_for_owner(decision: Decision) -> str:
     """Return a decision's outcome and reason for the server's owner, without any details of hosts."""
     if decision.owner_cause:
-        return _no_host(decision, decision.owner_cause)
-    text = _FOR_OWNERS.get(decision.outcome, "Scheduling failed with an error. An administrator can see it.")
-    return text + _group(decision) if decision.outcome == Outcome.PLACED else text
+        return _explain_no_host(decision, decision.owner_cause)
+    text = _OWNER_TEXTS.get(decision.outcome, "Scheduling failed with an error. An administrator can see it.")
+    return text + _describe_group_policy(decision) if decision.outcome == Outcome.PLACED else text
 
 
-def _no_host(decision: Decision, cause: str) -> str:
+def _explain_no_host(decision: Decision, cause: str) -> str:
     if decision.released:
         return f"The request failed as a whole: {cause}."
     return f"No host was found: {cause}." if decision.scheduler else f"None fits: {cause}."
 
 
-def _group(decision: Decision) -> str:
+def _describe_group_policy(decision: Decision) -> str:
     group = decision.spec and decision.spec.group
     if not group or group.policy not in _POLICIES:
         return ""
     return f" The server group's policy {group.policy} {_POLICIES[group.policy]}."
 
 
-def why(decision: Decision) -> str | None:
+def explain_choice(decision: Decision) -> str | None:
     """Explain why the first server's host ranked above the runner-up. Returns None if no host was chosen."""
     winner = next(iter(decision.winners.values()), None)
     if winner is None:
@@ -74,10 +78,10 @@ def why(decision: Decision) -> str | None:
         return f"{winner} was number {place + 1} of the ranking; the claims on {', '.join(refused)} were refused."
     if place:
         return f"{winner} was number {place + 1} of the ranking: it was drawn from the best, or those were taken."
-    return _over_the_second(decision)
+    return _compare_with_runner_up(decision)
 
 
-def _over_the_second(decision: Decision) -> str:
+def _compare_with_runner_up(decision: Decision) -> str:
     first, second = decision.scores[:2]
     ahead = first.total - second.total
     if not ahead:

@@ -30,7 +30,7 @@ _NOT_COPIED: Final = frozenset(("lock", "process.json", "clouds.yaml", "openrc",
 _DATABASE_OR_LOG: Final = re.compile(r"\.db(-\w+)?$|\.log(\.|$)")
 
 
-class NoCloud(errors.NotFound):
+class CloudNotFound(errors.NotFound):
     code, message = "no_cloud", "There is no cloud in {path}."
 
 
@@ -59,7 +59,7 @@ class BackupFailed(errors.Unavailable):
 
 
 @dataclass(frozen=True)
-class Copied:
+class BackupContents:
     """The files in a backup by relative path, with size in bytes and SHA-256 digest."""
 
     files: dict[str, dict[str, Any]]
@@ -83,38 +83,38 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Make the backup and print its size."""
     os.umask(0o077)  # the backup contains passwords
-    source, target = state_dir.chosen(arguments), arguments.directory.absolute()
+    source, target = state_dir.get_path(arguments), arguments.directory.absolute()
     contents = back_up(source, target, files_only=arguments.files_only)
     print(f"Copied the cloud in {source} to {target}: {len(contents.files)} files, {contents.size / 2**20:.1f} MiB")
     return 0
 
 
-def back_up(source: Path, target: Path, *, files_only: bool = False) -> Copied:
+def back_up(source: Path, target: Path, *, files_only: bool = False) -> BackupContents:
     """Copy the cloud in the state directory `source` to the new directory `target`.
 
     files_only: skip databases on a database server, which has its own backup tools. Raises the errors of this module
     and of `sql.sqlite_backup`.
     """
     if not (source / "state.json").exists():
-        raise NoCloud(path=str(source))
-    if qemu_guests.are_in(source):
+        raise CloudNotFound(path=str(source))
+    if qemu_guests.are_enabled(source):
         raise GuestsNotCopied(path=str(source))
-    missing = _databases_on_server(source)
+    missing = _list_external_databases(source)
     if missing and not files_only:
         raise DatabasesOnServer(path=str(source), names=", ".join(missing))
     databases = [*(source / "databases").glob("*.db"), *source.glob("*.db")]
     if target.exists() and (not target.is_dir() or any(target.iterdir())):
         raise BackupExists(path=str(target))
-    with _draft(target) as draft:
+    with _stage_directory(target) as draft:
         _copy_databases(source, draft, databases)
         made_at = clock.iso_z(clock.utcnow())
-        contents = Copied({str(path.relative_to(draft)): _size_and_digest(path) for path in _files(draft)})
+        contents = BackupContents({str(path.relative_to(draft)): _describe_file(path) for path in _list_files(draft)})
         document = {"format": FORMAT, "program": __version__, "made_at": made_at, "files": contents.files}
         state_dir.write_private(draft / MANIFEST, json.dumps(document, indent=1) + "\n")
     return contents
 
 
-def _databases_on_server(source: Path) -> list[str]:
+def _list_external_databases(source: Path) -> list[str]:
     """Return the names of the cloud's databases that are not SQLite files in the state directory."""
     from kilonova.conf.databases import CELL0_FILE, FILES
     from kilonova.conf.embedded import SERVICES
@@ -130,9 +130,9 @@ def _copy_databases(source: Path, draft: Path, databases: list[Path]) -> None:
     """
     from kilonova.sql.sqlite_backup import copy_together
 
-    with _linked_images(source / "images") as linked:
+    with _open_image_links(source / "images") as linked:
         (draft / "databases").mkdir(mode=0o700)
-        copy_together({path: draft / path.relative_to(source) for path in databases}, linked.take)
+        copy_together({path: draft / path.relative_to(source) for path in databases}, linked.link_all)
         for path in source.iterdir():
             if path.is_file() and path.name not in _NOT_COPIED and not _DATABASE_OR_LOG.search(path.name):
                 shutil.copyfile(path, draft / path.name)
@@ -145,7 +145,7 @@ class _LinkedImages:
     def __init__(self, images: Path) -> None:
         self._images, self.directory = images, images / f".backup-{ids.new_hex()}"
 
-    def take(self) -> None:
+    def link_all(self) -> None:
         """Link every image, or copy it if the file system has no hard links."""
         self.directory.mkdir(mode=0o700)
         for image in self._images.iterdir():
@@ -157,7 +157,7 @@ class _LinkedImages:
 
 
 @contextmanager
-def _linked_images(images: Path) -> Iterator[_LinkedImages]:
+def _open_image_links(images: Path) -> Iterator[_LinkedImages]:
     for stale in images.glob(".backup-*"):  # left by a backup that was killed
         shutil.rmtree(stale, ignore_errors=True)
     linked = _LinkedImages(images)
@@ -168,14 +168,14 @@ def _linked_images(images: Path) -> Iterator[_LinkedImages]:
 
 
 @contextmanager
-def _draft(target: Path) -> Iterator[Path]:
+def _stage_directory(target: Path) -> Iterator[Path]:
     """Yield a temporary directory, which is renamed to `target` on success and deleted on error."""
     draft = target.with_name(f".{target.name}.partial")
     try:
         shutil.rmtree(draft, ignore_errors=True)
         draft.mkdir(mode=0o700, parents=True)
         yield draft
-        for path in _files(draft):
+        for path in _list_files(draft):
             _sync(path)
         draft.rename(target)
     except OSError as error:
@@ -184,15 +184,15 @@ def _draft(target: Path) -> Iterator[Path]:
         shutil.rmtree(draft, ignore_errors=True)
 
 
-def _files(directory: Path) -> list[Path]:
+def _list_files(directory: Path) -> list[Path]:
     return sorted(path for path in directory.rglob("*") if path.is_file())
 
 
-def _size_and_digest(path: Path) -> dict[str, Any]:
-    return {"size": path.stat().st_size, "sha256": digest(path)}
+def _describe_file(path: Path) -> dict[str, Any]:
+    return {"size": path.stat().st_size, "sha256": hash_file(path)}
 
 
-def digest(path: Path, also: Callable[[bytes], object] = len) -> str:
+def hash_file(path: Path, also: Callable[[bytes], object] = len) -> str:
     """Return the SHA-256 hex digest of a file.
 
     also: a callback that receives each chunk as it is read.

@@ -10,7 +10,7 @@ from kilonova.cmd.support.cloud_process import read_state, stop
 from kilonova.core import clock, errors
 
 
-class DoesNotStop(errors.Conflict):
+class StopTimeout(errors.Conflict):
     code = "does_not_stop"
     message = "Process {pid} has not stopped in {seconds:g} seconds. You can safely end it with `kill -9 {pid}`."
 
@@ -37,11 +37,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Stop the cloud. Succeeds even if no cloud is running."""
-    path = state_dir.chosen(arguments)
+    path = state_dir.get_path(arguments)
     _stop_control_plane(arguments, path)
-    if qemu_guests.are_in(path):
-        with state_dir.hold(path):
-            for line in qemu_guests.end(path, arguments.timeout) if arguments.guests else qemu_guests.leave(path):
+    if qemu_guests.are_enabled(path):
+        with state_dir.acquire(path):
+            for line in (
+                qemu_guests.stop_all(path, arguments.timeout) if arguments.guests else qemu_guests.release_if_idle(path)
+            ):
                 print(line)
     return 0
 
@@ -54,12 +56,12 @@ def _stop_control_plane(arguments: argparse.Namespace, path: Path) -> None:
         cloud = read_state(path)
     if cloud.state == "stopped":
         print(f"No cloud is running in {path}.")
-        if arguments.state_dir is None and not qemu_guests.are_in(path):
+        if arguments.state_dir is None and not qemu_guests.are_enabled(path):
             print("If you started it with --state-dir, give the same option here.")
         return
     if cloud.pid is None:
         raise StillStarting(path=str(path))
     if not stop(path, cloud.pid, timeout=max(0.0, deadline - clock.monotonic())):
-        raise DoesNotStop(pid=cloud.pid, seconds=arguments.timeout)
+        raise StopTimeout(pid=cloud.pid, seconds=arguments.timeout)
     print(f"Stopped the cloud at {cloud.url}. Its data is in {path}.")
-    print(f"To start it again: kilonova up{state_dir.option_for(path)}{cloud.config_options}")
+    print(f"To start it again: kilonova up{state_dir.format_option(path)}{cloud.config_options}")

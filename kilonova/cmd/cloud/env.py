@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from kilonova.cmd.support import client_files, credentials, state_dir
-from kilonova.cmd.support.shells import SHELLS, applied
+from kilonova.cmd.support.shells import SHELLS, format_eval
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 
@@ -34,7 +34,9 @@ def run(arguments: argparse.Namespace) -> int:
     shell = SHELLS[arguments.shell]
     try:
         variables = (
-            {} if arguments.unset else _variables(state_dir.chosen(arguments), os.environ, admin=arguments.admin)
+            {}
+            if arguments.unset
+            else _build_variables(state_dir.get_path(arguments), os.environ, admin=arguments.admin)
         )
     except KilonovaError:
         if not sys.stdout.isatty():
@@ -46,32 +48,34 @@ def run(arguments: argparse.Namespace) -> int:
     for name, value in variables.items():
         print(shell.export.format(name, shell.quote(value)))
     if sys.stdout.isatty():
-        print(f"# To apply this to your shell, run: {applied('kilonova ' + _words(arguments))}")
+        print(f"# To apply this to your shell, run: {format_eval('kilonova ' + _format_command(arguments))}")
     return 0
 
 
-def _words(arguments: argparse.Namespace) -> str:
+def _format_command(arguments: argparse.Namespace) -> str:
     flags = "".join(f" --{name}" for name in ("admin", "unset") if getattr(arguments, name))
-    return f"env{flags}{state_dir.option_for(state_dir.chosen(arguments))}"
+    return f"env{flags}{state_dir.format_option(state_dir.get_path(arguments))}"
 
 
-def _variables(path: Path, environ: Mapping[str, str], *, admin: bool) -> dict[str, str]:
+def _build_variables(path: Path, environ: Mapping[str, str], *, admin: bool) -> dict[str, str]:
     _wait_for_start(path)
-    variables = client_files.variables(credentials.read_entry(path, credentials.ADMIN if admin else credentials.DEMO))
+    variables = client_files.to_environment(
+        credentials.read_entry(path, credentials.ADMIN if admin else credentials.DEMO)
+    )
     url = urlsplit(variables["OS_AUTH_URL"])
     if url.scheme == "https" and environ.get("OS_CACERT"):  # only the user knows the CA of --tls-cert
         variables.setdefault("OS_CACERT", environ["OS_CACERT"])
-    return variables | {state_dir.VARIABLE: str(path)} | around_proxy(str(url.hostname), environ)
+    return variables | {state_dir.VARIABLE: str(path)} | build_no_proxy(str(url.hostname), environ)
 
 
 def _wait_for_start(path: Path) -> None:
     deadline = clock.monotonic() + _START_SECONDS
-    while state_dir.running(path) == {} and clock.monotonic() < deadline:
+    while state_dir.read_process_info(path) == {} and clock.monotonic() < deadline:
         clock.sleep(0.05)
     state_dir.require_running(path)
 
 
-def around_proxy(host: str, environ: Mapping[str, str]) -> dict[str, str]:
+def build_no_proxy(host: str, environ: Mapping[str, str]) -> dict[str, str]:
     """Return `no_proxy` and `NO_PROXY` with the cloud's host added, or nothing if no proxy is set.
 
     Both spellings are set because clients differ in which they read.

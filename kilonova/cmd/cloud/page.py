@@ -21,16 +21,16 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the web UI's URL, and open it in a browser when run from a terminal on a desktop."""
-    path = state_dir.chosen(arguments)
+    path = state_dir.get_path(arguments)
     process = state_dir.require_running(path)
     if not keys.is_loopback(process.get("host")):
         print(f"{process['url']}/")
         print(f"Keys work on loopback only. Sign in with a password from {path / 'clouds.yaml'}.", file=sys.stderr)
         return 0
-    print(keys.page_url(path, process["url"]), flush=True)
+    print(keys.build_sign_in_url(path, process["url"]), flush=True)
     desktop = sys.platform == "darwin" or os.environ.keys() & {"DISPLAY", "WAYLAND_DISPLAY", "BROWSER"}
     if desktop and sys.stdout.isatty() and not arguments.no_browser:
-        _open(path, keys.page_url(path, process["url"]))
+        _open(path, keys.build_sign_in_url(path, process["url"]))
     return 0
 
 

@@ -7,19 +7,19 @@ import json
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.cmd.cloud.backup import FORMAT, MANIFEST, digest
+from kilonova.cmd.cloud.backup import FORMAT, MANIFEST, hash_file
 from kilonova.cmd.support import state_dir
 from kilonova.cmd.support.state_dir import StateDir
 from kilonova.core import errors
 
-_LAST: Final = "state.json"  # copied last, because a directory with it counts as a cloud
+_STATE_FILE: Final = "state.json"  # copied last, because a directory with it counts as a cloud
 
 
-class NoBackup(errors.NotFound):
+class BackupNotFound(errors.NotFound):
     code, message = "no_backup", "{path} is not a backup: it has no readable {name}."
 
 
-class BackupNewer(errors.Conflict):
+class BackupTooNew(errors.Conflict):
     code = "backup_newer"
     message = "The backup {path} was made by Kilonova {program}, which is newer than this one: use that version."
 
@@ -42,29 +42,29 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Restore the backup and print the command that starts the restored cloud."""
-    backup, target = arguments.directory.absolute(), state_dir.chosen(arguments)
-    document = _manifest(backup)
-    with state_dir.hold_empty(target) as directory:
+    backup, target = arguments.directory.absolute(), state_dir.get_path(arguments)
+    document = _read_manifest(backup)
+    with state_dir.acquire_empty(target) as directory:
         _copy(backup, directory, document)
-    option = state_dir.option_for(target)
+    option = state_dir.format_option(target)
     print(f"Restored the cloud of {document['made_at']} to {target}; start it with: kilonova up{option}")
     return 0
 
 
-def _manifest(backup: Path) -> dict[str, Any]:
+def _read_manifest(backup: Path) -> dict[str, Any]:
     try:
         document = json.loads((backup / MANIFEST).read_text(encoding="utf-8"))
         files = {Path(name): file["sha256"] for name, file in document["files"].items()}
         header = {"format": int(document["format"]), "program": document["program"], "made_at": document["made_at"]}
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-        raise NoBackup(path=str(backup), name=MANIFEST) from error
+        raise BackupNotFound(path=str(backup), name=MANIFEST) from error
     if header["format"] > FORMAT:
-        raise BackupNewer(path=str(backup), program=header["program"])
+        raise BackupTooNew(path=str(backup), program=header["program"])
     for name in files:
         if name.is_absolute() or ".." in name.parts:
             raise BackupDamaged(path=str(backup), file=str(name), what="points outside the directory")
-    if Path(_LAST) not in files:
-        raise BackupDamaged(path=str(backup), file=_LAST, what="is missing")
+    if Path(_STATE_FILE) not in files:
+        raise BackupDamaged(path=str(backup), file=_STATE_FILE, what="is missing")
     return header | {"files": files}
 
 
@@ -72,8 +72,8 @@ def _copy(backup: Path, directory: StateDir, document: dict[str, Any]) -> None:
     """Copy and verify all files. `state.json`, which marks the directory as a cloud, is copied last."""
     files: dict[Path, str] = document["files"]
     try:
-        for name in sorted(files, key=lambda name: name == Path(_LAST)):
-            _copy_one(backup, directory.path, name, files[name])
+        for name in sorted(files, key=lambda name: name == Path(_STATE_FILE)):
+            _copy_file(backup, directory.path, name, files[name])
     except OSError as error:
         directory.clear()
         raise RestoreFailed(path=str(directory.path), reason=(error.strerror or str(error)).lower()) from error
@@ -82,11 +82,11 @@ def _copy(backup: Path, directory: StateDir, document: dict[str, Any]) -> None:
         raise
 
 
-def _copy_one(backup: Path, target: Path, name: Path, expected: str) -> None:
+def _copy_file(backup: Path, target: Path, name: Path, expected: str) -> None:
     if not (backup / name).is_file():
         raise BackupDamaged(path=str(backup), file=str(name), what="is missing")
     (target / name).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with state_dir.private_file(target / name) as copy:
-        actual = digest(backup / name, copy.write)
+    with state_dir.open_private(target / name) as copy:
+        actual = hash_file(backup / name, copy.write)
     if actual != expected:
         raise BackupDamaged(path=str(backup), file=str(name), what="does not match its checksum")

@@ -25,7 +25,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the cloud's state and return the matching exit code."""
-    path = state_dir.chosen(arguments)
+    path = state_dir.get_path(arguments)
     cloud = read_state(path)
     facts = {
         "state": cloud.state,
@@ -35,33 +35,36 @@ def run(arguments: argparse.Namespace) -> int:
         **{name: value for name, value in cloud.health.items() if name not in ("status", "hosts")},
         "state_dir": str(path),
     }
-    if qemu_guests.are_in(path):
-        facts |= {"guests": qemu_guests.running(path), "forwards": _forwards(path) if cloud.state == "ready" else []}
-    print(json.dumps(facts, indent=2) if arguments.format == "json" else _table(facts), flush=True)
-    return _exit_code(cloud)
+    if qemu_guests.are_enabled(path):
+        facts |= {
+            "guests": qemu_guests.count_running(path),
+            "forwards": _list_port_forwards(path) if cloud.state == "ready" else [],
+        }
+    print(json.dumps(facts, indent=2) if arguments.format == "json" else _format_table(facts), flush=True)
+    return _get_exit_code(cloud)
 
 
-def _forwards(path: Path) -> list[dict[str, Any]]:
+def _list_port_forwards(path: Path) -> list[dict[str, Any]]:
     """Return the floating IP ports that the control plane forwards on this machine, with their server names."""
     from kilonova.embedded.network.dataplane import port_forwards_file
 
-    with qemu_guests.yard_of(path) as yard:
+    with qemu_guests.open_namespace(path) as yard:
         forwards = [forward._asdict() for forward in port_forwards_file.read(yard.directory)]
-    names = _server_names(path) if forwards else {}
+    names = _get_server_names(path) if forwards else {}
     return [forward | {"name": names.get(forward["server"])} for forward in forwards]
 
 
-def _server_names(path: Path) -> dict[str, str]:
+def _get_server_names(path: Path) -> dict[str, str]:
     from kilonova.cmd.support import scheduler_api
 
     try:
-        compute = scheduler_api.compute(argparse.Namespace(state_dir=path, os_cloud=None, region=None))
+        compute = scheduler_api.create_compute_client(argparse.Namespace(state_dir=path, os_cloud=None, region=None))
         return {server["id"]: server["name"] for server in compute.call("GET", "/servers?all_tenants=1")["servers"]}
     except KilonovaError:  # fall back to server ids
         return {}
 
 
-def _forward(address: str, port: int, server: str, name: str | None, host_port: int | None) -> str:
+def _format_port_forward(address: str, port: int, server: str, name: str | None, host_port: int | None) -> str:
     if host_port is None:
         return (
             f"{address}:{port} leads to server {name or server} only with `kilonova inside`: it cannot be opened here"
@@ -69,13 +72,13 @@ def _forward(address: str, port: int, server: str, name: str | None, host_port: 
     return f"{address}:{host_port} leads to port {port} of server {name or server}"
 
 
-def _table(facts: dict[str, Any]) -> str:
+def _format_table(facts: dict[str, Any]) -> str:
     rows = [
         (name.replace("_", " "), value) for name, value in facts.items() if value is not None and name != "forwards"
     ]
-    rows += [("floating IP", _forward(**forward)) for forward in facts.get("forwards", ())]
+    rows += [("floating IP", _format_port_forward(**forward)) for forward in facts.get("forwards", ())]
     return "\n".join(f"{name:<12} {value}" for name, value in rows)
 
 
-def _exit_code(cloud: CloudProcess) -> int:
+def _get_exit_code(cloud: CloudProcess) -> int:
     return {"ready": 0, "stopped": 3}.get(cloud.state, 1)

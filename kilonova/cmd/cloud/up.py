@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kilonova.cmd.support import certificate, qemu_guests, state_dir
-from kilonova.cmd.support.banner import greeting
+from kilonova.cmd.support.banner import build_banner
 from kilonova.cmd.support.client_files import write_client_files
-from kilonova.cmd.support.detach import in_background
+from kilonova.cmd.support.detach import run_in_background
 from kilonova.cmd.support.signals import SignalEvent
 from kilonova.cmd.support.state_dir import StateDir
 from kilonova.conf.all_in_one import (
@@ -37,21 +37,21 @@ from kilonova.conf.all_in_one import (
     MAX_SEED,
     QEMU,
     SIMULATED,
-    AllInOne,
+    AllInOneSettings,
 )
 from kilonova.core import clock, errors
 from kilonova.core.concurrency import run_token, threads
-from kilonova.http.server.sockets import handed_port
+from kilonova.http.server.sockets import get_systemd_port
 
 if TYPE_CHECKING:
     from kilonova.wiring import Cloud
 
 _started = clock.monotonic()
-_NEEDED_FILES = 256
+_MIN_OPEN_FILES = 256
 """An idle cloud has 80 open files, mostly databases. Client connections may use half of the limit."""
 
 
-class AddressTaken(errors.Conflict):
+class AddressInUse(errors.Conflict):
     code = "address_taken"
     message = "Port {port} of {host} is taken: stop what listens there, or choose another port with --port."
 
@@ -60,7 +60,7 @@ class AddressUnusable(errors.Invalid):
     code, message = "address_unusable", "Kilonova cannot listen on port {port} of {host}: {reason}."
 
 
-class FixedAtFirstStart(errors.Conflict):
+class ImmutableOptionChanged(errors.Conflict):
     code = "fixed_at_first_start"
     message = "The cloud in {path} was created with {option} {known}: omit the option, or erase the cloud with --fresh."
 
@@ -69,24 +69,24 @@ class OverlappingNetworks(errors.Invalid):
     code, message = "overlapping_networks", "--private-cidr {private} and --public-cidr {public} overlap."
 
 
-class UnfitForRealGuests(errors.Invalid):
+class RealGuestOptionInvalid(errors.Invalid):
     code, message = "unfit_for_real_guests", "With real guests, {reason}."
 
 
-class NoSuchConfigFile(errors.Invalid):
+class ConfigFileUnreadable(errors.Invalid):
     code, message = "no_such_config_file", "The configuration file {path} cannot be read: {reason}."
 
 
-class CannotStart(errors.Unavailable):
+class StartFailed(errors.Unavailable):
     code, message = "cannot_start", "The cloud in {path} cannot start: {reason}."
 
 
-class TooFewFiles(errors.Unavailable):
+class FileLimitTooLow(errors.Unavailable):
     code = "too_few_files"
     message = "A cloud needs at least {needed} open files, but the limit is {limit}: raise it with `ulimit -n`."
 
 
-class BadConfiguration(errors.Invalid):
+class ConfigurationInvalid(errors.Invalid):
     code, message = "bad_configuration", "The configuration cannot be used."
 
 
@@ -94,21 +94,26 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     add = parser.add_argument
     add("--host", default=DEFAULT_HOST, metavar="ADDRESS", help="address to listen on (default %(default)s)")
-    add("--port", type=_port, default=DEFAULT_PORT, help="port to listen on; 0 takes a free one (default %(default)s)")
+    add(
+        "--port",
+        type=_parse_port,
+        default=DEFAULT_PORT,
+        help="port to listen on; 0 takes a free one (default %(default)s)",
+    )
     certificate.configure(parser)
     state_dir.configure(parser)
     text = "kind of guests: qemu runs real virtual machines, without root; first start only (default simulated)"
     add("--guests", choices=(SIMULATED, QEMU), help=text)
     text = f"number of hypervisors (default: as last time, or {DEFAULT_HOSTS}; with real guests 1)"
-    add("--hosts", type=_hosts, metavar="N", help=text)
+    add("--hosts", type=_parse_host_count, metavar="N", help=text)
     public = f"{DEFAULT_PUBLIC_CIDR}; with real guests {LOOPBACK_PUBLIC_CIDR}"
     for name, default in (("private", DEFAULT_PRIVATE_CIDR), ("public", public)):
         text = f"address range of the {name} network; first start only (default {default})"
-        add(f"--{name}-cidr", type=_network, metavar="CIDR", help=text)
-    add("--admin-password", type=_password, metavar="TEXT", help="set the password of admin (default: generated)")
+        add(f"--{name}-cidr", type=_parse_network, metavar="CIDR", help=text)
+    add("--admin-password", type=_parse_password, metavar="TEXT", help="set the password of admin (default: generated)")
     add(
         "--seed",
-        type=_seed,
+        type=_parse_seed,
         metavar="N",
         help="random seed: the same requests then give the same ids, server passwords and hosts",
     )
@@ -127,29 +132,29 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Check the options, start the cloud, print its URL, and stop it after a signal."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if 0 <= limit < _NEEDED_FILES:
-        raise TooFewFiles(needed=_NEEDED_FILES, limit=limit)
-    config_files = tuple(_readable(path.absolute()) for path in arguments.config_file)
-    own_certificate = certificate.given(arguments)
-    port = handed_port() or _free_port(arguments.host, arguments.port)
-    path = state_dir.chosen(arguments)
+    if 0 <= limit < _MIN_OPEN_FILES:
+        raise FileLimitTooLow(needed=_MIN_OPEN_FILES, limit=limit)
+    config_files = tuple(_require_readable(path.absolute()) for path in arguments.config_file)
+    own_certificate = certificate.from_arguments(arguments)
+    port = get_systemd_port() or _find_free_port(arguments.host, arguments.port)
+    path = state_dir.get_path(arguments)
     _check_guests(arguments, path)
 
     def serve(become_ready: Callable[[], None]) -> int:
         os.umask(0o077)  # databases and logs are for their owner only
-        with state_dir.hold(path, fresh=arguments.fresh) as directory:
-            settings = _settings(arguments, directory, port, config_files)
+        with state_dir.acquire(path, fresh=arguments.fresh) as directory:
+            settings = _build_settings(arguments, directory, port, config_files)
             served_certificate = (
-                certificate.generated(path / "tls", arguments.host) if arguments.tls else own_certificate
+                certificate.ensure_generated(path / "tls", arguments.host) if arguments.tls else own_certificate
             )
             settings = replace(settings, certificate=served_certificate)
             try:
                 return _serve(settings, directory, become_ready, arguments.detach)
             finally:
-                for line in qemu_guests.leave(path) if qemu_guests.are_in(path) else ():
+                for line in qemu_guests.release_if_idle(path) if qemu_guests.are_enabled(path) else ():
                     print(line)
 
-    return in_background(serve, path / "kilonova.out") if arguments.detach else serve(lambda: None)
+    return run_in_background(serve, path / "kilonova.out") if arguments.detach else serve(lambda: None)
 
 
 def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
@@ -157,39 +162,39 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
 
     Raises ImmutableOptionChanged, RealGuestOptionInvalid or MachineNotReady.
     """
-    stored = {} if arguments.fresh else state_dir.remembered(path)
+    stored = {} if arguments.fresh else state_dir.read_stored_state(path)
     guests = stored.get("guests", SIMULATED) if "hosts" in stored else arguments.guests
     if arguments.guests not in (None, guests):
-        raise FixedAtFirstStart(path=str(path), option="--guests", known=guests)
+        raise ImmutableOptionChanged(path=str(path), option="--guests", known=guests)
     if guests != QEMU:
         return
     from kilonova.cmd.support import guest_checks
     from kilonova.rootless import uplink
 
     if (arguments.hosts or 1) > MAX_REAL_HOSTS:
-        raise UnfitForRealGuests(reason=f"--hosts can be at most {MAX_REAL_HOSTS}")
+        raise RealGuestOptionInvalid(reason=f"--hosts can be at most {MAX_REAL_HOSTS}")
     for name, loopback in (("private", "127.0.0.0/8"), ("public", "127.0.0.0/24")):
         for reserved in (loopback, "169.254.0.0/16", uplink.NETWORK):
             if (requested := getattr(arguments, f"{name}_cidr")) and ip_network(requested).overlaps(
                 ip_network(reserved)
             ):
-                raise UnfitForRealGuests(reason=f"--{name}-cidr must lie outside {reserved}")
+                raise RealGuestOptionInvalid(reason=f"--{name}-cidr must lie outside {reserved}")
     if stored.get("path") not in (None, str(path.resolve())):  # disks and domains contain absolute paths
-        raise UnfitForRealGuests(
+        raise RealGuestOptionInvalid(
             reason=f"the state directory cannot be moved or copied: it belongs in {stored['path']}"
         )
     guest_checks.require(path)
 
 
-def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
+def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:
     stopped = _stop_on_signals()
     gc.disable()  # collection takes a tenth of the start-up time and finds hardly any garbage
-    with _readable_errors(settings):
+    with _translate_start_errors(settings):
         cloud = threads.guard_start_up(lambda: _build(settings))
     if cloud.only_files:
         run_token.enable()
     try:
-        with _readable_errors(settings):
+        with _translate_start_errors(settings):
             threads.guard_start_up(cloud.start)
             _tune_garbage_collection()
             authority = settings.certificate.authority if settings.certificate else None
@@ -198,8 +203,8 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
             if options := "".join(f" --config-file {shlex.quote(str(path))}" for path in settings.config_files):
                 process["config_options"] = options
             directory.write("process.json", process)
-        lines = greeting(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
-        print(*lines, *_option_warnings(settings), sep="\n", flush=True)
+        lines = build_banner(settings, cloud.base_url, clock.monotonic() - _started, detached=detached)
+        print(*lines, *_list_option_warnings(settings), sep="\n", flush=True)
         become_ready()
         stopped.wait()
     finally:
@@ -209,20 +214,20 @@ def _serve(settings: AllInOne, directory: StateDir, become_ready: Callable[[], N
     return 0
 
 
-def _option_warnings(settings: AllInOne) -> list[str]:
+def _list_option_warnings(settings: AllInOneSettings) -> list[str]:
     """Return a warning for each configured option that has no effect.
 
     The warnings are also logged, but users may not read the log.
     """
     if not settings.config_files:
         return []
-    from kilonova.conf.load import COMPUTE, without_effect
+    from kilonova.conf.load import COMPUTE, describe_ignored_options
 
-    return [f"Warning: {line}" for line in without_effect(map(str, settings.config_files), COMPUTE)]
+    return [f"Warning: {line}" for line in describe_ignored_options(map(str, settings.config_files), COMPUTE)]
 
 
 @contextmanager
-def _readable_errors(settings: AllInOne) -> Iterator[None]:
+def _translate_start_errors(settings: AllInOneSettings) -> Iterator[None]:
     """Convert operating system and database errors during start-up into one-sentence errors.
 
     Raises AddressInUse or StartFailed.
@@ -234,13 +239,13 @@ def _readable_errors(settings: AllInOne) -> Iterator[None]:
         yield
     except Exception as error:
         if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:  # taken after the check
-            raise AddressTaken(host=settings.host, port=settings.port) from error
+            raise AddressInUse(host=settings.host, port=settings.port) from error
         if not isinstance(error, OSError) and not is_database_error(error) and to_try_again(error) is None:
             raise
         name = f" ({error.filename})" if isinstance(error, OSError) and error.filename else ""
         exhausted = isinstance(error, MemoryError | RuntimeError | ImportError)
         reason = "the system is out of memory or threads" if exhausted else f"{format_error(error).lower()}{name}"
-        raise CannotStart(path=str(settings.state_dir), reason=reason) from error
+        raise StartFailed(path=str(settings.state_dir), reason=reason) from error
 
 
 def _tune_garbage_collection() -> None:
@@ -254,7 +259,7 @@ def _tune_garbage_collection() -> None:
     gc.enable()
 
 
-def _build(settings: AllInOne) -> Cloud:
+def _build(settings: AllInOneSettings) -> Cloud:
     """Assemble the cloud without starting it. Raises ConfigurationInvalid if the configuration is unusable."""
     from kilonova import wiring
     from kilonova.conf.load import ConfigError
@@ -262,12 +267,12 @@ def _build(settings: AllInOne) -> Cloud:
     try:
         return wiring.all_in_one(settings)
     except ConfigError as error:
-        raise BadConfiguration(str(error)) from error
+        raise ConfigurationInvalid(str(error)) from error
 
 
-def _settings(
+def _build_settings(
     arguments: argparse.Namespace, directory: StateDir, port: int, config_files: tuple[Path, ...]
-) -> AllInOne:
+) -> AllInOneSettings:
     """Build the cloud's settings from the command line and state.json.
 
     The settings are stored only after all checks have succeeded.
@@ -276,7 +281,7 @@ def _settings(
     for option, name in (("--private-cidr", "private_cidr"), ("--public-cidr", "public_cidr")):
         requested = getattr(arguments, name)
         if requested is not None and stored.get(name, requested) != requested:
-            raise FixedAtFirstStart(path=str(directory.path), option=option, known=stored[name])
+            raise ImmutableOptionChanged(path=str(directory.path), option=option, known=stored[name])
     real = stored.get("guests", arguments.guests) == QEMU
     private = arguments.private_cidr or stored.get("private_cidr", DEFAULT_PRIVATE_CIDR)
     public = arguments.public_cidr or stored.get("public_cidr", LOOPBACK_PUBLIC_CIDR if real else DEFAULT_PUBLIC_CIDR)
@@ -290,14 +295,16 @@ def _settings(
     state = stored | {"private_cidr": private, "public_cidr": public, "hosts": hosts}
     if real:
         state |= {"guests": QEMU, "path": str(directory.path.resolve())}
-    secrets = state_dir.secrets(directory, admin_password=arguments.admin_password, cloud_exists="hosts" in stored)
+    secrets = state_dir.build_secrets(
+        directory, admin_password=arguments.admin_password, cloud_exists="hosts" in stored
+    )
 
     def save_state() -> None:
         for name, document in (("secrets.json", asdict(secrets)), ("state.json", state)):
             if directory.read(name) != document:
                 directory.write(name, document)
 
-    return AllInOne(
+    return AllInOneSettings(
         host=arguments.host,
         port=port,
         state_dir=directory.path,
@@ -332,7 +339,7 @@ def _stop_on_signals() -> SignalEvent:
     return stopped
 
 
-def _free_port(host: str, port: int) -> int:
+def _find_free_port(host: str, port: int) -> int:
     """Return `port` after checking that it is free on the host, or any free port if `port` is 0.
 
     Raises AddressInUse or AddressUnusable.
@@ -348,38 +355,38 @@ def _free_port(host: str, port: int) -> int:
         raise AddressUnusable(host=host, port=port, reason="that is not a valid host name") from error
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
-            raise AddressTaken(host=host, port=port) from None
+            raise AddressInUse(host=host, port=port) from None
         reason = (error.strerror or str(error)).lower()
         raise AddressUnusable(host=host, port=port, reason=reason) from error
 
 
-def _readable(path: Path) -> Path:
+def _require_readable(path: Path) -> Path:
     try:
         with open(path, "rb"):
             return path
     except OSError as error:
-        raise NoSuchConfigFile(path=str(path), reason=(error.strerror or str(error)).lower()) from error
+        raise ConfigFileUnreadable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     if not text.isdecimal() or int(text) > 65535:
         raise argparse.ArgumentTypeError(f"{text} is not a port (0 to 65535)")
     return int(text)
 
 
-def _hosts(text: str) -> int:
+def _parse_host_count(text: str) -> int:
     if not text.isdecimal() or not 1 <= int(text) <= 100_000:
         raise argparse.ArgumentTypeError(f"{text} is not a number of hypervisors (1 to 100000)")
     return int(text)
 
 
-def _seed(text: str) -> int:
+def _parse_seed(text: str) -> int:
     if not text.isdecimal() or int(text) > MAX_SEED:
         raise argparse.ArgumentTypeError(f"{text} is not a seed (a whole number from 0 to {MAX_SEED})")
     return int(text)
 
 
-def _network(text: str) -> str:
+def _parse_network(text: str) -> str:
     try:
         network = ip_network(text)
     except ValueError as error:
@@ -389,7 +396,7 @@ def _network(text: str) -> str:
     return str(network)
 
 
-def _password(text: str) -> str:
+def _parse_password(text: str) -> str:
     if not text or not text.isprintable() or len(text) > 128:
         raise argparse.ArgumentTypeError("a password has 1 to 128 printable characters")
     return text

@@ -13,20 +13,20 @@ from kilonova.cmd.support import scheduler_api
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    scheduler_api.server_options(parser)
-    scheduler_api.options(parser)
+    scheduler_api.add_server_options(parser)
+    scheduler_api.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the capacity."""
-    request = scheduler_api.body(arguments)
-    capacity = scheduler_api.call(scheduler_api.client(arguments), "POST", "/capacity", {"capacity": request})[
-        "capacity"
-    ]
+    request = scheduler_api.build_request_body(arguments)
+    capacity = scheduler_api.call(
+        scheduler_api.create_scheduler_client(arguments), "POST", "/capacity", {"capacity": request}
+    )["capacity"]
     if arguments.format == "json":
         print(json.dumps(capacity, indent=2))
     else:
         from kilonova.cmd.support import render
 
-        render.capacity(capacity)
+        render.print_capacity(capacity)
     return 0 if capacity["fits"] else 3

@@ -16,7 +16,7 @@ from kilonova.core import ids
 from kilonova.core.errors import KilonovaError, NotFound
 
 
-class NoDecision(NotFound):
+class DecisionNotFound(NotFound):
     code = "no_decision"
     message = (
         "No scheduling decision about {reference} was found. Check the name or id. Old decisions expire, and a "
@@ -28,9 +28,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     add = parser.add_argument
     add("reference", metavar="SERVER|REQUEST-ID", help="a server's name or id, a request id, or a decision's number")
-    scheduler_api.decision_options(parser)
+    scheduler_api.add_decision_options(parser)
     add("--owner", action="store_true", help="show only what the server's owner may see: nothing about hosts")
-    scheduler_api.options(parser)
+    scheduler_api.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -38,51 +38,55 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.clients.rest import RemoteNotFound
     from kilonova.cmd.support import render
 
-    reference = _reference(arguments)
+    reference = _resolve_reference(arguments)
     try:
-        decision = _read(arguments, f"/decisions/{quote(reference, safe='')}")
+        decision = _fetch_decision(arguments, f"/decisions/{quote(reference, safe='')}")
     except RemoteNotFound as error:
-        raise NoDecision(reference=arguments.reference) from error
+        raise DecisionNotFound(reference=arguments.reference) from error
     if arguments.format == "json":
         print(json.dumps(decision, indent=2))
     elif "stages" in decision:
-        render.decision(decision, stages=arguments.all, note=_since(arguments, reference, decision))
+        render.print_decision(
+            decision, stages=arguments.all, note=_describe_later_change(arguments, reference, decision)
+        )
     else:
-        render.paragraph(decision["answer"])
+        render.print_paragraph(decision["answer"])
     return 0
 
 
-def _reference(arguments: argparse.Namespace) -> str:
+def _resolve_reference(arguments: argparse.Namespace) -> str:
     """Return the argument as an id for the API, looking up the server if the argument is a name."""
     reference = str(arguments.reference)
     if reference.isdigit() or ids.is_uuid_like(reference) or ids.is_request_id(reference):
         return reference
-    server = server_names.id_of(arguments, reference)
+    server = server_names.find_id(arguments, reference)
     if server is None:
-        raise NoDecision(reference=reference)
+        raise DecisionNotFound(reference=reference)
     return server
 
 
-def _read(arguments: argparse.Namespace, path: str) -> Any:
+def _fetch_decision(arguments: argparse.Namespace, path: str) -> Any:
     """Return the full decision if the caller is allowed to see it, otherwise its summary."""
-    api = scheduler_api.client(arguments)
+    api = scheduler_api.create_scheduler_client(arguments)
     if not arguments.owner:
         query = "?" + urlencode({"host": arguments.host}) if arguments.host else ""
         try:
             return scheduler_api.call(api, "GET", path + query)["decision"]
-        except scheduler_api.NotAdministrator:
+        except scheduler_api.AdminRequired:
             if arguments.all or arguments.host:
                 raise
     return scheduler_api.call(api, "GET", f"{path}/summary")["summary"]
 
 
-def _since(arguments: argparse.Namespace, server: str, decision: dict[str, Any]) -> str:
+def _describe_later_change(arguments: argparse.Namespace, server: str, decision: dict[str, Any]) -> str:
     """Return a note if the server has failed or moved to another host since the decision, otherwise ""."""
     chosen = decision["stages"][-1]["winners"].get(server)
     if chosen is None:
         return ""
     try:
-        current = scheduler_api.call(scheduler_api.compute(arguments), "GET", f"/servers/{server}")["server"]
+        current = scheduler_api.call(scheduler_api.create_compute_client(arguments), "GET", f"/servers/{server}")[
+            "server"
+        ]
     except KilonovaError:  # it was deleted, or its cell is down
         return ""
     host, hint = current.get("OS-EXT-SRV-ATTR:host"), f"`kilonova story {shlex.quote(arguments.reference)}` shows why."

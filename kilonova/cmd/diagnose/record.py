@@ -19,14 +19,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="number of recent scheduling requests to record (default %(default)s)",
     )
-    scheduler_api.cloud_options(parser)
+    scheduler_api.add_cloud_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Write the recording and print how many requests and hosts it contains."""
     from kilonova.core import json
 
-    api = scheduler_api.client(arguments)
+    api = scheduler_api.create_scheduler_client(arguments)
     recording = scheduler_api.call(api, "GET", f"/recording?decisions={arguments.last}")["recording"]
     try:
         arguments.file.write_bytes(json.dumps(recording))

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import scheduler_api
 from kilonova.core.errors import Invalid
-from kilonova.core.wording import counted
+from kilonova.core.wording import format_count
 
 if TYPE_CHECKING:
-    from kilonova.operate.replay import Result
+    from kilonova.operate.replay import ReplayResult
     from kilonova.scheduler.settings import SchedulerSettings
 
 _RATIOS: Final = ("cpu", "ram", "disk")
@@ -67,15 +67,17 @@ def run(arguments: argparse.Namespace) -> int:
     recorded = scheduling_recording.read(scheduler_api.read_json(arguments.file))
     base = settings.from_conf(load(arguments.config_file, warn=False))
     baseline = replay.ReplayOptions(base, empty=arguments.empty, seed=arguments.seed)
-    variant = replace(baseline, settings=_changed(base, arguments.changes), ratios=_ratios(arguments.ratio))
+    variant = replace(
+        baseline, settings=_apply_overrides(base, arguments.changes), ratios=_parse_ratios(arguments.ratio)
+    )
     before, after = replay.replay(recorded, baseline), replay.replay(recorded, variant)
-    _show(before, after, replay.moved(before, after), arguments.format)
+    _show(before, after, replay.count_moved(before, after), arguments.format)
     if arguments.format != "json" and not (arguments.changes or arguments.ratio):
         print("Both runs had the same settings. Change the second with --set or --ratio.")
     return 0
 
 
-def _changed(base: SchedulerSettings, changes: list[str]) -> SchedulerSettings:
+def _apply_overrides(base: SchedulerSettings, changes: list[str]) -> SchedulerSettings:
     """Return the settings with the --set overrides applied, each converted to its option's type.
 
     Raises OptionUnusable for an unknown option or a value of the wrong type.
@@ -87,14 +89,14 @@ def _changed(base: SchedulerSettings, changes: list[str]) -> SchedulerSettings:
         if not separator or name not in option_names:
             raise OptionUnusable(option=change, reason="expected OPTION=VALUE with a scheduler option")
         try:
-            overrides[name] = _read(text, getattr(base, name))
+            overrides[name] = _parse_value(text, getattr(base, name))
         except ValueError:
             kind = type(getattr(base, name)).__name__
             raise OptionUnusable(option=change, reason=f"the value must be of type {kind}") from None
     return replace(base, **overrides)
 
 
-def _read(text: str, example: object) -> Any:
+def _parse_value(text: str, example: object) -> Any:
     if isinstance(example, bool):
         if text.lower() not in ("true", "false"):
             raise ValueError
@@ -106,7 +108,7 @@ def _read(text: str, example: object) -> Any:
     return text
 
 
-def _ratios(specs: list[str]) -> dict[str, float]:
+def _parse_ratios(specs: list[str]) -> dict[str, float]:
     ratios: dict[str, float] = {}
     for text in specs:
         name, _, number = text.partition("=")
@@ -119,31 +121,31 @@ def _ratios(specs: list[str]) -> dict[str, float]:
     return ratios
 
 
-def _show(before: Result, after: Result, moved: int, form: str) -> None:
+def _show(before: ReplayResult, after: ReplayResult, moved: int, form: str) -> None:
     if form == "json":
-        print(json.dumps({"before": _document(before), "after": _document(after), "moved": moved}, indent=2))
+        print(json.dumps({"before": _to_document(before), "after": _to_document(after), "moved": moved}, indent=2))
         return
     from kilonova.cmd.support import render
 
-    if _document(before) == _document(after):
-        result = f"both runs placed {before.placed:,} of {counted(before.servers, 'server')}"
+    if _to_document(before) == _to_document(after):
+        result = f"both runs placed {before.placed:,} of {format_count(before.servers, 'server')}"
         if moved:
-            render.paragraph(f"No difference in the totals: {result}, but {moved:,} on another host.")
+            render.print_paragraph(f"No difference in the totals: {result}, but {moved:,} on another host.")
         else:
-            render.paragraph(f"No difference: {result}, each on the same host.")
+            render.print_paragraph(f"No difference: {result}, each on the same host.")
         return
     rows = [
-        (_LABELS.get(name, name), _formatted(value), _formatted(_document(after)[name]))
-        for name, value in _document(before).items()
+        (_LABELS.get(name, name), _format_number(value), _format_number(_to_document(after)[name]))
+        for name, value in _to_document(before).items()
         if name != "failures"
     ]
     for culprit in sorted({*before.failures, *after.failures}):
         rows.append((f"no host: {culprit}", str(before.failures[culprit]), str(after.failures[culprit])))
-    render.comparison(("", "As configured", "Changed"), [row for row in rows if row[1] != row[2]])
-    print(f"{moved:,} of {counted(before.servers, 'server')} went to another host.")
+    render.print_comparison(("", "As configured", "Changed"), [row for row in rows if row[1] != row[2]])
+    print(f"{moved:,} of {format_count(before.servers, 'server')} went to another host.")
 
 
-def _document(result: Result) -> dict[str, Any]:
+def _to_document(result: ReplayResult) -> dict[str, Any]:
     return {
         "servers": result.servers,
         "placed": result.placed,
@@ -157,5 +159,5 @@ def _document(result: Result) -> dict[str, Any]:
     }
 
 
-def _formatted(value: int | float) -> str:
+def _format_number(value: int | float) -> str:
     return f"{value:.1%}" if isinstance(value, float) else str(value)

@@ -13,26 +13,26 @@ from kilonova.cmd.support import scheduler_api
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    scheduler_api.server_options(parser)
+    scheduler_api.add_server_options(parser)
     parser.add_argument(
         "--count", type=int, default=1, metavar="N", help="number of servers to schedule (default %(default)s)"
     )
-    scheduler_api.decision_options(parser)
-    scheduler_api.options(parser)
+    scheduler_api.add_decision_options(parser)
+    scheduler_api.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the simulated decision."""
-    request = scheduler_api.body(arguments) | {"count": arguments.count}
+    request = scheduler_api.build_request_body(arguments) | {"count": arguments.count}
     if arguments.host:
         request["host"] = arguments.host
-    decision = scheduler_api.call(scheduler_api.client(arguments), "POST", "/simulate", {"simulate": request})[
-        "decision"
-    ]
+    decision = scheduler_api.call(
+        scheduler_api.create_scheduler_client(arguments), "POST", "/simulate", {"simulate": request}
+    )["decision"]
     if arguments.format == "json":
         print(json.dumps(decision, indent=2))
     else:
         from kilonova.cmd.support import render
 
-        render.decision(decision, stages=arguments.all)
+        render.print_decision(decision, stages=arguments.all)
     return 0 if decision["outcome"] == "placed" else 3

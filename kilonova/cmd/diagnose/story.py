@@ -13,14 +13,14 @@ from kilonova.core import ids
 from kilonova.core.errors import NotFound
 
 _WIDTH: Final = 79
-_AXIS: Final = 22  # columns
-_PARTS: Final = ("decision", "wait", "phase")
+_AXIS_WIDTH: Final = 22  # columns
+_NESTED_KINDS: Final = ("decision", "wait", "phase")
 """Kinds of entries that are indented below their step."""
 _MARKS: Final = {"failed": "x", "retried": "x", "wait": ".", "pause": ".", "undo": "<"}
 """The character that draws an entry's bar, looked up by the entry's result and then by its kind."""
 
 
-class NoSuchServer(NotFound):
+class ServerNotFound(NotFound):
     code = "no_such_server"
     message = "There is no server with the name or id {server}. A deleted server is found by its id only."
 
@@ -28,61 +28,65 @@ class NoSuchServer(NotFound):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("server", metavar="SERVER", help="the server's name or id")
-    scheduler_api.options(parser)
+    scheduler_api.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the server's timeline. Raises ServerNotFound or ServerNameAmbiguous."""
     from kilonova.clients.rest import RemoteNotFound
 
-    server = arguments.server if ids.is_uuid_like(arguments.server) else server_names.id_of(arguments, arguments.server)
+    server = (
+        arguments.server if ids.is_uuid_like(arguments.server) else server_names.find_id(arguments, arguments.server)
+    )
     if server is None:
-        raise NoSuchServer(server=arguments.server)
+        raise ServerNotFound(server=arguments.server)
     try:
-        timeline = scheduler_api.call(scheduler_api.client(arguments), "GET", f"/servers/{server}/story")["story"]
+        timeline = scheduler_api.call(
+            scheduler_api.create_scheduler_client(arguments), "GET", f"/servers/{server}/story"
+        )["story"]
     except RemoteNotFound as error:
-        raise NoSuchServer(server=arguments.server) from error
-    print(json.dumps(timeline, indent=2) if arguments.format == "json" else "\n".join(_lines(timeline)))
+        raise ServerNotFound(server=arguments.server) from error
+    print(json.dumps(timeline, indent=2) if arguments.format == "json" else "\n".join(_format_timeline(timeline)))
     return 0
 
 
-def _lines(timeline: dict[str, Any]) -> Iterator[str]:
-    yield from _wrapped(f"Server {timeline['name']} ({timeline['server']}) is {timeline['status']}.", 0)
+def _format_timeline(timeline: dict[str, Any]) -> Iterator[str]:
+    yield from _wrap(f"Server {timeline['name']} ({timeline['server']}) is {timeline['status']}.", 0)
     for action in timeline["actions"]:
         started = action["started_at"][:19].replace("T", " ")
         yield ""
         yield f"{action['action']}: {action['result']}, {action['seconds']:.2f} s (started {started} UTC)"
-        yield from _wrapped(action["summary"], 2)
+        yield from _wrap(action["summary"], 2)
         if action["entries"]:
             yield ""
-            yield from _axis(action)
+            yield from _format_entries(action)
 
 
-def _axis(action: dict[str, Any]) -> Iterator[str]:
+def _format_entries(action: dict[str, Any]) -> Iterator[str]:
     attempt = 1
     for entry in action["entries"]:
         if entry["attempt"] > attempt:
             attempt = entry["attempt"]
             yield f"  -- attempt {attempt} --"
-        name = ("  " if entry["kind"] in _PARTS else "") + entry["name"]
-        line = f"  {name:<22.22}{entry['seconds']:8.2f} s |{_bar(entry, action['seconds'])}|"
+        name = ("  " if entry["kind"] in _NESTED_KINDS else "") + entry["name"]
+        line = f"  {name:<22.22}{entry['seconds']:8.2f} s |{_format_bar(entry, action['seconds'])}|"
         host = None if entry["kind"] in ("wait", "phase") else entry["host"]
         remark = " ".join(word for word in (host, entry["result"]) if word not in (None, "done"))
         if len(line) + len(remark) < _WIDTH:
             yield f"{line} {remark}".rstrip()
         else:
-            yield from (line, *_wrapped(remark, 6))
+            yield from (line, *_wrap(remark, 6))
         if entry["text"] and entry["text"] not in action["summary"]:
-            yield from _wrapped(entry["text"], 6)
+            yield from _wrap(entry["text"], 6)
 
 
-def _bar(entry: dict[str, Any], total: float) -> str:
-    scale = _AXIS / (total or 1)
-    start = min(_AXIS - 1, int(entry["start"] * scale))
+def _format_bar(entry: dict[str, Any], total: float) -> str:
+    scale = _AXIS_WIDTH / (total or 1)
+    start = min(_AXIS_WIDTH - 1, int(entry["start"] * scale))
     mark = _MARKS.get(entry["result"]) or _MARKS.get(entry["kind"], "#")
-    return f"{' ' * start + mark * max(1, round(entry['seconds'] * scale)):<{_AXIS}.{_AXIS}}"
+    return f"{' ' * start + mark * max(1, round(entry['seconds'] * scale)):<{_AXIS_WIDTH}.{_AXIS_WIDTH}}"
 
 
-def _wrapped(text: str, indent: int) -> list[str]:
+def _wrap(text: str, indent: int) -> list[str]:
     margin = " " * indent
     return textwrap.wrap(text, _WIDTH, initial_indent=margin, subsequent_indent=margin, break_on_hyphens=False)

@@ -18,7 +18,7 @@ from kilonova.tiny_image import build
 if TYPE_CHECKING:
     from kilonova.clients.images import HttpImages
 
-_COMPRESSED = (b"\x1f\x8b\x08", b"\xfd7zXZ", b"BZh", b"\x28\xb5\x2f\xfd", b"PK\x03\x04")
+_COMPRESSED_MAGIC = (b"\x1f\x8b\x08", b"\xfd7zXZ", b"BZh", b"\x28\xb5\x2f\xfd", b"PK\x03\x04")
 """Magic numbers of gzip, xz, bzip2, zstd and zip files, which would otherwise be detected as raw disks."""
 
 
@@ -30,18 +30,20 @@ class ImageNameTaken(Conflict):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the subcommands."""
     subcommands = Subcommands(parser)
-    tiny = subcommands.add("tiny", _tiny, "build a small Linux from the packages of Debian or Ubuntu, and add it")
+    tiny = subcommands.add("tiny", _add_tiny, "build a small Linux from the packages of Debian or Ubuntu, and add it")
     tiny.add_argument("--name", default=build.NAME, help="the name of the image (default %(default)s)")
     tiny.add_argument("--rebuild", action="store_true", help="ignore the cached image and build from current packages")
     tiny.add_argument("--output", type=Path, metavar="FILE", help="write the image to a file; needs no cloud")
-    add = subcommands.add("add", _add, "check a cloud image in a file, and add it")
+    add = subcommands.add("add", _add_file, "check a cloud image in a file, and add it")
     add.add_argument("file", type=Path, metavar="FILE", help="disk image file; its format is detected from its content")
     add.add_argument("--name", help="the name of the image (default: the file name without its extension)")
     add.add_argument("--user", metavar="NAME", help="the account that `kilonova ssh` logs in to, such as debian")
     for child in (tiny, add):
         text = "a property of the image, such as hw_firmware_type=uefi; repeatable"
-        child.add_argument("--property", type=_property, action="append", default=[], metavar="KEY=VALUE", help=text)
-        scheduler_api.cloud_options(child)
+        child.add_argument(
+            "--property", type=_parse_property, action="append", default=[], metavar="KEY=VALUE", help=text
+        )
+        scheduler_api.add_cloud_options(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -50,16 +52,18 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _property(text: str) -> tuple[str, str]:
+def _parse_property(text: str) -> tuple[str, str]:
     key, separator, value = text.partition("=")
     if not key or not separator:
         raise argparse.ArgumentTypeError(f"{text} is not KEY=VALUE")
     return key, value
 
 
-def _tiny(arguments: argparse.Namespace) -> None:
-    images = None if arguments.output else _images(arguments)  # first, to fail early if no cloud is running
-    path = build.cached()
+def _add_tiny(arguments: argparse.Namespace) -> None:
+    images = (
+        None if arguments.output else _create_image_client(arguments)
+    )  # first, to fail early if no cloud is running
+    path = build.get_cache_path()
     if arguments.rebuild or not path.exists():
         print("Building a small Linux from the distribution's packages, which can take a minute ...", flush=True)
         build.build(path)
@@ -68,18 +72,18 @@ def _tiny(arguments: argparse.Namespace) -> None:
             images, path, arguments.name, {"disk_format": "qcow2", **build.PROPERTIES, **dict(arguments.property)}
         )
         return
-    with _using(arguments.output):
+    with _translate_file_errors(arguments.output):
         arguments.output.write_bytes(path.read_bytes())
     print(f"Wrote {arguments.output}.")
 
 
-def _add(arguments: argparse.Namespace) -> None:
+def _add_file(arguments: argparse.Namespace) -> None:
     from kilonova.disk_images import checks
 
-    images, path = _images(arguments), arguments.file
-    with _using(path):
+    images, path = _create_image_client(arguments), arguments.file
+    with _translate_file_errors(path):
         with path.open("rb") as file:
-            if file.read(8).startswith(_COMPRESSED):
+            if file.read(8).startswith(_COMPRESSED_MAGIC):
                 raise OSError("it is compressed, so unpack it first")
         disk_format = checks.detect_format(path)
         size = checks.check(path, disk_format)
@@ -89,17 +93,17 @@ def _add(arguments: argparse.Namespace) -> None:
 
 
 @contextmanager
-def _using(path: Path) -> Iterator[None]:
+def _translate_file_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
         raise scheduler_api.FileUnusable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
 
 
-def _images(arguments: argparse.Namespace) -> HttpImages:
+def _create_image_client(arguments: argparse.Namespace) -> HttpImages:
     from kilonova.clients.images import HttpImages
 
-    return HttpImages(scheduler_api.in_catalog(arguments, "image"))
+    return HttpImages(scheduler_api.create_catalog_client(arguments, "image"))
 
 
 def _register(images: HttpImages, path: Path, name: str, fields: Mapping[str, object]) -> None:

@@ -17,7 +17,7 @@ from kilonova.rootless import uplink
 
 # Replace resolv.conf, because the machine's name server is often on loopback. Mount copies of ssh_config.d, because
 # root's files appear to belong to nobody in a user namespace, and ssh then rejects them.
-_MOUNTS: Final = f"""
+_MOUNT_SCRIPT: Final = f"""
 mount -n -t tmpfs inside "$0"
 echo nameserver {uplink.NAME_SERVER} >"$0/resolv.conf"
 [ ! -e /etc/resolv.conf ] || mount -n --bind "$0/resolv.conf" /etc/resolv.conf
@@ -26,7 +26,7 @@ exec "$@"
 """
 
 
-class NoSuchProgram(NotFound):
+class ProgramNotFound(NotFound):
     code, message = "no_such_program", "There is no program {name}."
 
 
@@ -42,23 +42,23 @@ def run(arguments: argparse.Namespace) -> int:
 
     Raises ProgramNotFound, NotRunning or an error of `qemu_guests`.
     """
-    path, words = state_dir.chosen(arguments), arguments.program
+    path, words = state_dir.get_path(arguments), arguments.program
     program = (words[1:] if words[:1] == ["--"] else words) or [os.environ.get("SHELL", "sh")]
     if not shutil.which(program[0]):
-        raise NoSuchProgram(name=program[0])
-    if not (qemu_guests.are_in(path) and qemu_guests.running(path)):  # guests need no control plane
+        raise ProgramNotFound(name=program[0])
+    if not (qemu_guests.are_enabled(path) and qemu_guests.count_running(path)):  # guests need no control plane
         state_dir.require_running(path)
-    with qemu_guests.yard_of(path) as namespace:
+    with qemu_guests.open_namespace(path) as namespace:
         namespace.repair()
         scratch = namespace.runtime_dir / "inside"
         scratch.mkdir(exist_ok=True)
         enter = ["nsenter", f"--target={namespace.get_pids()['keeper']}", "--user", "--net", "--preserve-credentials"]
-        mount = ["unshare", "--mount", "--propagation=slave", "sh", "-ec", _MOUNTS, str(scratch)]
+        mount = ["unshare", "--mount", "--propagation=slave", "sh", "-ec", _MOUNT_SCRIPT, str(scratch)]
         as_user = ["unshare", "--user", f"--map-user={os.getuid()}", f"--map-group={os.getgid()}", "--"]
-        become([*enter, *mount, *as_user, *program])
+        exec_program([*enter, *mount, *as_user, *program])
 
 
-def become(argv: list[str]) -> NoReturn:
+def exec_program(argv: list[str]) -> NoReturn:
     """Replace this process with a program, so that the program receives signals and sets the exit code."""
     for ignored_by_python in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(ignored_by_python, signal.SIG_DFL)

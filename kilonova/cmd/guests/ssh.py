@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 from kilonova.clients.rest import RestClient
-from kilonova.cmd.guests.inside import become
+from kilonova.cmd.guests.inside import exec_program
 from kilonova.cmd.support import qemu_guests, scheduler_api, server_names, state_dir
 from kilonova.conf.all_in_one import KEY_PAIR, SSH_KEY
 from kilonova.core import clock, ids
@@ -32,11 +32,11 @@ _USERS: Final = ("ubuntu", "debian", "cirros", "fedora", "rocky", "almalinux", "
 _USER_NAME: Final = re.compile(r"\w[\w.@-]*")
 """User names accepted from an image. Images are untrusted, and OpenSSH 10 expands `${OS_PASSWORD}` in user names."""
 _NOT_RUNNING: Final = ("SHUTOFF", "PAUSED", "SUSPENDED", "SHELVED", "SHELVED_OFFLOADED", "SOFT_DELETED", "ERROR")
-_OWN_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")  # ssh skips these once any identity is given
+_DEFAULT_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")  # ssh skips these once any identity is given
 _OPTIONS: Final = ("ProxyUseFdpass=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR")
 
 
-class CannotLogIn(Conflict):
+class LoginFailed(Conflict):
     code, message = "cannot_log_in", "You cannot log in to the server {name}: {reason}."
 
 
@@ -82,29 +82,37 @@ def run(arguments: argparse.Namespace) -> NoReturn:
 
     Raises LoginFailed, NotRunning, ServerNameAmbiguous or an error of `qemu_guests`.
     """
-    path = arguments.state_dir = state_dir.chosen(arguments)
+    path = arguments.state_dir = state_dir.get_path(arguments)
     state_dir.require_running(path)
     user, _, name = arguments.server.rpartition("@")
-    with qemu_guests.yard_of(path) as namespace:
-        server_id = server_names.id_of(arguments, name)
+    with qemu_guests.open_namespace(path) as namespace:
+        server_id = server_names.find_id(arguments, name)
         if not server_id and not ids.is_uuid_like(name):
-            raise CannotLogIn(name=name, reason="it does not exist")
+            raise LoginFailed(name=name, reason="it does not exist")
         try:
             server, netns, address = _wait_for_guest(arguments, namespace, server_id or name)
         except KeyboardInterrupt:
             sys.exit(128 + signal.SIGINT)
         if not server["key_name"] and not arguments.keys:
-            _note(f"{name} has no key pair. If the login fails, create it with --key-name {KEY_PAIR}.")
+            _print_note(f"{name} has no key pair. If the login fails, create it with --key-name {KEY_PAIR}.")
         proxy = shlex.join(
             [sys.executable, "-Pm", "kilonova.rootless.ssh_proxy", str(namespace.directory), netns, address]
         )
-        options = [*arguments.options, *_OPTIONS, f"ProxyCommand={proxy.replace('%', '%%')} %p", *_identities(path)]
-        options += [f"Port={arguments.port}", f"User={user or arguments.user or user_of(_image(arguments, server))}"]
+        options = [
+            *arguments.options,
+            *_OPTIONS,
+            f"ProxyCommand={proxy.replace('%', '%%')} %p",
+            *_list_identity_options(path),
+        ]
+        options += [
+            f"Port={arguments.port}",
+            f"User={user or arguments.user or get_login_user(_get_image_properties(arguments, server))}",
+        ]
         flags = [*(f"-i{key}" for key in arguments.keys), *(f"-o{option}" for option in options)]
-        become(["ssh", *flags, "--", server["id"], *arguments.remote])
+        exec_program(["ssh", *flags, "--", server["id"], *arguments.remote])
 
 
-def user_of(image: Mapping[str, Any]) -> str:
+def get_login_user(image: Mapping[str, Any]) -> str:
     """Return the user name to log in with, given the properties of the guest's image."""
     if _USER_NAME.fullmatch(named := str(image.get("os_admin_user") or "")):
         return named
@@ -116,30 +124,30 @@ def _wait_for_guest(
     arguments: argparse.Namespace, namespace: RootlessNamespace, uuid: str
 ) -> tuple[dict[str, Any], str, str]:
     """Wait until the guest accepts SSH connections; return the server, network namespace and address."""
-    compute, deadline = scheduler_api.compute(arguments), clock.monotonic() + arguments.timeout
+    compute, deadline = scheduler_api.create_compute_client(arguments), clock.monotonic() + arguments.timeout
     announced = False
     while True:
         server = compute.call("GET", f"/servers/{uuid}")["server"]
-        for netns, address in _addresses(compute, server):
+        for netns, address in _list_addresses(compute, server):
             with suppress(NamespaceError), namespace.connect((address, arguments.port), netns=netns, timeout=2):
                 return server, netns, address
         if clock.monotonic() >= deadline:
             reason = f"nothing answers at port {arguments.port}; see `openstack console log show {uuid}`"
-            raise CannotLogIn(name=server["name"], reason=reason)
+            raise LoginFailed(name=server["name"], reason=reason)
         if not announced:
-            _note(f"Waiting for {server['name']} to boot …")
+            _print_note(f"Waiting for {server['name']} to boot …")
             announced = True
         clock.sleep(0.5)
 
 
-def _addresses(compute: RestClient, server: dict[str, Any]) -> list[tuple[str, str]]:
+def _list_addresses(compute: RestClient, server: dict[str, Any]) -> list[tuple[str, str]]:
     """Return (network namespace, fixed IP) for each of the server's addresses.
 
     Raises LoginFailed if the server is not running or has no address, and waiting will not change that.
     """
     busy = server["status"] == "BUILD" or server.get("OS-EXT-STS:task_state")
     if server["status"] in _NOT_RUNNING and not busy:
-        raise CannotLogIn(name=server["name"], reason=f"it is {server['status']}")
+        raise LoginFailed(name=server["name"], reason=f"it is {server['status']}")
     if server["status"] in ("BUILD", "REBUILD", "REBOOT", "HARD_REBOOT"):
         return []
     ports = compute.call("GET", f"/servers/{server['id']}/os-interface")["interfaceAttachments"]
@@ -147,17 +155,17 @@ def _addresses(compute: RestClient, server: dict[str, Any]) -> list[tuple[str, s
         (format_network_namespace(port["net_id"]), ip["ip_address"]) for port in ports for ip in port["fixed_ips"]
     ]
     if not addresses and not busy:
-        raise CannotLogIn(name=server["name"], reason="it has no address; use `openstack console url show`")
+        raise LoginFailed(name=server["name"], reason="it has no address; use `openstack console url show`")
     return addresses
 
 
-def _image(arguments: argparse.Namespace, server: dict[str, Any]) -> dict[str, Any]:
+def _get_image_properties(arguments: argparse.Namespace, server: dict[str, Any]) -> dict[str, Any]:
     """Return the properties of the server's image, or of the image from which its boot volume was made."""
     with suppress(NotFound):
         if server["image"]:
-            images = scheduler_api.beside_compute(arguments, "image")
+            images = scheduler_api.create_sibling_client(arguments, "image")
             return scheduler_api.call(images, "GET", f"/v2/images/{server['image']['id']}")
-        volumes = scheduler_api.beside_compute(arguments, "volume")
+        volumes = scheduler_api.create_sibling_client(arguments, "volume")
         for attached in server["os-extended-volumes:volumes_attached"]:
             if properties := volumes.call("GET", f"/v3/volumes/{attached['id']}")["volume"].get(
                 "volume_image_metadata"
@@ -166,12 +174,12 @@ def _image(arguments: argparse.Namespace, server: dict[str, Any]) -> dict[str, A
     return {}
 
 
-def _identities(path: Path) -> list[str]:
-    keys = [str(path / SSH_KEY), *(os.path.expanduser(f"~/.ssh/{name}") for name in _OWN_KEYS)]
+def _list_identity_options(path: Path) -> list[str]:
+    keys = [str(path / SSH_KEY), *(os.path.expanduser(f"~/.ssh/{name}") for name in _DEFAULT_KEYS)]
     escaped = str.maketrans({"%": "%%", '"': '\\"', "\\": "\\\\"})
     return [f'IdentityFile="{key.translate(escaped)}"' for key in keys if os.path.exists(key)]
 
 
-def _note(text: str) -> None:
+def _print_note(text: str) -> None:
     if sys.stderr.isatty():
         print(text, file=sys.stderr, flush=True)

@@ -14,9 +14,9 @@ import msgspec
 from kilonova.cmd.support import credentials, lab_api, scheduler_api, state_dir
 from kilonova.cmd.support.scheduler_api import FileUnusable
 from kilonova.cmd.support.subcommands import Subcommands
-from kilonova.core.wording import counted
+from kilonova.core.wording import format_count
 from kilonova.lab.calls.recording import Recording
-from kilonova.lab.calls.steps import diff, steps_of
+from kilonova.lab.calls.steps import build_steps, diff
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -34,7 +34,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     waiting = "seconds that each call waits for resources to reach their recorded state (default: %(default)s)"
     replay.add_argument("--timeout", type=int, default=30, metavar="SECONDS", help=waiting)
     for child in (start, save, stop, replay):
-        scheduler_api.cloud_options(child)
+        scheduler_api.add_cloud_options(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -44,13 +44,17 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _start(arguments: argparse.Namespace) -> int:
     lab_api.call(arguments, "POST", "/recording")
-    print(f"Recording all API calls. `kilonova calls save FILE{scheduler_api.same_cloud(arguments)}` writes them.")
+    print(
+        f"Recording all API calls. `kilonova calls save FILE{scheduler_api.format_cloud_options(arguments)}` writes them."
+    )
     return 0
 
 
 def _stop(arguments: argparse.Namespace) -> int:
     lab_api.call(arguments, "DELETE", "/recording")
-    print(f"Stopped recording. `kilonova calls save FILE{scheduler_api.same_cloud(arguments)}` writes the calls.")
+    print(
+        f"Stopped recording. `kilonova calls save FILE{scheduler_api.format_cloud_options(arguments)}` writes the calls."
+    )
     return 0
 
 
@@ -60,7 +64,7 @@ def _save(arguments: argparse.Namespace) -> int:
         _write(arguments.file, json.dumps(recording, indent=1) + "\n")
     except OSError as error:
         raise FileUnusable(path=str(arguments.file), reason=(error.strerror or str(error)).lower()) from error
-    print(f"Saved {counted(len(recording['calls']), 'call')} to {arguments.file}.")
+    print(f"Saved {format_count(len(recording['calls']), 'call')} to {arguments.file}.")
     if recording["truncated"]:
         print("Later calls are missing, because the recording had reached its largest size.")
     return 0
@@ -83,17 +87,17 @@ def _diff(arguments: argparse.Namespace) -> int:
 def _replay(arguments: argparse.Namespace) -> int:
     from kilonova.lab.calls.replay import Replay
 
-    recording, login = _read(arguments.file), scheduler_api.selected_login(arguments)
+    recording, login = _read(arguments.file), scheduler_api.select_login(arguments)
     base_url = login.auth_url.rstrip("/").removesuffix("/v3").removesuffix("/identity")
-    passwords = _passwords(state_dir.chosen(arguments), base_url) | login.passwords
-    replay = Replay(recording, base_url, credentials.transport(login), passwords, arguments.timeout)
-    steps = steps_of(recording.calls)
+    passwords = _read_passwords(state_dir.get_path(arguments), base_url) | login.passwords
+    replay = Replay(recording, base_url, credentials.create_transport(login), passwords, arguments.timeout)
+    steps = build_steps(recording.calls)
     for step in steps:
         if lines := replay.run(step):
             print(f"The cloud answers differently to {step}", *lines, sep="\n    ")
             print("The replay stopped here. What it has created is still there.")
             return 1
-    print(f"No difference in {counted(len(steps), 'call')}, not counting logins and polling.")
+    print(f"No difference in {format_count(len(steps), 'call')}, not counting logins and polling.")
     return 0
 
 
@@ -104,9 +108,9 @@ def _read(path: Path) -> Recording:
         raise FileUnusable(path=str(path), reason=f"it is not a recording of API calls ({error})") from error
 
 
-def _passwords(directory: Path, base_url: str) -> dict[str, str]:
+def _read_passwords(directory: Path, base_url: str) -> dict[str, str]:
     """Return the passwords of the built-in users, if the state directory belongs to the cloud at `base_url`."""
-    if (state_dir.running(directory) or {}).get("url") != base_url:
+    if (state_dir.read_process_info(directory) or {}).get("url") != base_url:
         return {}
     secrets = scheduler_api.read_json(directory / "secrets.json")
     return {user: secrets[f"{user}_password"] for user in ("admin", "demo", "alt_demo")}

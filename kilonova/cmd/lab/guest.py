@@ -22,7 +22,7 @@ INCIDENTS: Final = {
 """The possible incidents, each with the resulting power state and the reported reason."""
 
 
-class NoSuchGuest(NotFound):
+class GuestNotFound(NotFound):
     code, message = "no_such_guest", "There is no simulated guest of server {server} in {path}."
 
 
@@ -38,13 +38,13 @@ def run(arguments: argparse.Namespace) -> int:
 
     For an agent in a separate process, the state directory is the agent's `state_path`.
     """
-    path: Path = state_dir.chosen(arguments) / "guests.db"
+    path: Path = state_dir.get_path(arguments) / "guests.db"
     if not path.exists():
-        raise NoSuchGuest(server=arguments.server, path=path)
+        raise GuestNotFound(server=arguments.server, path=path)
     store = GuestStore(str(path))
     try:
         if not store.find_hosts(arguments.server):
-            raise NoSuchGuest(server=arguments.server, path=path)
+            raise GuestNotFound(server=arguments.server, path=path)
         store.add_incident(Incident(arguments.server, *INCIDENTS[arguments.incident]))
     finally:
         store.close()

@@ -9,7 +9,7 @@ from kilonova.cmd.support import lab_api, scheduler_api
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    scheduler_api.cloud_options(parser)
+    scheduler_api.add_cloud_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -19,9 +19,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     delete = add("delete", _delete, "delete a snapshot")
     for child in (save, restore, delete):
         child.add_argument("name", metavar="NAME", help="the name of the snapshot")
-        scheduler_api.cloud_options(child)
+        scheduler_api.add_cloud_options(child)
     save.add_argument("--replace", action="store_true", help="replace an existing snapshot of the same name")
-    scheduler_api.options(listing)
+    scheduler_api.add_options(listing)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -33,31 +33,33 @@ def run(arguments: argparse.Namespace) -> int:
 def _save(arguments: argparse.Namespace) -> None:
     body = {"snapshot": {"name": arguments.name, "replace": arguments.replace}}
     saved = lab_api.call(arguments, "POST", "/snapshots", body)["snapshot"]
-    print(f"Saved the snapshot {arguments.name} ({_mebibytes(saved)} MiB).")
+    print(f"Saved the snapshot {arguments.name} ({_get_size_mib(saved)} MiB).")
 
 
 def _restore(arguments: argparse.Namespace) -> None:
-    lab_api.call(arguments, "POST", f"{_path(arguments)}/restore")
+    lab_api.call(arguments, "POST", f"{_build_path(arguments)}/restore")
     print(f"The cloud is as it was when the snapshot {arguments.name} was saved.")
 
 
 def _list(arguments: argparse.Namespace) -> None:
     snapshots = lab_api.call(arguments, "GET", "/snapshots")["snapshots"]
     if snapshots or arguments.format == "json":
-        rows = [(snapshot["name"], snapshot["created_at"], _mebibytes(snapshot)) for snapshot in snapshots]
+        rows = [(snapshot["name"], snapshot["created_at"], _get_size_mib(snapshot)) for snapshot in snapshots]
         tables.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
     else:
-        print(f"There are no snapshots. `kilonova snapshot save NAME{scheduler_api.same_cloud(arguments)}` saves one.")
+        print(
+            f"There are no snapshots. `kilonova snapshot save NAME{scheduler_api.format_cloud_options(arguments)}` saves one."
+        )
 
 
 def _delete(arguments: argparse.Namespace) -> None:
-    lab_api.call(arguments, "DELETE", _path(arguments))
+    lab_api.call(arguments, "DELETE", _build_path(arguments))
     print(f"Deleted the snapshot {arguments.name}.")
 
 
-def _path(arguments: argparse.Namespace) -> str:
+def _build_path(arguments: argparse.Namespace) -> str:
     return f"/snapshots/{quote(arguments.name, safe='')}"
 
 
-def _mebibytes(snapshot: dict[str, Any]) -> float:
+def _get_size_mib(snapshot: dict[str, Any]) -> float:
     return round(int(snapshot["size"]) / 2**20, 1)

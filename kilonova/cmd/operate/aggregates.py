@@ -20,19 +20,19 @@ _KINDS = ("dead-property", "host-in-no-aggregate", "wrong-key", "one-way-lock")
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the actions."""
-    configuration.options(parser)
+    configuration.add_options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
-    audit = _action(actions, "audit", "check the metadata of host aggregates for mistakes")
-    sync = _action(actions, "sync", "add the hosts of each host aggregate to its aggregate in Placement")
+    audit = _add_action(actions, "audit", "check the metadata of host aggregates for mistakes")
+    sync = _add_action(actions, "sync", "add the hosts of each host aggregate to its aggregate in Placement")
     sync.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
     add = audit.add_argument
     add("--ignore", choices=_KINDS, action="append", default=[], help="omit findings of this kind; repeatable")
-    tables.options(audit)
+    tables.add_format_option(audit)
 
 
-def _action(actions: Any, name: str, text: str) -> argparse.ArgumentParser:
+def _add_action(actions: Any, name: str, text: str) -> argparse.ArgumentParser:
     parser: argparse.ArgumentParser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-    configuration.options(parser, inner=True)
+    configuration.add_options(parser, inner=True)
     state_dir.configure(parser)
     parser.add_argument(
         "--os-cloud", metavar="NAME", help="an entry of clouds.yaml with an administrator's credentials"
@@ -61,10 +61,10 @@ def _audit(arguments: argparse.Namespace) -> int:
         # Use Placement's configuration, which lacks compute's options for other services.
         cloud = open_cloud(arguments, configuration.load(arguments, "placement"))
         if isinstance(cloud, str):
-            return _failed(cloud)
-        findings = aggregate_audit.audit(_facts(cloud, conf))
+            return _report_failure(cloud)
+        findings = aggregate_audit.audit(_read_cloud_state(cloud, conf))
     except KilonovaError as error:
-        return _failed(error.text)
+        return _report_failure(error.text)
     shown = [row for row in findings if row.kind not in arguments.ignore]
     if shown or arguments.format == "json":
         rows = [(row.kind, row.subject, row.text) for row in shown]
@@ -74,22 +74,22 @@ def _audit(arguments: argparse.Namespace) -> int:
     return 1 if shown else 0
 
 
-def _failed(text: str) -> int:
+def _report_failure(text: str) -> int:
     print(f"kilonova: The aggregates could not be read: {text}", file=sys.stderr)
     return 2
 
 
-def _facts(cloud: Any, conf: Any) -> Any:
+def _read_cloud_state(cloud: Any, conf: Any) -> Any:
     from kilonova.clients.aggregates import HttpAggregates
     from kilonova.clients.rest import RemoteInvalid
-    from kilonova.operate.aggregate_audit import Aggregate, CloudState, wanted_traits
+    from kilonova.operate.aggregate_audit import Aggregate, CloudState, get_required_traits
     from kilonova.scheduler import settings
 
     compute = HttpAggregates(cloud.compute)
     rows = [Aggregate(row["name"], frozenset(row["hosts"]), row["metadata"]) for row in compute.list_aggregates()]
     nodes = compute.get_hosts_by_node()
     traits: dict[str, frozenset[str]] = {}
-    for trait in wanted_traits(rows):
+    for trait in get_required_traits(rows):
         try:
             providers = cloud.placement.list_providers(required=trait)
         except RemoteInvalid:  # no such trait: no host has it

@@ -21,12 +21,12 @@ from kilonova.cmd.support import configuration
 from kilonova.cmd.support.cloud_access import open_cloud
 from kilonova.core.errors import KilonovaError
 
-DONE, SEVERAL_NODES, COULD_NOT, NOT_CHANGED, NO_NODE, NO_PROVIDER = 0, 1, 2, 3, 5, 6
-_TRIES: Final = 4
+DONE, SEVERAL_NODES, READ_FAILED, NOT_CHANGED, NO_NODE, NO_PROVIDER = 0, 1, 2, 3, 5, 6
+_MAX_ATTEMPTS: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class SyncResult:
     """The result of syncing one host of one aggregate: its exit code and the line to print."""
 
     code: int
@@ -38,7 +38,7 @@ def run(arguments: argparse.Namespace) -> int:
     try:
         cloud = open_cloud(arguments, configuration.load(arguments, "placement"))
         if isinstance(cloud, str):
-            return _failed(cloud)
+            return _report_failure(cloud)
         compute = HttpAggregates(cloud.compute)
         nodes: dict[str, list[str]] = {}
         for provider, host in compute.get_hosts_by_node().items():
@@ -48,49 +48,51 @@ def run(arguments: argparse.Namespace) -> int:
             print(step.text, file=sys.stderr if step.code else sys.stdout)
             code = code or step.code
     except KilonovaError as error:
-        return _failed(error.text)
+        return _report_failure(error.text)
     return code
 
 
 def sync(
     aggregates: Iterable[Doc], nodes: Mapping[str, list[str]], placement: Placement, *, dry_run: bool
-) -> Iterator[Step]:
+) -> Iterator[SyncResult]:
     """Add each host of the aggregates to its aggregate in Placement. nodes: resource providers by host."""
     for aggregate in aggregates:
         for host in sorted(aggregate["hosts"]):
             providers = nodes.get(host, [])
             if not providers:
                 text = "has no compute node: start its agent, or remove the host from the aggregate."
-                yield Step(NO_NODE, f"{host} of aggregate {aggregate['name']} {text}")
+                yield SyncResult(NO_NODE, f"{host} of aggregate {aggregate['name']} {text}")
             elif len(providers) > 1:
-                yield Step(SEVERAL_NODES, f"{host} of aggregate {aggregate['name']} has {len(providers)} nodes.")
+                yield SyncResult(SEVERAL_NODES, f"{host} of aggregate {aggregate['name']} has {len(providers)} nodes.")
             else:
-                yield from _join(placement, providers[0], aggregate, host, dry_run=dry_run)
+                yield from _add_provider(placement, providers[0], aggregate, host, dry_run=dry_run)
 
 
-def _join(placement: Placement, provider: str, aggregate: Doc, host: str, *, dry_run: bool) -> Iterator[Step]:
+def _add_provider(
+    placement: Placement, provider: str, aggregate: Doc, host: str, *, dry_run: bool
+) -> Iterator[SyncResult]:
     where = f"{host} in aggregate {aggregate['name']}"
     try:
-        for _ in range(_TRIES):
+        for _ in range(_MAX_ATTEMPTS):
             current, generation = placement.get_aggregates(provider)
             if aggregate["uuid"] in current:
                 return
             if dry_run:
-                yield Step(DONE, f"Would put {where}.")
+                yield SyncResult(DONE, f"Would put {where}.")
                 return
             try:
                 placement.set_aggregates(provider, {*current, aggregate["uuid"]}, generation)
             except ProviderConflict:  # concurrent update
                 continue
-            yield Step(DONE, f"Put {where}.")
+            yield SyncResult(DONE, f"Put {where}.")
             return
-        yield Step(NOT_CHANGED, f"Putting {where} failed: its resource provider keeps changing. Try again.")
+        yield SyncResult(NOT_CHANGED, f"Putting {where} failed: its resource provider keeps changing. Try again.")
     except ProviderNotFound:
-        yield Step(NO_PROVIDER, f"Putting {where} failed: Placement has no resource provider {provider}.")
+        yield SyncResult(NO_PROVIDER, f"Putting {where} failed: Placement has no resource provider {provider}.")
     except KilonovaError as error:
-        yield Step(NOT_CHANGED, f"Putting {where} failed: {error.text}")
+        yield SyncResult(NOT_CHANGED, f"Putting {where} failed: {error.text}")
 
 
-def _failed(text: str) -> int:
+def _report_failure(text: str) -> int:
     print(f"kilonova: The aggregates could not be read: {text}", file=sys.stderr)
-    return COULD_NOT
+    return READ_FAILED

@@ -20,7 +20,7 @@ from kilonova.core import clock
 if TYPE_CHECKING:
     from kilonova.clients.keystone_bootstrap import KeystoneBootstrap
 
-PASSWORD: Final = "KILONOVA_SERVICE_PASSWORD"
+PASSWORD_VARIABLE: Final = "KILONOVA_SERVICE_PASSWORD"
 _INTERFACES: Final = ("public", "internal", "admin")
 _SERVICES: Final = {  # by option: service type and an example
     "compute": ("compute", "http://controller:8774/v2.1"),
@@ -29,8 +29,8 @@ _SERVICES: Final = {  # by option: service type and an example
     "network": ("network", "http://controller:8780/networking"),
     "volume": ("block-storage", "http://controller:8780/volume/v3"),
 }
-_SAY_EVERY: Final = 5.0
-_PAUSE: Final = 1.0
+_PROGRESS_INTERVAL: Final = 5.0
+_RETRY_INTERVAL: Final = 1.0
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -42,15 +42,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
         text = (
             f"endpoint to register, such as {example}; INTERFACE is public, internal or admin (default all); repeatable"
         )
-        add(f"--{service}-url", type=_address, action="append", default=[], metavar="[INTERFACE=]URL", help=text)
+        add(f"--{service}-url", type=_parse_endpoint, action="append", default=[], metavar="[INTERFACE=]URL", help=text)
     add("--region", help="region of the endpoints (default: that of the credentials, or RegionOne)")
     add("--domain", default="default", help="domain of the service users, by id or name (default %(default)s)")
     add(
         "--service-password",
         metavar="TEXT",
-        help=f"password of the users nova and placement; visible in `ps`, so prefer the variable {PASSWORD}",
+        help=f"password of the users nova and placement; visible in `ps`, so prefer the variable {PASSWORD_VARIABLE}",
     )
-    configuration.patience(parser, "an identity service")
+    configuration.add_wait_option(parser, "an identity service")
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -61,15 +61,19 @@ def run(arguments: argparse.Namespace) -> int:
     login = credentials.from_client_config(arguments.os_cloud)
     region = arguments.region or login.region or "RegionOne"
     accounts = KeystoneBootstrap(login.session, login.auth_url, region, arguments.domain)
-    _wait(accounts, arguments.wait)
-    urls = {kind: _by_interface(getattr(arguments, f"{option}_url")) for option, (kind, _) in _SERVICES.items()}
-    password = arguments.service_password or os.environ.get(PASSWORD) or None
+    _wait_for_identity(accounts, arguments.wait)
+    urls = {
+        kind: _group_urls_by_interface(getattr(arguments, f"{option}_url")) for option, (kind, _) in _SERVICES.items()
+    }
+    password = arguments.service_password or os.environ.get(PASSWORD_VARIABLE) or None
     for result in accounts.ensure(password, urls):
         print(f"{result.how:<8} {result.what:<9} {result.name}", flush=True)
     return 0
 
 
-def _wait(accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None] = configuration.say) -> None:
+def _wait_for_identity(
+    accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None] = configuration.print_notice
+) -> None:
     """Wait until the identity service responds. Raises IdentityUnreachable after `seconds`."""
     from kilonova.clients.keystone_bootstrap import IdentityUnreachable
 
@@ -81,20 +85,20 @@ def _wait(accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None
             now = clock.monotonic()
             if now >= deadline:
                 raise
-            if now - last_report >= _SAY_EVERY:
+            if now - last_report >= _PROGRESS_INTERVAL:
                 say(f"Waiting: {error.text}")
                 last_report = now
-            clock.sleep(min(_PAUSE, deadline - now))
+            clock.sleep(min(_RETRY_INTERVAL, deadline - now))
 
 
-def _by_interface(endpoints: list[tuple[str, str]]) -> dict[str, str]:
+def _group_urls_by_interface(endpoints: list[tuple[str, str]]) -> dict[str, str]:
     """Return endpoint URLs by interface. A URL given without an interface is the default for all three."""
     defaults = [url for interface, url in endpoints if not interface]
     urls = dict.fromkeys(_INTERFACES, defaults[-1]) if defaults else {}
     return urls | {interface: url for interface, url in endpoints if interface}
 
 
-def _address(text: str) -> tuple[str, str]:
+def _parse_endpoint(text: str) -> tuple[str, str]:
     interface, separator, url = text.partition("=")
     if not separator or "/" in interface:
         interface, url = "", text

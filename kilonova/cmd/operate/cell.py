@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import configuration, tables
 from kilonova.core.errors import KilonovaError
-from kilonova.core.urls import masked_database, masked_transport
+from kilonova.core.urls import mask_database_url, mask_transport_url
 
 if TYPE_CHECKING:
     from kilonova.sql.engine import Database
@@ -36,12 +36,12 @@ VERBOSE: Final[Option] = (
 )
 
 
-def _uuid(*, required: bool) -> Option:
+def _build_uuid_option(*, required: bool) -> Option:
     options = {"dest": "cell_uuid", "required": required, "metavar": "UUID", "help": "the cell's uuid"}
     return ("--cell_uuid", "--cell-uuid"), options
 
 
-def _flag(name: str, text: str) -> Option:
+def _build_flag(name: str, text: str) -> Option:
     return (name,), {"action": "store_true", "help": text}
 
 
@@ -61,15 +61,15 @@ class Action:
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options and actions."""
-    configuration.options(parser)
+    configuration.add_options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, action in ACTIONS.items():
         child = actions.add_parser(name, help=action.text, description=action.text[0].upper() + action.text[1:] + ".")
-        configuration.options(child, inner=True)
+        configuration.add_options(child, inner=True)
         for names, options in action.options:
             child.add_argument(*names, **options)
         if action.table:
-            tables.options(child)
+            tables.add_format_option(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -82,7 +82,7 @@ def run(arguments: argparse.Namespace) -> int:
     conf = configuration.load(arguments)
     api = databases.open_database(conf, "api_database")
     try:
-        connectivity.wait(api, arguments.wait, report=configuration.say)
+        connectivity.wait(api, arguments.wait, report=configuration.print_notice)
         with connectivity.translate_errors(api):
             require_api(api)
             return action.run(arguments, conf, api)
@@ -97,9 +97,9 @@ def _map_cell0(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
     from kilonova.conf import databases
 
-    address = arguments.database_connection or databases.cell0_address(conf)
+    address = arguments.database_connection or databases.get_cell0_url(conf)
     registered = registry.map_cell0(api, address)
-    print(f"cell0 {'is registered' if registered else 'was registered already'}: {masked_database(address)}")
+    print(f"cell0 {'is registered' if registered else 'was registered already'}: {mask_database_url(address)}")
     return 0
 
 
@@ -109,9 +109,9 @@ def _create(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     uuid = registry.create(
         api,
         name=arguments.name,
-        transport_url=_transport(arguments, conf),
+        transport_url=_get_transport_url(arguments, conf),
         disabled=arguments.disabled,
-        database_connection=_database(arguments, conf),
+        database_connection=_get_database_url(arguments, conf),
     )
     if arguments.verbose:
         print(uuid)
@@ -128,8 +128,8 @@ def _list(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
         (
             row.name,
             row.uuid,
-            display(masked_transport, row.transport_url),
-            display(masked_database, row.database_connection),
+            display(mask_transport_url, row.transport_url),
+            display(mask_database_url, row.database_connection),
             bool(row.disabled),
         )
         for row in registry.list_cells(api)
@@ -147,7 +147,10 @@ def _update(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     names = ("name", "transport_url", "database_connection")
     values = {name: getattr(arguments, name) for name in names if getattr(arguments, name) is not None}
     if not values and not arguments.enable and not arguments.disable:  # take the URLs from the configuration
-        values = {"transport_url": _transport(arguments, conf), "database_connection": _database(arguments, conf)}
+        values = {
+            "transport_url": _get_transport_url(arguments, conf),
+            "database_connection": _get_database_url(arguments, conf),
+        }
     disabled = True if arguments.disable else False if arguments.enable else None
     registry.update(api, arguments.cell_uuid, disabled=disabled, **values)
     return 0
@@ -164,7 +167,7 @@ def _discover(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
     from kilonova.conf import databases
 
-    cells = registry.discover(api, databases.opener(conf), arguments.cell_uuid, by_service=arguments.by_service)
+    cells = registry.discover(api, databases.build_opener(conf), arguments.cell_uuid, by_service=arguments.by_service)
     for cell in cells:
         if arguments.verbose:
             print(f"Cell {cell.name or cell.uuid}: {cell.hosts} hosts report, {len(cell.mapped)} of them are new")
@@ -177,7 +180,7 @@ def _discover(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     return 1 if arguments.strict and not any(cell.mapped for cell in cells) else 0
 
 
-def _hosts(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
+def _list_hosts(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
     from kilonova.cells import registry
 
     rows = registry.list_hosts(api, arguments.cell_uuid)
@@ -189,11 +192,11 @@ def _delete_host(arguments: argparse.Namespace, conf: Any, api: Database) -> int
     from kilonova.cells import registry
     from kilonova.conf import databases
 
-    registry.delete_host(api, databases.opener(conf), arguments.cell_uuid, arguments.host)
+    registry.delete_host(api, databases.build_opener(conf), arguments.cell_uuid, arguments.host)
     return 0
 
 
-def _transport(arguments: argparse.Namespace, conf: Any) -> str:
+def _get_transport_url(arguments: argparse.Namespace, conf: Any) -> str:
     from kilonova.cells.registry import AddressMissing
 
     address = arguments.transport_url or conf.transport_url
@@ -202,13 +205,13 @@ def _transport(arguments: argparse.Namespace, conf: Any) -> str:
     return str(address)
 
 
-def _database(arguments: argparse.Namespace, conf: Any) -> str:
+def _get_database_url(arguments: argparse.Namespace, conf: Any) -> str:
     from kilonova.cells.registry import AddressMissing
     from kilonova.conf import databases
 
-    if not arguments.database_connection and not databases.is_named(conf, "database"):
+    if not arguments.database_connection and not databases.is_configured(conf, "database"):
         raise AddressMissing(what="database", option="--database_connection", setting="connection in [database]")
-    return str(arguments.database_connection or databases.address(conf, "database"))
+    return str(arguments.database_connection or databases.get_url(conf, "database"))
 
 
 ACTIONS: Final[Mapping[str, Action]] = {
@@ -216,25 +219,25 @@ ACTIONS: Final[Mapping[str, Action]] = {
         (DATABASE[0], {**DATABASE[1], "help": "cell0's database (default [database]connection, ending in _cell0)"}),
     )),
     "create_cell": Action("register a cell", _create, (
-        NAME, TRANSPORT, DATABASE, _flag("--disabled", "send no new servers to the cell"),
-        _flag("--verbose", "print the new cell's uuid"),
+        NAME, TRANSPORT, DATABASE, _build_flag("--disabled", "send no new servers to the cell"),
+        _build_flag("--verbose", "print the new cell's uuid"),
     ), {"cell_exists": 2}),
-    "list_cells": Action("show the cells", _list, (_flag("--verbose", "show the passwords in URLs"),), table=True),
+    "list_cells": Action("show the cells", _list, (_build_flag("--verbose", "show the passwords in URLs"),), table=True),
     "update_cell": Action(
         "update a cell; without options, set its URLs from the configuration", _update, (
-            _uuid(required=True), NAME, TRANSPORT, DATABASE, _flag("--disable", "send no new servers to the cell"),
-            _flag("--enable", "send new servers to the cell again"),
+            _build_uuid_option(required=True), NAME, TRANSPORT, DATABASE, _build_flag("--disable", "send no new servers to the cell"),
+            _build_flag("--enable", "send new servers to the cell again"),
         ), {"no_such_cell": 1, "cell_exists": 3, "cell0_stays": 5, "database_address_unusable": 2,
             "cell_transport_invalid": 2}),
     "delete_cell": Action("remove a cell from the registry", _delete, (
-        _uuid(required=True), _flag("--force", "delete the cell even if it has hosts or deleted servers"),
+        _build_uuid_option(required=True), _build_flag("--force", "delete the cell even if it has hosts or deleted servers"),
     ), {"no_such_cell": 1, "cell_has_hosts": 2, "cell_has_servers": 3, "cell_has_deleted_servers": 4}),
     "discover_hosts": Action("map new compute hosts to their cells", _discover, (
-        _uuid(required=False), _flag("--strict", "exit with 1 if no new host is found"),
-        _flag("--by-service", "discover hosts by their services, not compute nodes"), VERBOSE,
+        _build_uuid_option(required=False), _build_flag("--strict", "exit with 1 if no new host is found"),
+        _build_flag("--by-service", "discover hosts by their services, not compute nodes"), VERBOSE,
     )),
-    "list_hosts": Action("list the mapped hosts", _hosts, (_uuid(required=False),), table=True),
+    "list_hosts": Action("list the mapped hosts", _list_hosts, (_build_uuid_option(required=False),), table=True),
     "delete_host": Action("remove a host that has no servers from its cell", _delete_host, (
-        _uuid(required=True), (("--host",), {"required": True, "help": "name of the host"}),
+        _build_uuid_option(required=True), (("--host",), {"required": True, "help": "name of the host"}),
     ), {"no_such_cell": 1, "no_such_host": 2, "host_elsewhere": 3, "host_has_servers": 4}),
 }  # fmt: skip

@@ -53,11 +53,11 @@ class DatabaseTarget:
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options and actions."""
-    configuration.options(parser)
+    configuration.add_options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, text in ACTIONS.items():
         child = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-        configuration.options(child, inner=True)
+        configuration.add_options(child, inner=True)
         for kind, group in GROUPS.items():
             where = "every cell's database" if kind == "cell" else f"the database of [{group}]"
             child.add_argument(
@@ -66,23 +66,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
         names, text = ("--local_cell", "--local-cell"), "act only on the cell database in [database]"
         child.add_argument(*names, dest="kinds", action="append_const", const=LOCAL, help=text)
         if name == "version":
-            tables.options(child)
+            tables.add_format_option(child)
     db_archive.configure(actions)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the chosen action. A failing database gives exit code 1, but does not stop the others."""
-    actions = {"sync": sync, "version": version}
+    actions = {"sync": sync, "version": show_versions}
     return actions.get(arguments.action, db_archive.run)(arguments)
 
 
 def sync(arguments: argparse.Namespace) -> int:
     """Upgrade each database and print the result."""
     failed = False
-    for target in targets(arguments):
+    for target in list_targets(arguments):
         try:
-            print(f"{target.name}: {_synced(target, arguments.wait)}", flush=True)
-            _correct(target)
+            print(f"{target.name}: {_upgrade(target, arguments.wait)}", flush=True)
+            _repair_derived_tables(target)
         except KilonovaError as error:
             failed = True
             print(f"kilonova: {target.name}: {error.text}", file=sys.stderr, flush=True)
@@ -91,26 +91,26 @@ def sync(arguments: argparse.Namespace) -> int:
     return 1 if failed else 0
 
 
-def version(arguments: argparse.Namespace) -> int:
+def show_versions(arguments: argparse.Namespace) -> int:
     """Print the revision of each database. Raises BadConfiguration."""
     from kilonova.sql import connectivity, migrate
     from kilonova.sql.urls import mask_password
 
-    if not configuration.files(arguments) and not Path(configuration.load(arguments).state_path).exists():
+    if not configuration.list_files(arguments) and not Path(configuration.load(arguments).state_path).exists():
         raise BadConfiguration(
             "No database is configured: name the deployment's file with --config-file."
             " A cloud of `kilonova up` does not need this command, because each start upgrades its databases."
         )
     rows = []
-    for target in targets(arguments):
+    for target in list_targets(arguments):
         known = migrate.list_revisions(target.revisions)
         try:
-            connectivity.wait(target.database, arguments.wait, report=configuration.say)
+            connectivity.wait(target.database, arguments.wait, report=configuration.print_notice)
             with connectivity.translate_errors(target.database):
                 revision = migrate.get_revision(target.database)
-            state = _state(revision, known)
+            state = _describe_revision(revision, known)
             if revision == known[-1]:
-                state = _derived_state(target) or state
+                state = _describe_derived_tables(target) or state
         except KilonovaError as error:
             revision, state = None, error.text
         rows.append((target.name, mask_password(target.database.url), revision, known[-1], state))
@@ -119,7 +119,7 @@ def version(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
+def list_targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     """Yield the chosen databases. The API database comes first, because it contains the registry of cells."""
     from kilonova.conf import databases
     from kilonova.db import schema_sync
@@ -128,7 +128,7 @@ def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     conf = configuration.load(arguments)
     placement_conf = configuration.load(arguments, "placement")
     conf_by_kind = {kind: placement_conf if kind == "placement" else conf for kind in GROUPS}
-    configured = {kind for kind, group in GROUPS.items() if databases.is_named(conf_by_kind[kind], group)}
+    configured = {kind for kind, group in GROUPS.items() if databases.is_configured(conf_by_kind[kind], group)}
     chosen = set(arguments.kinds or configured or GROUPS)
     cell = (schema_sync.prepare_cell, schema_sync.CELL_REVISIONS, _check_cell)
     if "api" in chosen:
@@ -143,26 +143,26 @@ def targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
         yield DatabaseTarget("cell", databases.open_database(conf, "database"), *cell)
     elif "cell" in chosen:
         registry = "api" in chosen or "api" in configured or not configured
-        for name, database in _cells(conf, arguments.wait if registry else None):
+        for name, database in _list_cell_databases(conf, arguments.wait if registry else None):
             yield DatabaseTarget(name, database, *cell)
 
 
-def _cells(conf: Any, timeout: float | None) -> Iterator[tuple[str, Database]]:
+def _list_cell_databases(conf: Any, timeout: float | None) -> Iterator[tuple[str, Database]]:
     """Yield the name and database of each registered cell, then `[database]` if it is not registered.
 
     timeout: seconds to wait for the API database; None to skip the cell registry.
     """
     from kilonova.conf import databases
 
-    addresses = {} if timeout is None else _registered(conf, timeout)
-    open_database = databases.opener(conf)
+    addresses = {} if timeout is None else _read_cell_registry(conf, timeout)
+    open_database = databases.build_opener(conf)
     for address, name in addresses.items():
         yield name, open_database(address)
-    if databases.address(conf, "database") not in addresses:
+    if databases.get_url(conf, "database") not in addresses:
         yield "cell", databases.open_database(conf, "database")
 
 
-def _registered(conf: Any, timeout: float) -> dict[str, str]:
+def _read_cell_registry(conf: Any, timeout: float) -> dict[str, str]:
     """Return the names of the registered cells by database URL; empty if the API database has no tables yet."""
     from kilonova.cells import registry
     from kilonova.conf import databases
@@ -170,7 +170,7 @@ def _registered(conf: Any, timeout: float) -> dict[str, str]:
 
     api = databases.open_database(conf, "api_database")
     try:
-        connectivity.wait(api, timeout, report=configuration.say)
+        connectivity.wait(api, timeout, report=configuration.print_notice)
         with connectivity.translate_errors(api):
             if migrate.get_revision(api) is None:
                 return {}
@@ -179,12 +179,12 @@ def _registered(conf: Any, timeout: float) -> dict[str, str]:
         api.dispose()
 
 
-def _synced(target: DatabaseTarget, timeout: float) -> str:
+def _upgrade(target: DatabaseTarget, timeout: float) -> str:
     from kilonova.db.schema_sync import API_REVISIONS
     from kilonova.sql import connectivity, migrate
     from kilonova.sql.urls import mask_password
 
-    connectivity.wait(target.database, timeout, report=configuration.say)
+    connectivity.wait(target.database, timeout, report=configuration.print_notice)
     with connectivity.translate_errors(target.database):
         before = migrate.get_revision(target.database)
         target.prepare(target.database)
@@ -199,7 +199,7 @@ def _synced(target: DatabaseTarget, timeout: float) -> str:
     return f"{where} upgraded from revision {before} to {after}"
 
 
-def _correct(target: DatabaseTarget) -> None:
+def _repair_derived_tables(target: DatabaseTarget) -> None:
     """Repair the derived tables. A failed check is only a warning, because it may need another database."""
     for name, wrong, error in target.check(target.database, True):
         if error:
@@ -208,7 +208,7 @@ def _correct(target: DatabaseTarget) -> None:
             print(f"{target.name}: corrected {wrong} entries of table {name}", flush=True)
 
 
-def _derived_state(target: DatabaseTarget) -> str:
+def _describe_derived_tables(target: DatabaseTarget) -> str:
     """Describe the derived tables that are out of date or cannot be checked; "" if there are none."""
     return "; ".join(
         f"{name} could not be checked: {error}" if error else f"{name} is out of date: run `kilonova db sync`"
@@ -223,7 +223,7 @@ def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
     from kilonova.sql import connectivity, derived_table_checks
 
     with connectivity.translate_errors(api):
-        cells = Cells(api, databases.opener(conf))
+        cells = Cells(api, databases.build_opener(conf))
     try:
         return derived_table_checks.check(derived_tables.list_api_tables(cells), repair=repair)
     finally:
@@ -245,7 +245,7 @@ def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
     return sql_derived_table_checks.check(project_usages.derived_tables(database), repair=repair)
 
 
-def _state(revision: str | None, known: list[str]) -> str:
+def _describe_revision(revision: str | None, known: list[str]) -> str:
     from kilonova.sql.migrate import INCOMPLETE
 
     if revision == INCOMPLETE:

@@ -29,9 +29,9 @@ def configure(actions: Any) -> None:
     """Add the `archive_deleted_rows` and `purge` actions to `kilonova db`."""
     for name, text in _TEXTS.items():
         parser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-        configuration.options(parser, inner=True)
+        configuration.add_options(parser, inner=True)
         add = parser.add_argument
-        add("--before", type=_moment, metavar="DATE", help="act only on servers deleted before this time (UTC)")
+        add("--before", type=_parse_datetime, metavar="DATE", help="act only on servers deleted before this time (UTC)")
         add(
             "--exit-codes",
             choices=("kilonova", "nova"),
@@ -44,16 +44,16 @@ def configure(actions: Any) -> None:
             add("--all", action="store_true", help="purge all archived servers")
             continue
         text = "maximum number of servers to archive in one batch (default %(default)s)"
-        add("--max_rows", "--max-rows", type=_number, default=1000, metavar="N", help=text)
+        add("--max_rows", "--max-rows", type=_parse_positive_int, default=1000, metavar="N", help=text)
         add("--until-complete", action="store_true", help="repeat until all deleted servers are archived")
         text = "seconds between the batches of --until-complete (default %(default)g)"
-        add("--sleep", type=configuration.seconds, default=0.0, metavar="SECONDS", help=text)
+        add("--sleep", type=configuration.parse_seconds, default=0.0, metavar="SECONDS", help=text)
         add("--purge", action="store_true", help="purge the archive tables after archiving")
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the chosen action for all registered cells."""
-    with _cells(arguments) as cells:
+    with _open_cells(arguments) as cells:
         return _archive(arguments, cells) if arguments.action == ARCHIVE else _purge(arguments, cells)
 
 
@@ -81,7 +81,7 @@ def _purge(arguments: argparse.Namespace, cells: Cells) -> int:
     from kilonova.core import clock
 
     if arguments.before is None and not arguments.all:
-        configuration.say("kilonova: Choose the archived servers to delete with --before DATE or --all.")
+        configuration.print_notice("kilonova: Choose the archived servers to delete with --before DATE or --all.")
         return 1
     rows = archive.purge(cells, arguments.before or clock.utcnow())
     if arguments.verbose:
@@ -90,7 +90,7 @@ def _purge(arguments: argparse.Namespace, cells: Cells) -> int:
 
 
 @contextmanager
-def _cells(arguments: argparse.Namespace) -> Iterator[Cells]:
+def _open_cells(arguments: argparse.Namespace) -> Iterator[Cells]:
     """Open the databases of all registered cells. Their schemas must match this release."""
     from kilonova.cells.cell_databases import Cells
     from kilonova.conf import databases
@@ -100,16 +100,16 @@ def _cells(arguments: argparse.Namespace) -> Iterator[Cells]:
     conf = configuration.load(arguments)
     api = databases.open_database(conf, "api_database")
     try:
-        connectivity.wait(api, arguments.wait, report=configuration.say)
+        connectivity.wait(api, arguments.wait, report=configuration.print_notice)
         with connectivity.translate_errors(api):
             require_api(api)
-            cells = Cells(api, databases.opener(conf))
+            cells = Cells(api, databases.build_opener(conf))
     except BaseException:
         api.dispose()
         raise
     try:
         for cell in cells.list_all():
-            connectivity.wait(cell.database, arguments.wait, report=configuration.say)
+            connectivity.wait(cell.database, arguments.wait, report=configuration.print_notice)
             with connectivity.translate_errors(cell.database):
                 require_cell(cell.database)
         yield cells
@@ -117,7 +117,7 @@ def _cells(arguments: argparse.Namespace) -> Iterator[Cells]:
         cells.close()
 
 
-def _moment(text: str) -> datetime:
+def _parse_datetime(text: str) -> datetime:
     from kilonova.core import clock
 
     try:
@@ -126,7 +126,7 @@ def _moment(text: str) -> datetime:
         raise argparse.ArgumentTypeError(f"{text} is not a date such as 2026-01-31 or 2026-01-31T12:00:00") from None
 
 
-def _number(text: str) -> int:
+def _parse_positive_int(text: str) -> int:
     if not (text.isascii() and text.isdigit() and int(text)):
         raise argparse.ArgumentTypeError(f"{text} is not a number above 0")
     return int(text)

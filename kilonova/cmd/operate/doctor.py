@@ -19,14 +19,14 @@ from kilonova.cmd.support import configuration
 if TYPE_CHECKING:
     from kilonova.operate.doctor.report import Finding, Report
 
-_OF_BOOT = ("image", "flavor", "network", "boot_timeout")
+_BOOT_OPTIONS = ("image", "flavor", "network", "boot_timeout")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     add = parser.add_argument
     file: dict[str, Any] = {"type": Path, "action": "append", "default": [], "metavar": "FILE"}
-    seconds: dict[str, Any] = {"type": configuration.seconds, "metavar": "SECONDS"}
+    seconds: dict[str, Any] = {"type": configuration.parse_seconds, "metavar": "SECONDS"}
     add(
         "--config-file",
         help=f"controller's or agent's configuration file; repeatable (default {configuration.DEFAULT_FILE})",
@@ -49,20 +49,20 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the checks and print their findings."""
-    from kilonova.operate.doctor.report import Finding, Report, describe
+    from kilonova.operate.doctor.report import Finding, Report, format_error
     from kilonova.operate.placement.status import Result
 
-    if not arguments.boot and (given := [name for name in _OF_BOOT if getattr(arguments, name) is not None]):
+    if not arguments.boot and (given := [name for name in _BOOT_OPTIONS if getattr(arguments, name) is not None]):
         arguments.usage_error(f"--{given[0].replace('_', '-')} needs --boot")
-    report = Report(arguments.timeout, _print if arguments.format == "text" else lambda _: None)
+    report = Report(arguments.timeout, _print_finding if arguments.format == "text" else lambda _: None)
     logging.disable()  # log lines would only repeat the findings
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a trial server is removed
     try:
-        _examine(report, arguments)
+        _run_checks(report, arguments)
     except KeyboardInterrupt:
         report.add(Finding("doctor", Result.FAILURE, "It was interrupted.", "Run it again"))
     except Exception as error:  # monitoring must get a failure, and its JSON
-        report.add(Finding("doctor", Result.FAILURE, f"It could not go on: {describe(error)}", "Run it again"))
+        report.add(Finding("doctor", Result.FAILURE, f"It could not go on: {format_error(error)}", "Run it again"))
     finally:
         signal.signal(signal.SIGTERM, previous_handler)
         logging.disable(logging.NOTSET)
@@ -75,11 +75,11 @@ def run(arguments: argparse.Namespace) -> int:
     return int(report.result)
 
 
-def _examine(report: Report, arguments: argparse.Namespace) -> None:
+def _run_checks(report: Report, arguments: argparse.Namespace) -> None:
     from kilonova.conf.load import ConfigError, load
-    from kilonova.operate.doctor.examination import examine
+    from kilonova.operate.doctor.examination import run_checks
     from kilonova.operate.doctor.report import Finding
-    from kilonova.operate.doctor.trial_server import Wishes
+    from kilonova.operate.doctor.trial_server import BootOptions
     from kilonova.operate.placement.status import Result
 
     files = arguments.config_file or [configuration.DEFAULT_FILE]
@@ -91,11 +91,13 @@ def _examine(report: Report, arguments: argparse.Namespace) -> None:
         return
     has_placement = arguments.placement_config_file or placement.placement_database.connection
     seconds = 600.0 if arguments.boot_timeout is None else arguments.boot_timeout
-    boot_options = Wishes(arguments.image, arguments.flavor, arguments.network, seconds) if arguments.boot else None
-    examine(report, conf, placement if has_placement else None, boot_options)
+    boot_options = (
+        BootOptions(arguments.image, arguments.flavor, arguments.network, seconds) if arguments.boot else None
+    )
+    run_checks(report, conf, placement if has_placement else None, boot_options)
 
 
-def _print(finding: Finding) -> None:
+def _print_finding(finding: Finding) -> None:
     print(f"{finding.result.name.lower():<8} {finding.check}: {finding.details}", flush=True)
     if finding.fix:
         print(f"{'':<8} Fix: {finding.fix}", flush=True)

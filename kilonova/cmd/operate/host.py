@@ -21,11 +21,11 @@ from kilonova.core.errors import Conflict, Invalid, NotFound
 if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
 
-_STARTS: Final = {
+_START_COMMANDS: Final = {
     "drain": "disable the host, live-migrate its running servers and cold-migrate its stopped servers",
     "restore": "enable the host and bring back the servers that were drained from it",
 }
-_OTHERS: Final = {
+_CONTROL_COMMANDS: Final = {
     "status": "show the host's last drain or restore",
     "pause": "start no more moves until `resume`; running moves finish",
     "resume": "continue a paused drain or restore",
@@ -39,28 +39,28 @@ Document = dict[str, Any]
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the subcommands."""
     commands = parser.add_subparsers(dest="do", metavar="COMMAND", required=True)
-    for name, text in (_STARTS | _OTHERS).items():
+    for name, text in (_START_COMMANDS | _CONTROL_COMMANDS).items():
         child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
         child.add_argument("host", metavar="HOST", help="the host's name in `openstack compute service list`")
         child.set_defaults(plan=False, wait=name not in ("status", "pause"))
         if name == "drain":
             child.add_argument("--plan", action="store_true", help="show where each server would go, and move nothing")
-        if name in _STARTS:
+        if name in _START_COMMANDS:
             child.add_argument("--parallel", type=int, metavar="N", help="number of simultaneous moves (default: 2)")
         if name != "pause":
             child.add_argument(
                 "--wait", action=argparse.BooleanOptionalAction, help="show progress until the drain or restore ends"
             )
-        scheduler_api.options(child)
+        scheduler_api.add_options(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Start, control or show the host's drain or restore, and print the status of each server."""
-    call = partial(_call, scheduler_api.client(arguments))
+    call = partial(_call, scheduler_api.create_scheduler_client(arguments))
     path = f"/hosts/{quote(arguments.host, safe='')}"
     if arguments.plan:
         return _show_plan(call("GET", f"{path}/drain-plan")["servers"], arguments.format)
-    method, body = _request(arguments)
+    method, body = _build_request(arguments)
     batch = call(method, f"{path}/batch", body)["batch"]
     try:
         if arguments.wait:
@@ -86,8 +86,8 @@ def _call(client: RestClient, method: str, path: str, body: Document | None = No
         raise Invalid(error.details.get("reason") or error.text) from error
 
 
-def _request(arguments: argparse.Namespace) -> tuple[str, Document | None]:
-    if arguments.do in _STARTS:
+def _build_request(arguments: argparse.Namespace) -> tuple[str, Document | None]:
+    if arguments.do in _START_COMMANDS:
         parallel = {} if arguments.parallel is None else {"parallel": arguments.parallel}
         return "POST", {"batch": {"kind": arguments.do, **parallel}}
     return ("GET", None) if arguments.do == "status" else ("PUT", {"batch": {"order": arguments.do}})
@@ -97,25 +97,25 @@ def _follow(batch: Document, read: Callable[[], Document]) -> Document:
     """Poll until the drain or restore ends, even while it is paused; print each change to standard error."""
     last_summary = ""
     while batch["status"] not in ("done", "cancelled", "failed"):
-        if batch["servers"] and last_summary != _summary(batch):
-            print(last_summary := _summary(batch), file=sys.stderr)
+        if batch["servers"] and last_summary != _format_summary(batch):
+            print(last_summary := _format_summary(batch), file=sys.stderr)
         clock.sleep(_POLL_S)
         batch = read()
     return batch
 
 
-def _summary(batch: Document) -> str:
+def _format_summary(batch: Document) -> str:
     counts = Counter(member["status"] for member in batch["servers"])
     numbers = ", ".join(f"{status}: {count}" for status, count in sorted(counts.items()))
     return f"The {batch['kind']} of {batch['host']} is {batch['status']}{f' ({numbers})' if numbers else ''}."
 
 
-def _table(members: list[Document], columns: tuple[str, ...], form: str = "table") -> None:
+def _show_table(members: list[Document], columns: tuple[str, ...], form: str = "table") -> None:
     tables.show(columns, ([member[column.lower()] for column in columns] for member in members), form)
 
 
 def _show_plan(members: list[Document], form: str) -> int:
-    _table(members, ("Server", "Name", "Way", "Destination", "Reason"), form)
+    _show_table(members, ("Server", "Name", "Way", "Destination", "Reason"), form)
     return int(any(member["status"] == "stays" for member in members))
 
 
@@ -124,5 +124,5 @@ def _show(batch: Document, form: str) -> None:
         print(json.dumps(batch, indent=2))
         return
     if batch["servers"]:
-        _table(batch["servers"], ("Server", "Name", "Status", "Way", "Destination", "Reason"))
-    print(_summary(batch))
+        _show_table(batch["servers"], ("Server", "Name", "Status", "Way", "Destination", "Reason"))
+    print(_format_summary(batch))

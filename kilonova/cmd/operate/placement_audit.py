@@ -22,14 +22,14 @@ from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:
     from kilonova.operate.placement.integrity_check import Finding
-    from kilonova.operate.server_claims import Cloud, FirstPass, Suspect
+    from kilonova.operate.server_claims import AllocationAuditor, FirstPass, Mismatch
     from kilonova.sql.engine import Database
 
 COLUMNS: Final = ("Check", "Result", "Subject", "Found", "Done")
 _AGE: Final = 600.0
 _PAUSE: Final = 5.0
 _DONE, _WOULD = "repaired", "would be repaired"
-_ENOUGH: Final = "--max-count is reached"
+_LIMIT_REACHED: Final = "--max-count is reached"
 
 
 def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
@@ -45,16 +45,16 @@ def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
     add("--check", action="append", default=[], metavar="CHECK", help=text)
     add("--consumer", metavar="UUID", help="check only this server or consumer")
     add("--provider", metavar="UUID", help="check only consumers with allocations on this provider")
-    add("--max-count", type=_count, metavar="N", help="maximum number of repairs")
+    add("--max-count", type=_parse_positive_int, metavar="N", help="maximum number of repairs")
     text = "use the exit codes of `nova-manage placement` audit or heal_allocations (default %(default)s)"
-    add("--exit-codes", choices=tuple(CODES), default="kilonova", help=text)
+    add("--exit-codes", choices=tuple(EXIT_CODES), default="kilonova", help=text)
     add("--only-database", action="store_true", help="check only Placement's database; do not compare with servers")
     add("--os-cloud", metavar="NAME", help="an administrator's entry of clouds.yaml, to list servers")
     add("--region", metavar="NAME", help="region of the endpoints (default: from credentials, or any)")
     text = "skip consumers and servers younger than this many seconds (default %(default)g)"
-    add("--age", type=configuration.seconds, default=_AGE, metavar="SECONDS", help=text)
+    add("--age", type=configuration.parse_seconds, default=_AGE, metavar="SECONDS", help=text)
     text = "seconds before a suspected problem is checked again (default %(default)g)"
-    add("--pause", type=configuration.seconds, default=_PAUSE, metavar="SECONDS", help=text)
+    add("--pause", type=configuration.parse_seconds, default=_PAUSE, metavar="SECONDS", help=text)
 
 
 def run(arguments: argparse.Namespace, conf: Any) -> int:
@@ -64,10 +64,10 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     from kilonova.sql import connectivity, migrate
 
     database = databases.open_database(conf, "placement_database")
-    report = Report(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
+    report = AuditReport(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
     report.wants = lambda finding: not arguments.check or finding.check in arguments.check
     try:
-        connectivity.wait(database, arguments.wait, report=configuration.say)
+        connectivity.wait(database, arguments.wait, report=configuration.print_notice)
         with connectivity.translate_errors(database):
             migrate.require(database, REVISIONS)
             if not (arguments.consumer or arguments.provider):
@@ -84,7 +84,7 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
 
 
 @dataclass
-class Report:
+class AuditReport:
     """The findings and repairs of one audit.
 
     failure: why the checks could not finish. limit: maximum number of repairs. codes: a key of EXIT_CODES. wants: a
@@ -124,34 +124,34 @@ class Report:
         if self.rows or form == "json":
             tables.show(COLUMNS, self.rows, form)
         for note in self.notes:
-            configuration.say(note)
+            configuration.print_notice(note)
         if self.failure:
             print(f"kilonova: {self.failure}", file=sys.stderr)
         else:
-            configuration.say(self._summary())
-        return CODES[self.codes](self)
+            configuration.print_notice(self._format_summary())
+        return EXIT_CODES[self.codes](self)
 
     def _repair(self, mend: Callable[[], str]) -> str:
         if self.limit is not None and self.repaired >= self.limit:
             self.beyond += 1
-            return f"left: {_ENOUGH}"
+            return f"left: {_LIMIT_REACHED}"
         reason = mend()
         self.repaired += not reason
         return f"left: {reason}" if reason else _DONE
 
-    def _summary(self) -> str:
+    def _format_summary(self) -> str:
         if not self.wrong:
             return "No problems found."
         return f"{self.wrong} wrong, {self.repaired} repaired." if self.fix else f"{self.wrong} wrong."
 
 
-def _own_code(report: Report) -> int:
+def _get_exit_code(report: AuditReport) -> int:
     if report.failure:
         return 2
     return 1 if report.wrong > report.repaired else 0
 
 
-def _audit_code(report: Report) -> int:
+def _get_audit_exit_code(report: AuditReport) -> int:
     """Return the exit code of `nova-manage placement audit`.
 
     1 for a failure, 0 without findings, 3 if findings remain, 4 if all were repaired.
@@ -163,7 +163,7 @@ def _audit_code(report: Report) -> int:
     return 4 if report.repaired == report.wrong else 3
 
 
-def _heal_code(report: Report) -> int:
+def _get_heal_exit_code(report: AuditReport) -> int:
     """Return the exit code of `nova-manage placement heal_allocations`.
 
     255 for a failure, 3 if a repair failed, 1 if --max-count was reached first, 4 without findings.
@@ -177,14 +177,14 @@ def _heal_code(report: Report) -> int:
     return 1 if report.beyond else 0 if report.repaired else 4
 
 
-CODES: Final[dict[str, Callable[[Report], int]]] = {
-    "kilonova": _own_code,
-    "audit": _audit_code,
-    "heal_allocations": _heal_code,
+EXIT_CODES: Final[dict[str, Callable[[AuditReport], int]]] = {
+    "kilonova": _get_exit_code,
+    "audit": _get_audit_exit_code,
+    "heal_allocations": _get_heal_exit_code,
 }
 
 
-def _check_database(database: Database, report: Report) -> None:
+def _check_database(database: Database, report: AuditReport) -> None:
     from kilonova.operate.placement import integrity_check
     from kilonova.placement.store.transactions import Writer
 
@@ -197,7 +197,7 @@ def _check_database(database: Database, report: Report) -> None:
         report.add(finding, lambda finding=finding: mend(finding), can=bool(finding.key))  # type: ignore[misc]
 
 
-def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database, report: Report) -> None:
+def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database, report: AuditReport) -> None:
     """Compare servers with their allocations, and confirm each difference after a pause.
 
     Surplus allocations are deleted first, which makes room for missing ones.
@@ -214,15 +214,15 @@ def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database,
         else:
             report.failure = text
         return
-    cloud = server_claims.Cloud(services.servers, services.placement, timedelta(seconds=arguments.age))
-    first_pass = cloud.find_suspects(allocations_by_host.pages(database))
-    report.notes += _skipped(first_pass, arguments.age)
-    first_pass.suspects = [candidate for candidate in first_pass.suspects if _is_asked_for(arguments, candidate)]
-    for suspect in _confirmed(cloud, first_pass, arguments.pause):
+    cloud = server_claims.AllocationAuditor(services.servers, services.placement, timedelta(seconds=arguments.age))
+    first_pass = cloud.find_mismatches(allocations_by_host.iter_pages(database))
+    report.notes += _describe_coverage(first_pass, arguments.age)
+    first_pass.suspects = [candidate for candidate in first_pass.suspects if _matches_filters(arguments, candidate)]
+    for suspect in _recheck(cloud, first_pass, arguments.pause):
         report.add(suspect.finding, lambda suspect=suspect: cloud.repair(suspect), can=cloud.can_repair(suspect))  # type: ignore[misc]
 
 
-def _is_asked_for(arguments: argparse.Namespace, suspect: Suspect) -> bool:
+def _matches_filters(arguments: argparse.Namespace, suspect: Mismatch) -> bool:
     if arguments.check and suspect.check not in arguments.check:
         return False
     if arguments.consumer and suspect.consumer != arguments.consumer:
@@ -231,13 +231,13 @@ def _is_asked_for(arguments: argparse.Namespace, suspect: Suspect) -> bool:
     return not arguments.provider or (allocations is not None and arguments.provider in allocations.by_provider())
 
 
-def _confirmed(cloud: Cloud, first_pass: FirstPass, pause: float) -> Iterator[Any]:
+def _recheck(cloud: AllocationAuditor, first_pass: FirstPass, pause: float) -> Iterator[Any]:
     if first_pass.suspects:
         clock.sleep(pause)
         yield from cloud.confirm(first_pass.suspects)
 
 
-def _skipped(first_pass: FirstPass, age: float) -> list[str]:
+def _describe_coverage(first_pass: FirstPass, age: float) -> list[str]:
     notes = [f"Consumers were compared with {first_pass.servers} servers."]
     if first_pass.others:
         notes.append(f"{first_pass.others} consumers of other types than INSTANCE and MIGRATION were skipped.")
@@ -246,7 +246,7 @@ def _skipped(first_pass: FirstPass, age: float) -> list[str]:
     return notes
 
 
-def _count(text: str) -> int:
+def _parse_positive_int(text: str) -> int:
     if not (text.isascii() and text.isdigit() and int(text)):
         raise argparse.ArgumentTypeError(f"{text} is not a number above 0")
     return int(text)

@@ -14,7 +14,7 @@ from kilonova.cmd.support import configuration, tables
 from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.core import clock
 
-_SAY_EVERY: Final = 2.0  # seconds
+_PROGRESS_INTERVAL: Final = 2.0  # seconds
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -47,31 +47,31 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     )
     database = databases.open_database(conf, "placement_database")
     try:
-        connectivity.wait(database, arguments.wait, report=configuration.say)
-        outcome = importing.run(database, _address(arguments), how, _Progress())
+        connectivity.wait(database, arguments.wait, report=configuration.print_notice)
+        outcome = importing.run(database, _get_source_url(arguments), how, _ProgressPrinter())
     finally:
         database.dispose()
     rows = [(row.what, row.source, row.here, row.here - row.source) for row in outcome.compared]
     tables.show(("What", "Source", "Here", "Difference"), rows, arguments.format)
-    _say(outcome, dry_run=how.dry_run)
+    _print_outcome(outcome, dry_run=how.dry_run)
     return 0 if outcome.equal else 1
 
 
-def _say(outcome: Any, *, dry_run: bool) -> None:
+def _print_outcome(outcome: Any, *, dry_run: bool) -> None:
     for note in outcome.notes:
-        configuration.say(f"At the source: {note}.")
+        configuration.print_notice(f"At the source: {note}.")
     done = ", ".join(f"{count} {what} {how}" for (what, how), count in sorted(outcome.done.items())) or "nothing to do"
     if not outcome.equal:
-        configuration.say(
+        configuration.print_notice(
             "The copy would differ from the source, so nothing was written. Please report this bug with the table."
         )
     elif dry_run:
-        configuration.say(f"Would be done: {done}. Nothing was written.")
+        configuration.print_notice(f"Would be done: {done}. Nothing was written.")
     else:
-        configuration.say(f"Done: {done}. Both sides are equal.")
+        configuration.print_notice(f"Done: {done}. Both sides are equal.")
 
 
-def _address(arguments: argparse.Namespace) -> str:
+def _get_source_url(arguments: argparse.Namespace) -> str:
     """Return the URL of the source database. Raises BadConfiguration."""
     if arguments.source:
         return str(arguments.source)
@@ -87,7 +87,7 @@ def _address(arguments: argparse.Namespace) -> str:
     return str(conf.placement_database.connection)
 
 
-class _Progress:
+class _ProgressPrinter:
     """A progress callback that prints at most one line every two seconds, and the last one."""
 
     def __init__(self) -> None:
@@ -95,6 +95,6 @@ class _Progress:
 
     def __call__(self, what: str, done: int, of: int) -> None:
         now = clock.monotonic()
-        if now - self._said >= _SAY_EVERY or done >= of:
+        if now - self._said >= _PROGRESS_INTERVAL or done >= of:
             self._said = now
-            configuration.say(f"{what}: {done} of {of}")
+            configuration.print_notice(f"{what}: {done} of {of}")

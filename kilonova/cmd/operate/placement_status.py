@@ -22,7 +22,7 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
 
     database = databases.open_database(conf, "placement_database")
     try:
-        checks = status.checks(database, conf.placement.incomplete_consumer_project_id)
+        checks = status.run_checks(database, conf.placement.incomplete_consumer_project_id)
     finally:
         database.dispose()
     rows = [(check.name, check.result.name.capitalize(), check.details) for check in checks]

@@ -41,7 +41,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("--apply-all", action="store_true", help="apply all repairs of the reconciler NAME that wait for an operator")
     text = "with --apply-all: ignore [reconcilers] max_affected_servers"
     parser.add_argument("--no-limit", action="store_true", help=text)
-    scheduler_api.options(parser)
+    scheduler_api.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -54,11 +54,11 @@ def run(arguments: argparse.Namespace) -> int:
                 raise ReconcileUsageInvalid(
                     option=f"--{option.replace('_', '-')}", needed="a reconciler's name before it"
                 )
-    client = scheduler_api.client(arguments)
+    client = scheduler_api.create_scheduler_client(arguments)
     if arguments.pending:
         return _show_pending(client, arguments.name, arguments.format)
     if arguments.name is None:
-        shown = [(row["name"], f"{row['interval']:g}", row["purpose"]) for row in _list(client)]
+        shown = [(row["name"], f"{row['interval']:g}", row["purpose"]) for row in _list_reconcilers(client)]
         tables.show(("Name", "Seconds", "Looks for"), shown, arguments.format)
         return 0
     choices = {name: value for name in ("apply", "apply_all", "no_limit") if (value := getattr(arguments, name))}
@@ -66,7 +66,7 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.format == "json":
         print(json.dumps(result, indent=2))
     else:
-        print(*_lines(result, dry_run=arguments.dry_run, apply_all=arguments.apply_all), sep="\n")
+        print(*_format_result(result, dry_run=arguments.dry_run, apply_all=arguments.apply_all), sep="\n")
     unapplied = result["left"] if arguments.apply else arguments.apply_all and any(map(_is_too_new, result["left"]))
     return 1 if unapplied and not arguments.dry_run else 0
 
@@ -76,7 +76,7 @@ def _is_too_new(finding: dict[str, Any]) -> bool:
     return bool(finding.get("reason") and finding["repairable"] and finding["seconds"])
 
 
-def _list(client: RestClient) -> list[dict[str, Any]]:
+def _list_reconcilers(client: RestClient) -> list[dict[str, Any]]:
     return list(scheduler_api.call(client, "GET", "/reconcilers")["reconcilers"])
 
 
@@ -93,7 +93,7 @@ def _reconcile(client: RestClient, name: str, **body: Any) -> dict[str, Any]:
 def _show_pending(client: RestClient, name: str | None, form: str) -> int:
     """Print the findings that wait for an operator. Returns 1 if a reconciler could not finish."""
     rows, failed = [], False
-    for reconciler in [name] if name else [row["name"] for row in _list(client)]:
+    for reconciler in [name] if name else [row["name"] for row in _list_reconcilers(client)]:
         try:
             unrepaired = _reconcile(client, reconciler, dry_run=True)["left"]
         except KilonovaError as error:
@@ -106,7 +106,7 @@ def _show_pending(client: RestClient, name: str | None, form: str) -> int:
     return int(failed)
 
 
-def _lines(result: dict[str, Any], *, dry_run: bool, apply_all: bool) -> list[str]:
+def _format_result(result: dict[str, Any], *, dry_run: bool, apply_all: bool) -> list[str]:
     lines = [f"done: {text}" for text in result["done"]]
     for finding in result["left"]:
         if apply_all and _is_too_new(finding):

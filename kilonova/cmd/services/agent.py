@@ -9,11 +9,11 @@ from kilonova.cmd.support import service_process
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    service_process.options(parser)
+    service_process.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the agent until a signal stops it."""
     from kilonova.wiring import agent
 
-    return service_process.run("agent", arguments, lambda conf: agent.agent(conf))
+    return service_process.run("agent", arguments, lambda conf: agent.create_agent_service(conf))

@@ -9,11 +9,13 @@ from kilonova.cmd.support import service_process
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    service_process.options(parser, port=8774)
+    service_process.add_options(parser, port=8774)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the Compute API until a signal stops it."""
     from kilonova.wiring import compute_api
 
-    return service_process.run("api", arguments, lambda conf: compute_api.api(conf, arguments.host, arguments.port))
+    return service_process.run(
+        "api", arguments, lambda conf: compute_api.create_api_service(conf, arguments.host, arguments.port)
+    )

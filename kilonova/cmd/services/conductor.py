@@ -9,11 +9,13 @@ from kilonova.cmd.support import service_process
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    service_process.options(parser, instances=True)
+    service_process.add_options(parser, instances=True)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the conductor until a signal stops it."""
     from kilonova.wiring import conductor
 
-    return service_process.run("conductor", arguments, lambda conf: conductor.conductor(conf, arguments.instance))
+    return service_process.run(
+        "conductor", arguments, lambda conf: conductor.create_conductor_service(conf, arguments.instance)
+    )

@@ -9,7 +9,7 @@ from kilonova.cmd.support import service_process
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    service_process.options(parser, port=6080)
+    service_process.add_options(parser, port=6080)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -17,5 +17,7 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.wiring import consoleproxy
 
     return service_process.run(
-        "consoleproxy", arguments, lambda conf: consoleproxy.consoleproxy(conf, arguments.host, arguments.port)
+        "consoleproxy",
+        arguments,
+        lambda conf: consoleproxy.create_consoleproxy_service(conf, arguments.host, arguments.port),
     )

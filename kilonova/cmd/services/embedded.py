@@ -9,11 +9,11 @@ from kilonova.cmd.support import service_process
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    service_process.options(parser)
+    service_process.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the embedded services until a signal stops them."""
     from kilonova.wiring import embedded_process
 
-    return service_process.run("embedded", arguments, lambda conf: embedded_process.embedded(conf))
+    return service_process.run("embedded", arguments, lambda conf: embedded_process.create_embedded_service(conf))

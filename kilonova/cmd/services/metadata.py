@@ -9,7 +9,7 @@ from kilonova.cmd.support import service_process
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    service_process.options(parser, port=8775)
+    service_process.add_options(parser, port=8775)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -17,5 +17,5 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.wiring import metadata
 
     return service_process.run(
-        "metadata", arguments, lambda conf: metadata.metadata(conf, arguments.host, arguments.port)
+        "metadata", arguments, lambda conf: metadata.create_metadata_service(conf, arguments.host, arguments.port)
     )

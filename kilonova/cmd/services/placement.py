@@ -13,7 +13,7 @@ from kilonova.cmd.support import configuration, service_process, state_dir, tabl
 from kilonova.core.errors import KilonovaError, NotFound
 
 FILES: Final = (configuration.DEFAULT_FILE, configuration.DEFAULT_FILE.with_name("placement.conf"))
-COULD_NOT: Final = 2
+EXIT_FAILED: Final = 2
 """Exit code of an action that could not finish."""
 
 ACTIONS: Final = {
@@ -26,13 +26,13 @@ ACTIONS: Final = {
 """Actions with their help texts. Their modules are `kilonova.cmd.operate.placement_<action>`."""
 
 
-class NoCloudThere(NotFound):
+class PlacementDatabaseNotFound(NotFound):
     code, message = "no_cloud_there", "There is no Placement database in {path}: run `kilonova up` there first."
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options and actions."""
-    service_process.options(parser, port=8778)
+    service_process.add_options(parser, port=8778)
     parser.set_defaults(wait=0.0)
     actions = parser.add_subparsers(dest="action", metavar="ACTION")
     for name, text in ACTIONS.items():
@@ -40,46 +40,46 @@ def configure(parser: argparse.ArgumentParser) -> None:
         if name == "db":
             _configure_db(child)
             continue
-        configuration.options(child, inner=True)
-        tables.options(child)
+        configuration.add_options(child, inner=True)
+        tables.add_format_option(child)
         text = "use the database and clouds.yaml in this state directory of `kilonova up`"
         child.add_argument("--state-dir", type=Path, metavar="DIR", help=text)
-        _module(name).configure(child, **({"fix": name == "heal"} if name in ("audit", "heal") else {}))
+        _import_action(name).configure(child, **({"fix": name == "heal"} if name in ("audit", "heal") else {}))
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the chosen database action or, without one, the Placement service until a signal stops it."""
     if arguments.action is not None:
-        return operate(arguments)
+        return run_action(arguments)
     from kilonova.wiring import placement
 
     return service_process.run(
-        "placement", arguments, lambda conf: placement.placement_service(conf, arguments.host, arguments.port)
+        "placement", arguments, lambda conf: placement.create_placement_service(conf, arguments.host, arguments.port)
     )
 
 
-def operate(arguments: argparse.Namespace) -> int:
+def run_action(arguments: argparse.Namespace) -> int:
     """Run an action on Placement's database and return its exit code, which is 2 if it cannot finish."""
     if arguments.action == "db":
-        words = {"action": arguments.db_action, "kinds": ["placement"], "config_file": _files(arguments)}
+        words = {"action": arguments.db_action, "kinds": ["placement"], "config_file": _list_config_files(arguments)}
         return db.run(argparse.Namespace(**{**vars(arguments), **words, "inner_config_file": []}))
     try:
-        return int(_module(arguments.action).run(arguments, _load(arguments)))
+        return int(_import_action(arguments.action).run(arguments, _load_conf(arguments)))
     except KilonovaError as error:
         print(f"kilonova: {error.text}", file=sys.stderr)
-        return COULD_NOT
+        return EXIT_FAILED
 
 
 def _configure_db(parser: argparse.ArgumentParser) -> None:
     inner = parser.add_subparsers(dest="db_action", metavar="ACTION", required=True)
     for name, text in db.ACTIONS.items():
         child = inner.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-        configuration.options(child, inner=True)
+        configuration.add_options(child, inner=True)
         if name == "version":
-            tables.options(child)
+            tables.add_format_option(child)
 
 
-def _load(arguments: argparse.Namespace) -> Any:
+def _load_conf(arguments: argparse.Namespace) -> Any:
     """Load Placement's configuration; with --state-dir, point it at that cloud's database.
 
     Raises BadConfiguration or PlacementDatabaseNotFound.
@@ -87,27 +87,27 @@ def _load(arguments: argparse.Namespace) -> Any:
     from kilonova.conf.load import ConfigError, load
 
     overrides: dict[str, Any] = {}
-    files = _files(arguments)
+    files = _list_config_files(arguments)
     if arguments.state_dir is not None:
-        folder = state_dir.chosen(arguments) / "databases"
+        folder = state_dir.get_path(arguments) / "databases"
         if not (folder / "placement.db").exists():
-            raise NoCloudThere(path=str(folder))
-        overrides, files = {"state_path": str(folder)}, _asked(arguments)
+            raise PlacementDatabaseNotFound(path=str(folder))
+        overrides, files = {"state_path": str(folder)}, _list_given_config_files(arguments)
     try:
         return load(files, overrides, application="placement", warn=False)
     except ConfigError as error:
         raise service_process.BadConfiguration(str(error)) from error
 
 
-def _files(arguments: argparse.Namespace) -> list[Path]:
+def _list_config_files(arguments: argparse.Namespace) -> list[Path]:
     """Return the configuration files given on the command line, or else the default files that exist."""
-    return _asked(arguments) or [path for path in FILES if path.exists()]
+    return _list_given_config_files(arguments) or [path for path in FILES if path.exists()]
 
 
-def _asked(arguments: argparse.Namespace) -> list[Path]:
+def _list_given_config_files(arguments: argparse.Namespace) -> list[Path]:
     return [*arguments.config_file, *getattr(arguments, "inner_config_file", ())]
 
 
-def _module(action: str) -> Any:
+def _import_action(action: str) -> Any:
     name = "audit" if action == "heal" else action
     return importlib.import_module(f"kilonova.cmd.operate.placement_{name}")

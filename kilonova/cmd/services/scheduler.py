@@ -9,7 +9,7 @@ from kilonova.cmd.support import service_process
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    service_process.options(parser, instances=True)
+    service_process.add_options(parser, instances=True)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -17,5 +17,5 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.wiring import scheduler
 
     return service_process.run(
-        "scheduler", arguments, lambda conf: scheduler.scheduler(conf, arguments.instance), reloads=True
+        "scheduler", arguments, lambda conf: scheduler.create_scheduler_service(conf, arguments.instance), reloads=True
     )

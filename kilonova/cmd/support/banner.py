@@ -13,50 +13,50 @@ from urllib.parse import urlsplit
 from kilonova import __version__
 from kilonova.cmd.support import qemu_guests, shells
 from kilonova.cmd.support.client_files import FIRST_SERVER
-from kilonova.cmd.support.state_dir import CLIENT, option_for
-from kilonova.conf.all_in_one import KEY_PAIR, AllInOne
-from kilonova.core.wording import counted
+from kilonova.cmd.support.state_dir import CLIENT, format_option
+from kilonova.conf.all_in_one import KEY_PAIR, AllInOneSettings
+from kilonova.core.wording import format_count
 from kilonova.webui import keys
 
 
-def greeting(settings: AllInOne, base_url: str, seconds: float, *, detached: bool) -> list[str]:
+def build_banner(settings: AllInOneSettings, base_url: str, seconds: float, *, detached: bool) -> list[str]:
     """Return the lines of the start-up banner. The last line begins with `ready`.
 
     seconds: how long the start took.
     """
-    program, option = _program(same_terminal=detached), option_for(settings.state_dir)
+    program, option = _find_program(same_terminal=detached), format_option(settings.state_dir)
     stop = f"`{program} down{option}`" if detached else "Ctrl-C"
-    hosts = counted(settings.hosts, "QEMU hypervisor" if settings.real_guests else "simulated hypervisor")
-    running = qemu_guests.running(settings.state_dir) if settings.real_guests else 0
+    hosts = format_count(settings.hosts, "QEMU hypervisor" if settings.real_guests else "simulated hypervisor")
+    running = qemu_guests.count_running(settings.state_dir) if settings.real_guests else 0
     if running:
         task, commands = "log in to a server", ["openstack server list", f"{program} ssh SERVER"]
     else:
-        task, commands = "create a first server", _first_server(settings, program)
+        task, commands = "create a first server", _build_first_server_commands(settings, program)
     return [
         f"Kilonova {__version__} is at {base_url} with {hosts}.",
-        *_guests(settings),
-        *([f"{counted(running, 'guest')} kept running since the last start."] if running else []),
+        *_describe_guests(settings),
+        *([f"{format_count(running, 'guest')} kept running since the last start."] if running else []),
         f"Data, passwords and the log are in {settings.state_dir}",
-        *_reach(settings.host, base_url),
-        *_trust(settings),
+        *_describe_remote_access(settings.host, base_url),
+        *_describe_ca(settings),
         "",
-        _page(settings, base_url),
+        _describe_web_ui(settings, base_url),
         "",
         f"Or {task} from " + ("this terminal:" if detached else "another terminal:"),
-        *(f"  {command}" for command in _prepare_shell(settings.state_dir, f"{program} env{option}")),
+        *(f"  {command}" for command in _build_shell_commands(settings.state_dir, f"{program} env{option}")),
         *(f"  {command}" for command in commands),
         "",
         f"ready after {seconds:.1f} s; {stop} stops the cloud and keeps its data",
     ]
 
 
-def _guests(settings: AllInOne) -> list[str]:
+def _describe_guests(settings: AllInOneSettings) -> list[str]:
     """Return the banner lines that say whether guests are simulated, emulated or run with KVM."""
     if not settings.real_guests:
         return ["Its servers have states, addresses and consoles, but run no operating system."]
     from kilonova.rootless import machine_probe
 
-    with qemu_guests.yard_of(settings.state_dir) as namespace:
+    with qemu_guests.open_namespace(settings.state_dir) as namespace:
         kvm = machine_probe.has_kvm(namespace)
     why = (
         machine_probe.get_kvm_unavailable_reason()
@@ -70,7 +70,7 @@ def _guests(settings: AllInOne) -> list[str]:
     ]
 
 
-def _first_server(settings: AllInOne, program: str) -> list[str]:
+def _build_first_server_commands(settings: AllInOneSettings, program: str) -> list[str]:
     flavor, image, network = FIRST_SERVER
     if not settings.real_guests:
         return [f"openstack server create --flavor {flavor} --image {image} --network {network} --wait first"]
@@ -81,15 +81,15 @@ def _first_server(settings: AllInOne, program: str) -> list[str]:
     ]
 
 
-def _page(settings: AllInOne, base_url: str) -> str:
+def _describe_web_ui(settings: AllInOneSettings, base_url: str) -> str:
     """Return the banner line with the web UI's URL, which on loopback includes a one-time key."""
     if keys.is_loopback(settings.host):
         with suppress(OSError):  # a full disk must not stop a cloud that runs
-            return f"Open in a browser: {keys.page_url(settings.state_dir, base_url)}"
+            return f"Open in a browser: {keys.build_sign_in_url(settings.state_dir, base_url)}"
     return f"Open {base_url}/ in a browser, and sign in with a password from clouds.yaml."
 
 
-def _reach(host: str, base_url: str) -> list[str]:
+def _describe_remote_access(host: str, base_url: str) -> list[str]:
     """Return a hint for clients on other machines, if the cloud listens on all addresses."""
     if host not in ("0.0.0.0", "::"):
         return []
@@ -100,13 +100,13 @@ def _reach(host: str, base_url: str) -> list[str]:
     ]
 
 
-def _trust(settings: AllInOne) -> list[str]:
+def _describe_ca(settings: AllInOneSettings) -> list[str]:
     """Return a line that names the CA that clients must trust, if the certificate has one."""
     authority = settings.certificate and settings.certificate.authority
     return [f"Clients must trust its certificate authority, {authority}"] if authority else []
 
 
-def _program(*, same_terminal: bool) -> str:
+def _find_program(*, same_terminal: bool) -> str:
     """Return `kilonova` if the user's shell will find it, otherwise its full path (uvx, virtual environments)."""
     script = Path(sys.executable).with_name("kilonova")
     on_path = shutil.which("kilonova")
@@ -116,17 +116,20 @@ def _program(*, same_terminal: bool) -> str:
     return shlex.quote(str(script))
 
 
-def _prepare_shell(state_dir: Path, env_command: str) -> list[str]:
+def _build_shell_commands(state_dir: Path, env_command: str) -> list[str]:
     """Return the commands that give the user's shell an OpenStack client and credentials.
 
     If the cloud runs in a container, that shell cannot see its files, so they are read with `docker exec`.
     """
     if os.environ.get("KILONOVA_CONTAINER"):
-        return [shells.applied(f"docker exec CONTAINER cat {shlex.quote(str(state_dir / 'openrc'))}")]
-    return [*([] if shutil.which("openstack") else [_get_client(state_dir)]), shells.applied(env_command)]
+        return [shells.format_eval(f"docker exec CONTAINER cat {shlex.quote(str(state_dir / 'openrc'))}")]
+    return [
+        *([] if shutil.which("openstack") else [_build_client_install_command(state_dir)]),
+        shells.format_eval(env_command),
+    ]
 
 
-def _get_client(state_dir: Path) -> str:
+def _build_client_install_command(state_dir: Path) -> str:
     """Return the shell command that installs the OpenStack client.
 
     In a source checkout this is `make client`; otherwise it creates a virtual environment in the state directory.

@@ -15,7 +15,7 @@ from kilonova.cmd.support.state_dir import write_private
 from kilonova.conf.all_in_one import Certificate
 from kilonova.core import clock, errors
 
-_RENEWED: Final = timedelta(days=30)  # before it expires
+_RENEW_BEFORE: Final = timedelta(days=30)  # before it expires
 
 
 class KeyWithoutCertificate(errors.Invalid):
@@ -37,7 +37,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def given(arguments: argparse.Namespace) -> Certificate | None:
+def from_arguments(arguments: argparse.Namespace) -> Certificate | None:
     """Return the certificate that --tls-cert and --tls-key name, or None without these options.
 
     Raises KeyWithoutCertificate or CertificateUnusable.
@@ -46,37 +46,37 @@ def given(arguments: argparse.Namespace) -> Certificate | None:
         if arguments.tls_key is not None:
             raise KeyWithoutCertificate
         return None
-    from kilonova.cmd.support.certificate_generation import signs_itself
+    from kilonova.cmd.support.certificate_generation import is_self_signed
     from kilonova.conf.load import ConfigError
-    from kilonova.http.server.settings import tls_context
+    from kilonova.http.server.settings import create_tls_context
 
     file = arguments.tls_cert.absolute()
     key = arguments.tls_key.absolute() if arguments.tls_key else file
     try:
-        tls_context(str(file), str(key))
+        create_tls_context(str(file), str(key))
     except ConfigError as error:
         raise CertificateUnusable(reason=str(error)) from error
-    return Certificate(file, key, file if signs_itself(file.read_bytes()) else None)
+    return Certificate(file, key, file if is_self_signed(file.read_bytes()) else None)
 
 
-def generated(directory: Path, host: str) -> Certificate:
+def ensure_generated(directory: Path, host: str) -> Certificate:
     """Return a certificate for `host` and this machine's names, generating it in `directory` if needed."""
-    from kilonova.cmd.support.certificate_generation import make
+    from kilonova.cmd.support.certificate_generation import generate
 
     authority, file, key = (directory / name for name in ("authority.pem", "server.pem", "server.key"))
     names = sorted({"localhost", "127.0.0.1", "::1", socket.gethostname(), host} - {"0.0.0.0", "::"})
-    if not (authority.exists() and key.exists() and _serves(file, names)):
+    if not (authority.exists() and key.exists() and _is_valid_for(file, names)):
         directory.mkdir(mode=0o700, exist_ok=True)
-        for path, text in zip((authority, file, key), make(names), strict=True):
+        for path, text in zip((authority, file, key), generate(names), strict=True):
             write_private(path, text)
     return Certificate(file, key, authority)
 
 
-def _serves(file: Path, names: list[str]) -> bool:
-    from kilonova.cmd.support.certificate_generation import read
+def _is_valid_for(file: Path, names: list[str]) -> bool:
+    from kilonova.cmd.support.certificate_generation import parse_names_and_expiry
 
     try:
-        known, expires = read(file.read_bytes())
+        known, expires = parse_names_and_expiry(file.read_bytes())
     except (FileNotFoundError, ValueError):
         return False
-    return known == names and expires - clock.utcnow() > _RENEWED
+    return known == names and expires - clock.utcnow() > _RENEW_BEFORE

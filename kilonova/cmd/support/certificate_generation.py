@@ -17,31 +17,31 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kilonova.core import clock
 
-_VALID: Final = timedelta(days=397)  # browsers accept no more
-_CLOCKS: Final = timedelta(days=1)  # tolerance for clients whose clocks are behind
+_VALIDITY: Final = timedelta(days=397)  # browsers accept no more
+_CLOCK_SKEW: Final = timedelta(days=1)  # tolerance for clients whose clocks are behind
 
 
-def make(names: list[str]) -> tuple[str, str, str]:
+def generate(names: list[str]) -> tuple[str, str, str]:
     """Generate a CA certificate, a server certificate and the server's key, and return them as PEM.
 
     names: the server's host names and IP addresses.
     """
     authority_key, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
-    issuer = _name(f"Kilonova authority {x509.random_serial_number():x}")
+    issuer = _to_x509_name(f"Kilonova authority {x509.random_serial_number():x}")
     signer = x509.SubjectKeyIdentifier.from_public_key(authority_key.public_key())
     authority = (
-        _begun(issuer, issuer, authority_key)
+        _create_builder(issuer, issuer, authority_key)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage("key_cert_sign"), critical=True)
+        .add_extension(_build_key_usage("key_cert_sign"), critical=True)
         .add_extension(signer, critical=False)
         .sign(authority_key, hashes.SHA256())
     )
     server = (
-        _begun(_name("Kilonova"), issuer, key)
+        _create_builder(_to_x509_name("Kilonova"), issuer, key)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage("digital_signature"), critical=True)
+        .add_extension(_build_key_usage("digital_signature"), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-        .add_extension(x509.SubjectAlternativeName([_alternative(name) for name in names]), critical=False)
+        .add_extension(x509.SubjectAlternativeName([_to_alternative_name(name) for name in names]), critical=False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(signer), critical=False)
         .sign(authority_key, hashes.SHA256())
@@ -50,7 +50,7 @@ def make(names: list[str]) -> tuple[str, str, str]:
     return authority.public_bytes(Encoding.PEM).decode(), server.public_bytes(Encoding.PEM).decode(), private.decode()
 
 
-def read(pem: bytes) -> tuple[list[str], datetime]:
+def parse_names_and_expiry(pem: bytes) -> tuple[list[str], datetime]:
     """Return the subject alternative names of a generated certificate, and its expiry time in UTC.
 
     Raises ValueError if the PEM is invalid or has no such names.
@@ -63,31 +63,31 @@ def read(pem: bytes) -> tuple[list[str], datetime]:
     return [str(name.value) for name in names], certificate.not_valid_after_utc.replace(tzinfo=None)
 
 
-def signs_itself(pem: bytes) -> bool:
+def is_self_signed(pem: bytes) -> bool:
     """Return whether the last certificate of a PEM chain is self-signed, so that clients need it as their CA."""
     last = x509.load_pem_x509_certificates(pem)[-1]
     return last.issuer == last.subject
 
 
-def _begun(subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:
+def _create_builder(subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:
     now = clock.utcnow()
     return x509.CertificateBuilder(
-        issuer, subject, key.public_key(), x509.random_serial_number(), now - _CLOCKS, now + _VALID
+        issuer, subject, key.public_key(), x509.random_serial_number(), now - _CLOCK_SKEW, now + _VALIDITY
     )
 
 
-def _name(text: str) -> x509.Name:
+def _to_x509_name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
 
-def _alternative(name: str) -> x509.GeneralName:
+def _to_alternative_name(name: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ip_address(name))
     except ValueError:
         return x509.DNSName(name)
 
 
-def _usage(chosen: str) -> x509.KeyUsage:
+def _build_key_usage(chosen: str) -> x509.KeyUsage:
     names = (
         "digital_signature",
         "content_commitment",

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from kilonova.cmd.support import credentials
 from kilonova.cmd.support.state_dir import write_private
 from kilonova.conf.all_in_one import Secrets
-from kilonova.conf.client_entries import client_entries
+from kilonova.conf.client_entries import build_client_entries
 
 _CLOUDS = {"kilonova": "demo", credentials.ADMIN: "admin", "kilonova-system-admin": "system_admin"}
 FIRST_SERVER = ("m1.nano", "cirros-0.6.3-x86_64-disk", "private")
@@ -28,22 +28,22 @@ def write_client_files(directory: Path, base_url: str, secrets: Secrets, authori
     """
     import yaml
 
-    entries = client_entries(base_url, secrets, authority)
+    entries = build_client_entries(base_url, secrets, authority)
     document = {"clouds": {name: entries[user] for name, user in _CLOUDS.items()}}
     heading = "# Written by `kilonova up` at each start; changes made here are lost.\n"
     write_private(directory / "clouds.yaml", heading + yaml.safe_dump(document, sort_keys=False))
-    write_private(directory / "openrc", heading + _openrc(base_url, document["clouds"][credentials.DEMO]))
+    write_private(directory / "openrc", heading + _format_openrc(base_url, document["clouds"][credentials.DEMO]))
 
 
-def variables(cloud: dict[str, Any]) -> dict[str, str]:
+def to_environment(cloud: dict[str, Any]) -> dict[str, str]:
     """Return the OS_* environment variables that are equivalent to an entry of clouds.yaml."""
     settings = {"auth_type": "password", **cloud["auth"], **cloud}
     return {f"OS_{name.upper()}": str(value) for name, value in settings.items() if name != "auth"}
 
 
-def _openrc(base_url: str, cloud: dict[str, Any]) -> str:
+def _format_openrc(base_url: str, cloud: dict[str, Any]) -> str:
     lines = ["unset OS_CLOUD OS_SYSTEM_SCOPE OS_TOKEN"]
-    lines += [f"export {name}={shlex.quote(value)}" for name, value in variables(cloud).items()]
+    lines += [f"export {name}={shlex.quote(value)}" for name, value in to_environment(cloud).items()]
     host = urlsplit(base_url).hostname
     lines += [f"export {name}={shlex.quote(str(host))}${{{name}:+,${name}}}" for name in ("NO_PROXY", "no_proxy")]
     return "\n".join(lines) + "\n"

@@ -24,7 +24,7 @@ _INTERFACES: Final = ("internal", "public")
 
 
 @dataclass(frozen=True)
-class Services:
+class CloudClients:
     """Clients of a cloud's Compute API and Placement."""
 
     servers: HttpServers
@@ -32,23 +32,23 @@ class Services:
     compute: RestClient
 
 
-def open_cloud(arguments: argparse.Namespace, conf: Any) -> Services | str:
+def open_cloud(arguments: argparse.Namespace, conf: Any) -> CloudClients | str:
     """Return the cloud's clients, or a message if credentials, the identity service or an endpoint are missing.
 
     Raises RemoteUnavailable if the credentials are rejected, and the errors of `credentials` if they are invalid.
     """
     for name in ("keystoneauth", "urllib3"):
         logging.getLogger(name).setLevel(logging.ERROR)  # this command reports the same errors itself
-    login = _login(arguments)
+    login = _find_login(arguments)
     transport: Transport
     if login is not None:
-        tokens, transport = ServiceTokens(login.session.auth, login.session), credentials.transport(login)
+        tokens, transport = ServiceTokens(login.session.auth, login.session), credentials.create_transport(login)
     else:
         users = ServiceUsers(conf)
-        group = users.credentials_of(CREDENTIALS[0])
+        group = users.find_credentials_group(CREDENTIALS[0])
         if group is None:
             return "there are no credentials: name a cloud with --os-cloud, or set [keystone_authtoken]."
-        tokens, transport = users.tokens(), users.transport(group)
+        tokens, transport = users.get_tokens(), users.create_transport(group)
     region = arguments.region or (login.region if login else None)
     interfaces = login.interfaces if login else _INTERFACES
 
@@ -66,12 +66,12 @@ def open_cloud(arguments: argparse.Namespace, conf: Any) -> Services | str:
         if is_credentials_rejected(error):
             raise
         return error.text
-    return Services(HttpServers(compute), HttpPlacement(placement), compute)
+    return CloudClients(HttpServers(compute), HttpPlacement(placement), compute)
 
 
-def _login(arguments: argparse.Namespace) -> Login | None:
-    if arguments.state_dir is not None or (not arguments.os_cloud and credentials.selected_by_env(os.environ)):
-        return credentials.from_state_dir(state_dir.chosen(arguments), arguments.os_cloud)
+def _find_login(arguments: argparse.Namespace) -> Login | None:
+    if arguments.state_dir is not None or (not arguments.os_cloud and credentials.is_selected_by_env(os.environ)):
+        return credentials.from_state_dir(state_dir.get_path(arguments), arguments.os_cloud)
     if arguments.os_cloud or os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL"):
         return credentials.from_client_config(arguments.os_cloud)
     return None

@@ -36,7 +36,7 @@ class CloudProcess:
 
 def read_state(path: Path) -> CloudProcess:
     """Return the current state of the cloud in a state directory."""
-    process = state_dir.running(path)
+    process = state_dir.read_process_info(path)
     if process is None:
         return CloudProcess("stopped")
     if not process:
@@ -69,7 +69,7 @@ def stop(path: Path, pid: int, *, timeout: float) -> bool:
     with suppress(ProcessLookupError):
         os.kill(pid, signal.SIGTERM)
     deadline = clock.monotonic() + timeout
-    while state_dir.running(path) is not None:
+    while state_dir.read_process_info(path) is not None:
         if clock.monotonic() > deadline:
             return False
         clock.sleep(0.05)

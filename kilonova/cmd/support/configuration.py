@@ -12,18 +12,18 @@ from kilonova.cmd.support.service_process import BadConfiguration
 DEFAULT_FILE = Path("/etc/kilonova/kilonova.conf")
 
 
-def options(parser: argparse.ArgumentParser, *, inner: bool = False) -> None:
+def add_options(parser: argparse.ArgumentParser, *, inner: bool = False) -> None:
     """Add --config-file and --wait. With `inner`, they are accepted after the action's name instead of before."""
     text = f"configuration file to read; repeatable (default {DEFAULT_FILE} if it exists)"
     place: dict[str, Any] = {"dest": "inner_config_file"} if inner else {}
     parser.add_argument("--config-file", type=Path, action="append", default=[], metavar="FILE", help=text, **place)
-    patience(parser, "a database", default=argparse.SUPPRESS if inner else 0.0)
+    add_wait_option(parser, "a database", default=argparse.SUPPRESS if inner else 0.0)
 
 
-def patience(parser: argparse.ArgumentParser, what: str, default: float | str = 0.0) -> None:
+def add_wait_option(parser: argparse.ArgumentParser, what: str, default: float | str = 0.0) -> None:
     """Add the --wait option. `what` names the service to wait for in the help text."""
     text = f"seconds to wait for {what} to become reachable (default 0)"
-    parser.add_argument("--wait", type=seconds, default=default, metavar="SECONDS", help=text)
+    parser.add_argument("--wait", type=parse_seconds, default=default, metavar="SECONDS", help=text)
 
 
 def load(arguments: argparse.Namespace, application: str = "compute") -> Any:
@@ -32,23 +32,23 @@ def load(arguments: argparse.Namespace, application: str = "compute") -> Any:
     from kilonova.conf.load import load as read
 
     try:
-        return read(files(arguments), application=application, warn=False)
+        return read(list_files(arguments), application=application, warn=False)
     except ConfigError as error:
         raise BadConfiguration(str(error)) from error
 
 
-def files(arguments: argparse.Namespace) -> list[Path]:
+def list_files(arguments: argparse.Namespace) -> list[Path]:
     """Return the configuration files given on the command line, or else the default file if it exists."""
     given = [*arguments.config_file, *getattr(arguments, "inner_config_file", ())]
     return given or [path for path in (DEFAULT_FILE,) if path.exists()]
 
 
-def say(line: str) -> None:
+def print_notice(line: str) -> None:
     """Print a line for people to standard error, so that standard output contains only data."""
     print(line, file=sys.stderr, flush=True)
 
 
-def seconds(text: str) -> float:
+def parse_seconds(text: str) -> float:
     """Parse the value of an option as a number of seconds."""
     try:
         value = float(text)

@@ -25,7 +25,7 @@ _DEFAULT_INTERFACES: Final = ("public", "internal")
 _TIMEOUT: Final = 60
 
 
-class NoSuchCloud(errors.NotFound):
+class CloudEntryNotFound(errors.NotFound):
     code, message = "no_such_cloud", "There is no cloud {cloud} in {files}."
 
 
@@ -33,7 +33,7 @@ class CloudFileUnusable(errors.Invalid):
     code, message = "cloud_file_unusable", "{path} cannot be used: {reason}."
 
 
-class NoCredentials(errors.Invalid):
+class CredentialsMissing(errors.Invalid):
     code = "no_credentials"
     message = "No cloud is selected. Start one with `kilonova up`, or use --os-cloud NAME or the OS_* variables."
 
@@ -59,17 +59,17 @@ class Login:
 def from_client_config(cloud: str | None) -> Login:
     """Return a login for a named clouds.yaml entry (default: `OS_CLOUD`), or else for the `OS_*` variables.
 
-    Raises NoCredentials, NoSuchCloud, CloudFileUnusable and CredentialsIncomplete.
+    Raises CredentialsMissing, NoSuchCloud, CloudFileUnusable and CredentialsIncomplete.
     """
     cloud = cloud or os.environ.get("OS_CLOUD")
     if not cloud and not os.environ.get("OS_AUTH_URL"):
-        raise NoCredentials
+        raise CredentialsMissing
     from keystoneauth1.exceptions import ClientException
     from openstack.exceptions import ConfigException
 
     config = _load_client_config()
     if cloud and cloud not in config.get_cloud_names():
-        raise NoSuchCloud(cloud=cloud, files=config.config_filename or "any clouds.yaml")
+        raise CloudEntryNotFound(cloud=cloud, files=config.config_filename or "any clouds.yaml")
     source = f"the cloud {cloud}" if cloud else "the environment"
     overrides = {name: value for name in ("interface", "region_name") if (value := os.getenv(f"OS_{name.upper()}"))}
     try:
@@ -136,21 +136,21 @@ def read_entry(path: Path, cloud: str = ADMIN) -> dict[str, Any]:
         raise CloudFileUnusable(path=str(file), reason=(error.strerror or str(error)).lower()) from error
     except (yaml.YAMLError, ValueError, KeyError, TypeError) as error:
         raise CloudFileUnusable(path=str(file), reason="it is damaged, and the next start writes it again") from error
-    raise NoSuchCloud(cloud=cloud, files=str(file))
+    raise CloudEntryNotFound(cloud=cloud, files=str(file))
 
 
-def selected_by_env(environ: Mapping[str, str]) -> bool:
+def is_selected_by_env(environ: Mapping[str, str]) -> bool:
     """Return whether the OS_* variables still name the cloud that `kilonova env` selected."""
     if not environ.get(state_dir.VARIABLE) or environ.get("OS_CLOUD"):
         return False
     try:
         auth = read_entry(Path(environ[state_dir.VARIABLE]))["auth"]
-    except (NoSuchCloud, CloudFileUnusable):
+    except (CloudEntryNotFound, CloudFileUnusable):
         return False
     return bool(auth["auth_url"] == environ.get("OS_AUTH_URL"))
 
 
-def transport(login: Login, timeout: float | None = None) -> SocketTransport:
+def create_transport(login: Login, timeout: float | None = None) -> SocketTransport:
     """Create an HTTP transport with the TLS options of a login.
 
     timeout: seconds to wait for a response.

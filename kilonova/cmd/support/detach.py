@@ -12,7 +12,7 @@ from pathlib import Path
 from kilonova.core.errors import KilonovaError
 
 
-def in_background(serve: Callable[[Callable[[], None]], int], output: Path) -> int:
+def run_in_background(serve: Callable[[Callable[[], None]], int], output: Path) -> int:
     """Run `serve(become_ready)` in a child process; return 0 once it is ready, or its code if it exits first.
 
     The child's output goes to the terminal until it calls `become_ready`, and then to the file `output`. Must be called

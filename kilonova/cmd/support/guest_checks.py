@@ -46,7 +46,7 @@ _PACKAGES: Final = {  # in the order of _INSTALLERS
 _TO_BUILD_BINDING: Final = ("libvirt-dev pkg-config gcc", "libvirt-devel pkgconf gcc", "libvirt pkgconf gcc")
 _SYSTEM_PYTHON: Final = Path("/usr/bin/python3")
 _SYSCTL, _TUN = Path("/proc/sys"), Path("/dev/net/tun")
-_SWITCHES: Final = (  # name, the value that forbids user namespaces, one that allows them
+_USERNS_SYSCTLS: Final = (  # name, the value that forbids user namespaces, one that allows them
     ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
     ("kernel.unprivileged_userns_clone", "0", "1"),
     ("user.max_user_namespaces", "0", "15000"),
@@ -60,80 +60,89 @@ class MachineNotReady(Unavailable):
 
 def require(state_dir: Path) -> None:
     """Raise MachineNotReady unless this machine and state directory can run QEMU guests."""
-    unmet = problems()
+    unmet = list_problems()
     if state_dir.resolve().is_relative_to("/run"):
-        unmet.append(_problem("Guests cannot see a state directory below /run.", "kilonova up --state-dir ~/cloud …"))
+        unmet.append(
+            _format_problem("Guests cannot see a state directory below /run.", "kilonova up --state-dir ~/cloud …")
+        )
     if unmet:
         raise MachineNotReady(problems="\n\n".join(unmet))
 
 
-def problems() -> list[str]:
+def list_problems() -> list[str]:
     """Return each unmet prerequisite of QEMU guests as a sentence, with its solution on the next line."""
     if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
-        return [_problem("They need Linux on x86-64. Simulated guests run anywhere:", "kilonova up --guests simulated")]
-    return [*_packages(), *_tun(), *_namespaces()]
+        return [
+            _format_problem(
+                "They need Linux on x86-64. Simulated guests run anywhere:", "kilonova up --guests simulated"
+            )
+        ]
+    return [*_check_packages(), *_check_tun(), *_check_namespaces()]
 
 
-def _problem(sentence: str, solution: str) -> str:
+def _format_problem(sentence: str, solution: str) -> str:
     return f"{sentence}\n  {solution.replace('sudo ', '') if os.getuid() == 0 else solution}"
 
 
-def _has(program: str) -> bool:
+def _has_program(program: str) -> bool:
     return shutil.which(program, path=get_search_path()) is not None
 
 
-def _install(rows: list[tuple[str, ...]]) -> str:
-    column = next((index for index, name in enumerate(_INSTALLERS) if _has(name)), 0)
+def _format_install_command(rows: list[tuple[str, ...]]) -> str:
+    column = next((index for index, name in enumerate(_INSTALLERS) if _has_program(name)), 0)
     return " ".join(["sudo", list(_INSTALLERS.values())[column], *dict.fromkeys(row[column] for row in rows)])
 
 
-def _packages() -> Iterator[str]:
+def _check_packages() -> Iterator[str]:
     missing = [
-        name for name in _PACKAGES if (python_binding.get_import_error() if name == _BINDING else not _has(name))
+        name
+        for name in _PACKAGES
+        if (python_binding.get_import_error() if name == _BINDING else not _has_program(name))
     ]
     python_name = f"python{sys.version_info.major}.{sys.version_info.minor}"
     if _BINDING in missing and _SYSTEM_PYTHON.resolve().name != python_name:
         missing.remove(_BINDING)
-        build = f"{_install([_TO_BUILD_BINDING])} && {shlex.quote(sys.executable)} -m pip install libvirt-python"
-        yield _problem(f"{_BINDING} is missing, and the distribution has none for {python_name}.", build)
+        build = f"{_format_install_command([_TO_BUILD_BINDING])} && {shlex.quote(sys.executable)} -m pip install libvirt-python"
+        yield _format_problem(f"{_BINDING} is missing, and the distribution has none for {python_name}.", build)
     if missing:
-        yield _problem(
-            f"These are not installed: {', '.join(missing)}.", _install([_PACKAGES[name] for name in missing])
+        yield _format_problem(
+            f"These are not installed: {', '.join(missing)}.",
+            _format_install_command([_PACKAGES[name] for name in missing]),
         )
 
 
-def _tun() -> Iterator[str]:
+def _check_tun() -> Iterator[str]:
     try:
         os.close(os.open(_TUN, os.O_RDWR))
     except OSError as error:
         solution = f"sudo chmod 666 {_TUN}" if error.errno == errno.EACCES else "sudo modprobe tun"
         sentence = f"{_TUN} cannot be opened: {str(error.strerror).lower()}. A container needs --device {_TUN}."
-        yield _problem(sentence, solution)
+        yield _format_problem(sentence, solution)
 
 
-def _namespaces() -> Iterator[str]:
-    if not _has("unshare"):
+def _check_namespaces() -> Iterator[str]:
+    if not _has_program("unshare"):
         return
-    if refusal := _fails(*AS_USER, "true"):
-        yield _problem(f"The system forbids user namespaces ({refusal}).", _allow_namespaces())
+    if refusal := _try_in_namespaces(*AS_USER, "true"):
+        yield _format_problem(f"The system forbids user namespaces ({refusal}).", _suggest_namespace_fix())
         return
     trials = {
         "bridge": ("ip", "link", "add", "type", "bridge"),
         "veth": ("ip", "link", "add", "type", "veth"),
         "nf_tables": ("nft", "add", "table", "inet", "trial"),
     }
-    if modules := [module for module, argv in trials.items() if _has(argv[0]) and _fails(*argv)]:
-        yield _problem(f"The kernel lacks {', '.join(modules)}.", f"sudo modprobe -a {' '.join(modules)}")
+    if modules := [module for module, argv in trials.items() if _has_program(argv[0]) and _try_in_namespaces(*argv)]:
+        yield _format_problem(f"The kernel lacks {', '.join(modules)}.", f"sudo modprobe -a {' '.join(modules)}")
 
 
-def _fails(*argv: str) -> str | None:
+def _try_in_namespaces(*argv: str) -> str | None:
     """Run a program in new namespaces; return its error output if it fails, otherwise None."""
     result = subprocess.run([*NEW_NAMESPACES, *argv], env={"PATH": get_search_path()}, capture_output=True, text=True)
     return (result.stderr.strip() or f"exit code {result.returncode}") if result.returncode else None
 
 
-def _allow_namespaces() -> str:
-    for name, forbids, allows in _SWITCHES:
+def _suggest_namespace_fix() -> str:
+    for name, forbids, allows in _USERNS_SYSCTLS:
         with suppress(OSError):
             if _SYSCTL.joinpath(*name.split(".")).read_text().strip() == forbids:
                 return f"echo {name}={allows} | sudo tee -a /etc/sysctl.d/60-userns.conf && sudo sysctl --system"

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
 
 
-class NoLaboratory(NotFound):
+class LabNotFound(NotFound):
     code = "no_laboratory"
     message = "This cloud has no laboratory. Only `kilonova up` has one, and only on a loopback address."
 
@@ -23,19 +23,19 @@ def call(arguments: argparse.Namespace, method: str, path: str, body: Mapping[st
 
     Raises LabNotFound, AdminRequired or an error of `clients.rest`.
     """
-    api = scheduler_api.beside_compute(arguments, "lab")
+    api = scheduler_api.create_sibling_client(arguments, "lab")
     try:
         return scheduler_api.call(api, method, path, body)
     except (Invalid, NotFound, Conflict) as error:
         if isinstance(error, NotFound):
-            _require_laboratory(api)
+            _require_lab(api)
         if error.details.get("service") != api.service:
             raise
         raise type(error)(error.details["reason"], **error.details) from error  # only the lab's own message
 
 
-def _require_laboratory(api: RestClient) -> None:
+def _require_lab(api: RestClient) -> None:
     try:
         api.call("GET", "/")
     except NotFound:
-        raise NoLaboratory from None
+        raise LabNotFound from None

@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kilonova.cmd.support import state_dir
-from kilonova.conf.all_in_one import QEMU, YARD_DIR
+from kilonova.conf.all_in_one import NAMESPACE_DIR, QEMU
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.core.wording import counted
+from kilonova.core.wording import format_count
 
 if TYPE_CHECKING:
     from kilonova.rootless.client import RootlessNamespace
@@ -28,59 +28,61 @@ class GuestsUnreachable(Unavailable):
     code, message = "guests_unreachable", "The guests of the cloud in {path} cannot be reached: {reason}."
 
 
-def are_in(path: Path) -> bool:
+def are_enabled(path: Path) -> bool:
     """Return whether the cloud in a state directory uses QEMU guests."""
-    return (path / YARD_DIR).exists() and state_dir.remembered(path).get("guests") == QEMU
+    return (path / NAMESPACE_DIR).exists() and state_dir.read_stored_state(path).get("guests") == QEMU
 
 
 @contextmanager
-def yard_of(path: Path) -> Iterator[RootlessNamespace]:
+def open_namespace(path: Path) -> Iterator[RootlessNamespace]:
     """Yield the rootless namespace in which a state directory's guests run.
 
     Raises GuestsAreSimulated if the cloud has no QEMU guests. An OSError is converted to GuestsUnreachable.
     """
-    if not are_in(path):
+    if not are_enabled(path):
         raise GuestsAreSimulated(path=str(path))
     from kilonova.rootless.client import RootlessNamespace
 
     try:
-        yield RootlessNamespace(path / YARD_DIR)
+        yield RootlessNamespace(path / NAMESPACE_DIR)
     except OSError as error:
         raise GuestsUnreachable(path=str(path), reason=str(error).rstrip(".")) from error
 
 
-def running(path: Path) -> int:
+def count_running(path: Path) -> int:
     """Return the number of running or paused guests."""
     from kilonova.rootless import libvirtd
 
-    with yard_of(path) as namespace:
+    with open_namespace(path) as namespace:
         return libvirtd.count_guests(namespace)
 
 
-def leave(path: Path) -> list[str]:
+def release_if_idle(path: Path) -> list[str]:
     """Destroy the rootless namespace if no guest runs; otherwise return a notice that guests keep running.
 
     Call it after the control plane has stopped.
     """
-    if count := running(path):
+    if count := count_running(path):
         verb, them = ("keeps", "it") if count == 1 else ("keep", "them")
-        return [f"{counted(count, 'guest')} {verb} running. To end {them}: {state_dir.down_command(path)} --guests"]
-    with yard_of(path) as namespace:
+        return [
+            f"{format_count(count, 'guest')} {verb} running. To end {them}: {state_dir.format_down_command(path)} --guests"
+        ]
+    with open_namespace(path) as namespace:
         namespace.destroy()
     return []
 
 
-def end(path: Path, timeout: float) -> list[str]:
+def stop_all(path: Path, timeout: float) -> list[str]:
     """Shut down a stopped cloud's guests, destroy their daemons and networks, and return lines to print."""
-    count = forced = running(path)
-    with yard_of(path) as namespace:
+    count = forced = count_running(path)
+    with open_namespace(path) as namespace:
         if count:
             from kilonova.wiring.standalone.qemu_guests import shut_down
 
-            shut_down(namespace, state_dir.remembered(path)["hosts"], timeout)
-            forced = running(path)
+            shut_down(namespace, state_dir.read_stored_state(path)["hosts"], timeout)
+            forced = count_running(path)
         namespace.destroy()
-    lines = [f"Ended {counted(count, 'guest')}. Disks are kept." if count else "No guest was running."]
+    lines = [f"Ended {format_count(count, 'guest')}. Disks are kept." if count else "No guest was running."]
     if forced:
         lines.append(f"{forced} did not shut down in {timeout:g} seconds and had to be switched off.")
     return lines

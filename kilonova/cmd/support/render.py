@@ -12,39 +12,39 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from kilonova.core.wording import counted, listed
+from kilonova.core.wording import format_count, format_list
 
 Doc = dict[str, Any]
 
-RANKED: Final = 5
+MAX_RANKED_HOSTS: Final = 5
 
 
-def paragraph(text: str) -> None:
+def print_paragraph(text: str) -> None:
     """Print a text, wrapped to the terminal's width."""
-    _console().print(Text(text))
+    _create_console().print(Text(text))
 
 
-def decision(doc: Doc, *, stages: bool, note: str = "") -> None:
+def print_decision(doc: Doc, *, stages: bool, note: str = "") -> None:
     """Print a scheduling decision: its summary, then either the host counts after each filter or all stages.
 
     stages: print all stages. note: an extra line after the summary.
     """
-    console = _console()
+    console = _create_console()
     console.print(Text(doc["answer"], "bold" if doc["outcome"] == "placed" else "bold red"))
     if note:
         console.print(Text(note, "yellow"))
     if "fate" in doc:
         console.print(Text.assemble((f"Host {doc['fate']['host']}: ", "bold"), doc["fate"]["text"]))
     console.print()
-    for part in _stages(doc) if stages else _funnel(doc):
+    for part in _render_stages(doc) if stages else _render_funnel(doc):
         console.print(part)
-    console.print(Text("\n".join(_footer(doc, stages)), "dim"))
+    console.print(Text("\n".join(_format_footer(doc, stages)), "dim"))
 
 
-def capacity(doc: Doc) -> None:
+def print_capacity(doc: Doc) -> None:
     """Print how many more servers fit."""
-    console = _console()
-    limits = ", ".join(f"{row['name']} on {counted(row['hosts'], 'host')}" for row in doc["limits"])
+    console = _create_console()
+    limits = ", ".join(f"{row['name']} on {format_count(row['hosts'], 'host')}" for row in doc["limits"])
     console.print(Text(doc.get("answer") or f"{doc['fits']} more fit.", "bold"))
     if not doc["fits"]:
         return
@@ -53,24 +53,24 @@ def capacity(doc: Doc) -> None:
     for kind, rows in (("Zone", doc["zones"]), ("Aggregate", doc["aggregates"])):
         if len(rows) > 1 or any(row["fits"] != doc["fits"] for row in rows):
             console.print(
-                _table(
+                _build_table(
                     (kind, "Fits", "Hosts", "Runs out first"),
                     [(row["name"], row["fits"], row["hosts"], row["runs_out_first"]) for row in rows],
                 )
             )
 
 
-def comparison(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
+def print_comparison(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
     """Print a table that compares two replay results; print nothing if it has no rows."""
     if rows:
-        _console().print(_table(head, rows))
+        _create_console().print(_build_table(head, rows))
 
 
-def _console() -> Console:
+def _create_console() -> Console:
     return Console(highlight=False)
 
 
-def _funnel(doc: Doc) -> Iterator[RenderableType]:
+def _render_funnel(doc: Doc) -> Iterator[RenderableType]:
     """Yield a line with the number of hosts left after each stage that rejected any.
 
     For a failed request, the numbers are those of the server that found no host.
@@ -84,16 +84,16 @@ def _funnel(doc: Doc) -> Iterator[RenderableType]:
         yield Text("Hosts: " + " → ".join(steps))
 
 
-def _stages(doc: Doc) -> Iterator[RenderableType]:
+def _render_stages(doc: Doc) -> Iterator[RenderableType]:
     for stage in doc["stages"]:
         timing = "" if stage["milliseconds"] is None else f"  {stage['milliseconds']:.1f} ms"
         yield Text.assemble((f"{stage['number']}  {stage['name']}", "bold"), (timing, "dim"))
-        yield Padding.indent(Group(*(list(_STAGES[stage["name"]](stage)) or [Text("nothing to do")])), 3)
+        yield Padding.indent(Group(*(list(_STAGE_RENDERERS[stage["name"]](stage)) or [Text("nothing to do")])), 3)
     yield Text()
 
 
-def _footer(doc: Doc, stages: bool) -> Iterator[str]:
-    servers = counted(doc["server_count"], "server") + (f" of flavor {doc['flavor']}" if doc["flavor"] else "")
+def _format_footer(doc: Doc, stages: bool) -> Iterator[str]:
+    servers = format_count(doc["server_count"], "server") + (f" of flavor {doc['flavor']}" if doc["flavor"] else "")
     yield f"Decision {doc['id']} at {doc['at']} for {servers}." if "id" in doc else f"Simulation for {servers}."
     if doc.get("older"):
         yield f"Earlier decisions: {', '.join(map(str, doc['older']))}."
@@ -106,7 +106,7 @@ def _footer(doc: Doc, stages: bool) -> Iterator[str]:
             yield f"{name.removesuffix('_id').capitalize()}: {doc[name]}"
 
 
-def _request(stage: Doc) -> Iterator[RenderableType]:
+def _render_request(stage: Doc) -> Iterator[RenderableType]:
     spec = stage["spec"]
     if spec is None:
         yield Text("too large to be stored")
@@ -127,61 +127,61 @@ def _request(stage: Doc) -> Iterator[RenderableType]:
     yield Text("; ".join(parts))
 
 
-def _added(stage: Doc) -> Iterator[RenderableType]:
+def _render_request_filters(stage: Doc) -> Iterator[RenderableType]:
     for row in stage["added"]:
         yield Text(f"{row['name']} added {row['text'] or 'nothing'}")
 
 
-def _query(stage: Doc) -> Iterator[RenderableType]:
+def _render_query(stage: Doc) -> Iterator[RenderableType]:
     yield Text(unquote_plus(stage["query"].replace("&", "  ")) or "not sent")
 
 
-def _candidates(stage: Doc) -> Iterator[RenderableType]:
-    yield Text(counted(stage["candidates"], "allocation candidate"))
+def _render_candidates(stage: Doc) -> Iterator[RenderableType]:
+    yield Text(format_count(stage["candidates"], "allocation candidate"))
     if stage["shortage"]:
-        yield from _filter(stage["shortage"])
+        yield from _render_filter(stage["shortage"])
 
 
-def _hosts(stage: Doc) -> Iterator[RenderableType]:
-    yield Text(counted(stage["hosts"], "host"))
+def _render_host_states(stage: Doc) -> Iterator[RenderableType]:
+    yield Text(format_count(stage["hosts"], "host"))
     if listed_at := stage.get("listed_at"):
-        again = counted(stage["looked_at"], "host")
+        again = format_count(stage["looked_at"], "host")
         yield Text(f"All were filtered and weighed at {listed_at} for an equal request, {again} again for this one.")
 
 
-def _filters(stage: Doc) -> Iterator[RenderableType]:
+def _render_filters(stage: Doc) -> Iterator[RenderableType]:
     for row in stage["rounds"]:
         if len(stage["rounds"]) > 1:
             yield Text(f"for server {row['server']}", "dim")
         for filter_row in row["filters"]:
-            yield from _filter(filter_row)
+            yield from _render_filter(filter_row)
 
 
-def _filter(row: Doc) -> Iterator[RenderableType]:
+def _render_filter(row: Doc) -> Iterator[RenderableType]:
     rejected = row["before"] - row["after"]
     style = "bold red" if row["before"] and not row["after"] else "yellow" if rejected else ""
     yield Text.assemble(
         (f"{row['name']}: {row['before']} → {row['after']}", style), f", {rejected} rejected" if rejected else ""
     )
     for reason in row["reasons"]:
-        yield Text(f"  {counted(reason['hosts'], 'host')}: {reason['text']}")
+        yield Text(f"  {format_count(reason['hosts'], 'host')}: {reason['text']}")
 
 
-def _weighers(stage: Doc) -> Iterator[RenderableType]:
+def _render_weighers(stage: Doc) -> Iterator[RenderableType]:
     ranking = stage["ranking"]
     if not ranking:
         return
     names = [name for name in ranking[0]["shares"] if any(row["shares"][name] for row in ranking)]
     rows = [
         (row["host"], f"{row['total']:.3f}", *(f"{row['shares'][name]:+.3f}" for name in names))
-        for row in ranking[:RANKED]
+        for row in ranking[:MAX_RANKED_HOSTS]
     ]
-    yield _table(("Host", "Weight", *(name.removesuffix("Weigher") for name in names)), rows)
-    if len(ranking) > RANKED:
-        yield Text(f"and {len(ranking) - RANKED} more")
+    yield _build_table(("Host", "Weight", *(name.removesuffix("Weigher") for name in names)), rows)
+    if len(ranking) > MAX_RANKED_HOSTS:
+        yield Text(f"and {len(ranking) - MAX_RANKED_HOSTS} more")
 
 
-def _claim(stage: Doc) -> Iterator[RenderableType]:
+def _render_claim(stage: Doc) -> Iterator[RenderableType]:
     tries, shown = stage["tries"], 5
     for row in tries[:shown]:
         yield Text(f"{row['host']} for {row['server']}: {'claimed' if row['taken'] else 'refused'}")
@@ -189,20 +189,20 @@ def _claim(stage: Doc) -> Iterator[RenderableType]:
         yield Text(f"and {stage['try_count'] - shown} more claims")
     if stage["winners"]:
         hosts = list(dict.fromkeys(stage["winners"].values()))
-        yield Text.assemble("winner ", (listed(hosts), "bold green"))
+        yield Text.assemble("winner ", (format_list(hosts), "bold green"))
     if stage["released"]:
         yield Text("All claims were released, because the request failed as a whole.")
     if stage["alternates"]:
-        yield Text(f"alternates {listed(stage['alternates'])}")
+        yield Text(f"alternates {format_list(stage['alternates'])}")
 
 
-_STAGES = {
-    "request": _request, "request filters": _added, "query": _query, "candidates": _candidates, "host states": _hosts,
-    "filters": _filters, "weighers": _weighers, "claim": _claim,
+_STAGE_RENDERERS = {
+    "request": _render_request, "request filters": _render_request_filters, "query": _render_query, "candidates": _render_candidates, "host states": _render_host_states,
+    "filters": _render_filters, "weighers": _render_weighers, "claim": _render_claim,
 }  # fmt: skip
 
 
-def _table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> Table:
+def _build_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> Table:
     table = Table(box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False, padding=(0, 1))
     for number, name in enumerate(head):
         table.add_column(name, justify="left" if number == 0 else "right", overflow="fold")

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _TIMEOUTS = {"lab": 3600}  # seconds; a snapshot copies the disks of real guests
 
 
-class NoServerDescribed(Invalid):
+class ServerSpecMissing(Invalid):
     """None of --flavor, --server and --spec was given, so there is no server to schedule."""
 
     code, message = "no_server_described", "Describe the server with --flavor, --server or --spec."
@@ -35,7 +35,7 @@ class HintMalformed(Invalid):
     code, message = "hint_malformed", "The hint {hint} is not KEY=VALUE."
 
 
-class NotAdministrator(Forbidden):
+class AdminRequired(Forbidden):
     """The credentials are valid, but not those of an administrator."""
 
     code = "not_administrator"
@@ -45,13 +45,13 @@ class NotAdministrator(Forbidden):
     )
 
 
-def options(parser: argparse.ArgumentParser) -> None:
+def add_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that select the cloud and the output format."""
-    cloud_options(parser)
-    tables.options(parser)
+    add_cloud_options(parser)
+    tables.add_format_option(parser)
 
 
-def cloud_options(parser: argparse.ArgumentParser) -> None:
+def add_cloud_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that select the cloud."""
     state_dir.configure(parser)
     add = parser.add_argument
@@ -64,19 +64,19 @@ def cloud_options(parser: argparse.ArgumentParser) -> None:
     add("--region", help="region of the endpoint (default: that of the credentials)")
 
 
-def same_cloud(arguments: argparse.Namespace) -> str:
+def format_cloud_options(arguments: argparse.Namespace) -> str:
     """Format the cloud selection options that the user gave, to append them to a suggested command."""
     given = {"state-dir": arguments.state_dir, "os-cloud": arguments.os_cloud, "region": arguments.region}
     return "".join(f" --{name} {shlex.quote(str(value))}" for name, value in given.items() if value)
 
 
-def decision_options(parser: argparse.ArgumentParser) -> None:
+def add_decision_options(parser: argparse.ArgumentParser) -> None:
     """Add --all and --host, which show more details of a scheduling decision."""
     parser.add_argument("--all", action="store_true", help="also show every stage of the decision")
     parser.add_argument("--host", metavar="NAME", help="also show why this host was chosen or rejected")
 
 
-def server_options(parser: argparse.ArgumentParser) -> None:
+def add_server_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that describe a server to schedule."""
     add = parser.add_argument
     add("--flavor", metavar="FLAVOR", help="flavor of the server to schedule, by id or name")
@@ -91,13 +91,13 @@ def server_options(parser: argparse.ArgumentParser) -> None:
         add(f"--{verb}-filter", metavar="NAME", action="append", default=[], help=text)
 
 
-def body(arguments: argparse.Namespace) -> dict[str, Any]:
+def build_request_body(arguments: argparse.Namespace) -> dict[str, Any]:
     """Build the request body that describes the server to schedule, from the command-line options.
 
     Raises ServerSpecMissing, HintMalformed or FileUnusable.
     """
     if not (arguments.flavor or arguments.server or arguments.spec):
-        raise NoServerDescribed
+        raise ServerSpecMissing
     hints: dict[str, list[str]] = {}
     for hint in arguments.hint:
         key, separator, value = hint.partition("=")
@@ -134,33 +134,33 @@ def read_json(path: Path) -> Any:
         raise FileUnusable(path=str(path), reason="it is not valid JSON") from error
 
 
-def client(arguments: argparse.Namespace) -> RestClient:
+def create_scheduler_client(arguments: argparse.Namespace) -> RestClient:
     """Create a client of the selected cloud's scheduler API. Raises the errors of `credentials`."""
-    return _client(arguments, "scheduler", _endpoint)
+    return _create_client(arguments, "scheduler", _build_scheduler_lookup)
 
 
-def compute(arguments: argparse.Namespace) -> RestClient:
+def create_compute_client(arguments: argparse.Namespace) -> RestClient:
     """Create a client of the selected cloud's Compute API."""
-    return _client(arguments, "compute", _compute_endpoint)
+    return _create_client(arguments, "compute", _build_compute_lookup)
 
 
-def in_catalog(arguments: argparse.Namespace, kind: str) -> RestClient:
+def create_catalog_client(arguments: argparse.Namespace, kind: str) -> RestClient:
     """Create a client of the selected cloud's service whose catalogue type is `kind`."""
     from kilonova.clients.auth import build_endpoint_lookup
 
     def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
         return build_endpoint_lookup(tokens, (kind,), interfaces=interfaces, region=region)
 
-    return _client(arguments, kind, endpoint)
+    return _create_client(arguments, kind, endpoint)
 
 
-def beside_compute(arguments: argparse.Namespace, name: str) -> RestClient:
+def create_sibling_client(arguments: argparse.Namespace, name: str) -> RestClient:
     """Create a client of an API at `/<name>` next to Compute's `/compute`, without a catalogue entry of its own."""
 
     def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
-        return lambda: urljoin(_compute_endpoint(tokens, region, interfaces)(), f"../{name}")
+        return lambda: urljoin(_build_compute_lookup(tokens, region, interfaces)(), f"../{name}")
 
-    return _client(arguments, name, endpoint)
+    return _create_client(arguments, name, endpoint)
 
 
 def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
@@ -173,11 +173,11 @@ def call(api: RestClient, method: str, path: str, body: Mapping[str, Any] | None
     try:
         response: dict[str, Any] = api.call(method, path, json=body)
     except RemoteForbidden as error:
-        raise NotAdministrator from error
+        raise AdminRequired from error
     return response
 
 
-def _client(
+def _create_client(
     arguments: argparse.Namespace,
     service: str,
     endpoint: Callable[[Any, str | None, tuple[str, ...]], Callable[[], str]],
@@ -186,20 +186,20 @@ def _client(
     from kilonova.clients.rest import RestClient
 
     logging.getLogger("keystoneauth").setLevel(logging.ERROR)  # this command reports the same errors itself
-    login = selected_login(arguments)
+    login = select_login(arguments)
     login.session.additional_headers["X-Kilonova-Page"] = "1"  # exempt from injected faults, like the web UI
     tokens = ServiceTokens(login.session.auth, login.session)
-    transport = credentials.transport(login, _TIMEOUTS.get(service))
+    transport = credentials.create_transport(login, _TIMEOUTS.get(service))
     return RestClient(service, endpoint(tokens, arguments.region or login.region, login.interfaces), transport, tokens)
 
 
-def _compute_endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
+def _build_compute_lookup(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
     from kilonova.clients.auth import build_endpoint_lookup
 
     return build_endpoint_lookup(tokens, ("compute",), interfaces=interfaces, region=region)
 
 
-def _endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
+def _build_scheduler_lookup(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
     """Return a function that finds the scheduler's endpoint: in the catalogue, or at Compute's `/scheduler`."""
     from kilonova.clients.auth import build_endpoint_lookup
     from kilonova.clients.rest import EndpointNotFound
@@ -208,22 +208,22 @@ def _endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> C
         try:
             return build_endpoint_lookup(tokens, ("scheduler",), interfaces=interfaces, region=region)()
         except EndpointNotFound:
-            return urljoin(_compute_endpoint(tokens, region, interfaces)(), "/scheduler")
+            return urljoin(_build_compute_lookup(tokens, region, interfaces)(), "/scheduler")
 
     return find
 
 
-def selected_login(arguments: argparse.Namespace) -> Login:
+def select_login(arguments: argparse.Namespace) -> Login:
     """Return the credentials that the command line and the environment select.
 
     Raises the errors of `credentials`.
     """
     in_variables = os.environ.get("OS_CLOUD") or os.environ.get("OS_AUTH_URL")
-    elsewhere = arguments.os_cloud or (in_variables and not credentials.selected_by_env(os.environ))
+    elsewhere = arguments.os_cloud or (in_variables and not credentials.is_selected_by_env(os.environ))
     if arguments.state_dir is None and elsewhere:
         return credentials.from_client_config(arguments.os_cloud)
-    file = state_dir.chosen(arguments) / "clouds.yaml"
+    file = state_dir.get_path(arguments) / "clouds.yaml"
     if arguments.state_dir is None and not file.exists():
-        raise credentials.NoCredentials
+        raise credentials.CredentialsMissing
     state_dir.require_running(file.parent)
     return credentials.from_state_dir(file.parent, arguments.os_cloud)

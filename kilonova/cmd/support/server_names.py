@@ -8,23 +8,26 @@ from urllib.parse import urlencode
 
 from kilonova.cmd.support import scheduler_api
 from kilonova.core.errors import Conflict
-from kilonova.core.wording import listed
+from kilonova.core.wording import format_list
 
 
-class SeveralServers(Conflict):
+class ServerNameAmbiguous(Conflict):
     code, message = "several_servers", "Several servers have the name {name}. Use one of their ids: {uuids}."
 
 
-def id_of(arguments: argparse.Namespace, name: str) -> str | None:
+def find_id(arguments: argparse.Namespace, name: str) -> str | None:
     """Return the id of the server with this name, or None.
 
     Administrators search all projects. Raises ServerNameAmbiguous if several servers have the name.
     """
-    compute, path = scheduler_api.compute(arguments), "/servers?" + urlencode({"name": f"^{re.escape(name)}$"})
+    compute, path = (
+        scheduler_api.create_compute_client(arguments),
+        "/servers?" + urlencode({"name": f"^{re.escape(name)}$"}),
+    )
     try:
         servers = scheduler_api.call(compute, "GET", f"{path}&all_tenants=1")["servers"]
-    except scheduler_api.NotAdministrator:
+    except scheduler_api.AdminRequired:
         servers = scheduler_api.call(compute, "GET", path)["servers"]
     if len(servers) > 1:
-        raise SeveralServers(name=name, uuids=listed([server["id"] for server in servers]))
+        raise ServerNameAmbiguous(name=name, uuids=format_list([server["id"] for server in servers]))
     return str(servers[0]["id"]) if servers else None

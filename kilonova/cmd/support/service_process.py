@@ -30,7 +30,7 @@ class AddressUnusable(errors.Conflict):
     code, message = "address_unusable", "Kilonova cannot listen at {url}: {reason}."
 
 
-def options(parser: argparse.ArgumentParser, *, port: int | None = None, instances: bool = False) -> None:
+def add_options(parser: argparse.ArgumentParser, *, port: int | None = None, instances: bool = False) -> None:
     """Add the command-line options that all services share.
 
     port: the default port, if the service listens. instances: add --instance, for several processes on one host.
@@ -58,30 +58,30 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
     build: assembles the service from the loaded configuration. reloads: SIGHUP makes the service reload its data
     instead of ending the process.
     """
-    from kilonova.conf.load import ConfigError, load, warn_without_effect
+    from kilonova.conf.load import ConfigError, load, warn_ignored_options
     from kilonova.core import log
-    from kilonova.http.server.sockets import handed_port
+    from kilonova.http.server.sockets import get_systemd_port
 
     if hasattr(arguments, "port"):
-        arguments.port = handed_port() or arguments.port
+        arguments.port = get_systemd_port() or arguments.port
     application = "placement" if name == "placement" else "compute"
     try:
         conf = load(arguments.config_file, application=application, warn=False)
     except ConfigError as error:
         raise BadConfiguration(str(error)) from error
     log.setup(conf, f"kilonova-{name}")
-    warn_without_effect(arguments.config_file, application=application)
+    warn_ignored_options(arguments.config_file, application=application)
     stopped = SignalEvent()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stopped.set())
     reload_requested = SignalEvent()
     if reloads:
         signal.signal(signal.SIGHUP, lambda *_: reload_requested.set())
-    service = _started(name, conf, build, stopped)
+    service = _start_with_retries(name, conf, build, stopped)
     if service is None:
         return 0
     if service.reload is not None:
-        threads.start("reload", partial(reloading, service.reload, reload_requested))
+        threads.start("reload", partial(run_reload_loop, service.reload, reload_requested))
     try:
         print(f"ready: kilonova {name}{f' at {service.base_url}' if service.base_url else ''}", flush=True)
         stopped.wait()
@@ -91,7 +91,7 @@ def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud],
     return 0
 
 
-def reloading(reload: Callable[[], None], reload_requested: SignalEvent) -> None:
+def run_reload_loop(reload: Callable[[], None], reload_requested: SignalEvent) -> None:
     """Call `reload` each time the event is set. A failure is logged, and the service keeps its old data."""
     while reload_requested.wait():
         reload_requested.clear()
@@ -103,7 +103,7 @@ def reloading(reload: Callable[[], None], reload_requested: SignalEvent) -> None
             LOG.info("Reloaded after SIGHUP")
 
 
-def _started(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: SignalEvent) -> Cloud | None:
+def _start_with_retries(name: str, conf: Any, build: Callable[[Any], Cloud], stopped: SignalEvent) -> Cloud | None:
     """Build and start the service, retrying while a dependency is down. Return None if a signal comes first.
 
     Raises BadConfiguration, AddressUnusable, permanent database and credential errors, and the error of any thread that

@@ -19,7 +19,7 @@ class Shell:
     quote: Callable[[str], str]
 
 
-def _fish_quote(text: str) -> str:
+def _quote_for_fish(text: str) -> str:
     return "'" + text.replace("\\", "\\\\").replace("'", "\\'") + "'"
 
 
@@ -28,10 +28,10 @@ SHELLS: Final = {
     "sh": _POSIX,
     "bash": _POSIX,
     "zsh": _POSIX,
-    "fish": Shell("set -gx {} {};", "set -e {};", "{} --shell fish | source", _fish_quote),
+    "fish": Shell("set -gx {} {};", "set -e {};", "{} --shell fish | source", _quote_for_fish),
 }
 
 
-def applied(command: str) -> str:
+def format_eval(command: str) -> str:
     """Return the command line that evaluates the output of `command` in the user's login shell."""
     return SHELLS.get(os.path.basename(os.environ.get("SHELL", "")), _POSIX).apply.format(command)

@@ -7,7 +7,7 @@ from contextlib import suppress
 from queue import Empty, SimpleQueue
 from typing import Final
 
-_LONGEST_WAIT: Final = 1.0  # seconds
+_POLL_INTERVAL: Final = 1.0  # seconds
 
 
 class SignalEvent:
@@ -40,7 +40,7 @@ class SignalEvent:
         """
         while not self._is_set and seconds > 0:
             with suppress(Empty):
-                self._wakeups.get(timeout=min(seconds, _LONGEST_WAIT))
+                self._wakeups.get(timeout=min(seconds, _POLL_INTERVAL))
                 continue
-            seconds -= _LONGEST_WAIT
+            seconds -= _POLL_INTERVAL
         return self._is_set

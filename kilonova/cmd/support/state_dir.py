@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from kilonova import __version__
-from kilonova.conf.all_in_one import YARD_DIR, Secrets
+from kilonova.conf.all_in_one import NAMESPACE_DIR, Secrets
 from kilonova.core import clock, errors, ids
 
 FORMAT = 1
@@ -39,7 +39,7 @@ VARIABLE = "KILONOVA_STATE_DIR"
 
 CLIENT = "client"
 _NOT_CLEARED = frozenset(("lock", CLIENT))
-_NUMBERS = frozenset(("format", "hosts", "pid"))  # integers in the JSON files below; all other values are text
+_INTEGER_KEYS = frozenset(("format", "hosts", "pid"))  # integers in the JSON files below; all other values are text
 
 
 class StateDirUnusable(errors.Unavailable):
@@ -102,11 +102,11 @@ class StateDir:
 
     def clear(self) -> None:
         """Destroy the cloud's real guests and delete all its files."""
-        if (self.path / YARD_DIR).exists():
+        if (self.path / NAMESPACE_DIR).exists():
             from kilonova.rootless.client import RootlessNamespace
 
-            RootlessNamespace(self.path / YARD_DIR).destroy()
-        _empty(self.path)
+            RootlessNamespace(self.path / NAMESPACE_DIR).destroy()
+        _delete_contents(self.path)
 
     def __enter__(self) -> StateDir:
         return self
@@ -122,47 +122,47 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--state-dir", type=Path, metavar="DIR", help=text)
 
 
-def chosen(arguments: argparse.Namespace) -> Path:
+def get_path(arguments: argparse.Namespace) -> Path:
     """Return the absolute path of the state directory: --state-dir if given, otherwise the default."""
-    path: Path = arguments.state_dir or default_path()
+    path: Path = arguments.state_dir or get_default_path()
     return path.absolute()
 
 
 def require_running(path: Path) -> dict[str, Any]:
     """Return the running cloud's process.json (pid, URL). Raises NotRunning if no cloud is running."""
-    process = running(path)
+    process = read_process_info(path)
     if not process:
-        raise NotRunning(path=str(path), option=option_for(path))
+        raise NotRunning(path=str(path), option=format_option(path))
     return process
 
 
-def remembered(path: Path) -> dict[str, Any]:
+def read_stored_state(path: Path) -> dict[str, Any]:
     """Return the contents of state.json, read without the lock; empty if the directory has no cloud."""
     return (_read_json(path, "state.json") if os.path.isdir(path) else None) or {}
 
 
-def down_command(path: Path) -> str:
+def format_down_command(path: Path) -> str:
     """Return the command that stops the cloud of a directory."""
-    return f"kilonova down{option_for(path)}"
+    return f"kilonova down{format_option(path)}"
 
 
-def option_for(path: Path) -> str:
+def format_option(path: Path) -> str:
     """Return ` --state-dir PATH` to append to a suggested command, or "" if the path is the default.
 
     The option is omitted only if both this terminal and a new one would choose the directory.
     """
     with suppress(StateDirUnusable):  # there is no default one
-        if path == default_path() == _in_data_directory():
+        if path == get_default_path() == _get_xdg_path():
             return ""
     return f" --state-dir {shlex.quote(str(path))}"
 
 
-def default_path() -> Path:
+def get_default_path() -> Path:
     """Return the state directory that commands use without --state-dir."""
-    return Path(os.environ.get(VARIABLE) or _in_data_directory())
+    return Path(os.environ.get(VARIABLE) or _get_xdg_path())
 
 
-def _in_data_directory() -> Path:
+def _get_xdg_path() -> Path:
     """Return the `kilonova` directory in the user's XDG data directory."""
     data = os.environ.get("XDG_DATA_HOME", "")
     try:
@@ -172,7 +172,7 @@ def _in_data_directory() -> Path:
         raise StateDirUnusable(path="of this user", reason=reason) from error
 
 
-def hold(path: Path, *, fresh: bool = False) -> StateDir:
+def acquire(path: Path, *, fresh: bool = False) -> StateDir:
     """Lock a state directory for this process, creating it if needed.
 
     fresh: delete its contents first. Raises StateDirInUse, StateDirNewer, StateDirForeign or StateDirUnusable, leaving
@@ -188,18 +188,18 @@ def hold(path: Path, *, fresh: bool = False) -> StateDir:
         if stored.get("program") != __version__:
             directory.write("state.json", stored | {"format": FORMAT, "program": __version__})
 
-    return _locked(path, _refuse_foreign, prepare)
+    return _acquire(path, _reject_foreign, prepare)
 
 
-def hold_empty(path: Path) -> StateDir:
+def acquire_empty(path: Path) -> StateDir:
     """Lock a directory that contains no cloud, creating it if needed.
 
     Raises StateDirInUse, StateDirNotEmpty or StateDirUnusable, leaving the directory unchanged.
     """
-    return _locked(path, lambda _path: None, lambda directory: _refuse_full(directory.path))
+    return _acquire(path, lambda _path: None, lambda directory: _reject_non_empty(directory.path))
 
 
-def _locked(path: Path, before: Callable[[Path], None], prepare: Callable[[StateDir], None]) -> StateDir:
+def _acquire(path: Path, before: Callable[[Path], None], prepare: Callable[[StateDir], None]) -> StateDir:
     """Create and lock a state directory.
 
     before: checks the path before anything is created. prepare: called with the lock held.
@@ -209,21 +209,21 @@ def _locked(path: Path, before: Callable[[Path], None], prepare: Callable[[State
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except OSError as error:
-        raise StateDirUnusable(path=str(path), reason=_reason(error)) from error
+        raise StateDirUnusable(path=str(path), reason=_format_os_error(error)) from error
     try:
         _lock(path, lock)
         directory = StateDir(path, lock)
         prepare(directory)
     except OSError as error:
         os.close(lock)
-        raise StateDirUnusable(path=str(path), reason=_reason(error)) from error
+        raise StateDirUnusable(path=str(path), reason=_format_os_error(error)) from error
     except BaseException:
         os.close(lock)
         raise
     return directory
 
 
-def running(path: Path) -> dict[str, Any] | None:
+def read_process_info(path: Path) -> dict[str, Any] | None:
     """Return process.json (pid, URL) of the process that holds the directory's lock, or None if none does.
 
     The result is empty while that process is starting.
@@ -233,7 +233,7 @@ def running(path: Path) -> dict[str, Any] | None:
     except FileNotFoundError:
         return None
     except OSError as error:
-        raise StateDirUnusable(path=str(path), reason=_reason(error)) from error
+        raise StateDirUnusable(path=str(path), reason=_format_os_error(error)) from error
     try:
         fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -243,7 +243,7 @@ def running(path: Path) -> dict[str, Any] | None:
     return None
 
 
-def secrets(directory: StateDir, *, admin_password: str | None, cloud_exists: bool = False) -> Secrets:
+def build_secrets(directory: StateDir, *, admin_password: str | None, cloud_exists: bool = False) -> Secrets:
     """Return the cloud's passwords: the stored ones, with missing ones generated. Writes nothing.
 
     admin_password: replaces the stored password of admin. cloud_exists: the cloud already uses its passwords, so a
@@ -263,12 +263,12 @@ def secrets(directory: StateDir, *, admin_password: str | None, cloud_exists: bo
 
 def write_private(path: Path, text: str) -> None:
     """Write a file atomically, readable by its owner only."""
-    with private_file(path) as file:
+    with open_private(path) as file:
         file.write(text.encode())
 
 
 @contextmanager
-def private_file(path: Path) -> Iterator[BinaryIO]:
+def open_private(path: Path) -> Iterator[BinaryIO]:
     """Yield a new owner-only file, which is synced and atomically renamed to `path` on success."""
     draft = path.with_name(f".{path.name}.new")
     draft.unlink(missing_ok=True)
@@ -288,15 +288,15 @@ def _lock(path: Path, lock: int) -> None:
             clock.sleep(0.1)
     process = _read_json(path, "process.json") or {}
     by = f" by process {process['pid']} at {process['url']}" if process.keys() >= {"pid", "url"} else ""
-    raise StateDirInUse(path=str(path), by=by, down=down_command(path))
+    raise StateDirInUse(path=str(path), by=by, down=format_down_command(path))
 
 
-def _refuse_foreign(path: Path) -> None:
+def _reject_foreign(path: Path) -> None:
     if path.is_dir() and not (path / "state.json").exists() and {entry.name for entry in path.iterdir()} - {"lock"}:
         raise StateDirForeign(path=str(path))
 
 
-def _refuse_full(path: Path) -> None:
+def _reject_non_empty(path: Path) -> None:
     if {entry.name for entry in path.iterdir()} - _NOT_CLEARED:
         raise StateDirNotEmpty(path=str(path))
 
@@ -307,7 +307,7 @@ def _check_format(path: Path) -> None:
         raise StateDirNewer(path=str(path), program=stored.get("program", "?"), ours=__version__)
 
 
-def _empty(path: Path) -> None:
+def _delete_contents(path: Path) -> None:
     """Delete the cloud's files.
 
     state.json is deleted last, so that a half-emptied directory is still recognised as Kilonova's.
@@ -327,17 +327,17 @@ def _read_json(path: Path, name: str) -> dict[str, Any] | None:
     except FileNotFoundError:
         return None
     except OSError as error:
-        raise StateDirUnusable(path=str(path), reason=_reason(error)) from error
+        raise StateDirUnusable(path=str(path), reason=_format_os_error(error)) from error
     except ValueError as error:
         raise StateDirDamaged(path=str(path / name), reason=error) from error
     if not isinstance(document, dict):
         raise StateDirDamaged(path=str(path / name), reason="it is not an object")
     for key, value in document.items():
-        if not isinstance(value, int if key in _NUMBERS else str) or value == "":
+        if not isinstance(value, int if key in _INTEGER_KEYS else str) or value == "":
             raise StateDirDamaged(path=str(path / name), reason=f"{key} is {json.dumps(value)}")
     return document
 
 
-def _reason(error: OSError) -> str:
+def _format_os_error(error: OSError) -> str:
     text = (error.strerror or str(error)).lower()
     return f"{text} ({error.filename})" if error.filename else text

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 
-def options(parser: argparse.ArgumentParser) -> None:
+def add_format_option(parser: argparse.ArgumentParser) -> None:
     """Add the option --format."""
     parser.add_argument(
         "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"
@@ -28,8 +28,8 @@ def show(columns: Sequence[str], rows: Iterable[Sequence[Any]], form: str = "tab
     texts = [["" if value is None else str(value) for value in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(columns, *texts, strict=True)]
     rule = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
-    print(rule, _line(columns, widths), rule, *(_line(row, widths) for row in texts), rule, sep="\n")
+    print(rule, _format_row(columns, widths), rule, *(_format_row(row, widths) for row in texts), rule, sep="\n")
 
 
-def _line(row: Sequence[str], widths: Sequence[int]) -> str:
+def _format_row(row: Sequence[str], widths: Sequence[int]) -> str:
     return "|" + "|".join(f" {text:<{width}} " for text, width in zip(row, widths, strict=True)) + "|"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kilonova.bus.calls import NewPassword, guest_password
+from kilonova.bus.calls import SetAdminPassword, guest_password
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.journaled_call import begin_call
 from kilonova.compute.servers import host_agent
@@ -39,7 +39,7 @@ def change(api: ApiContext, ctx: Context, found: FoundServer, password: str) -> 
     with call.guard():
         try:
             host_agent.call_agent(
-                api, ctx, server, guest_password, NewPassword(server.host or "", server.uuid, password)
+                api, ctx, server, guest_password, SetAdminPassword(server.host or "", server.uuid, password)
             )
         except Unavailable:
             raise  # the guest may have changed it

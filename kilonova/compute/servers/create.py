@@ -33,7 +33,7 @@ from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
-from kilonova.core.pci.requests import to_text
+from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import BlockDevice, Server, ServerExtra
 from kilonova.db.queries import journal, requests
@@ -326,7 +326,7 @@ def _store(
 ) -> CreateResult:
     server, extra = template
     if spec.pci_requests:
-        extra = msgspec.structs.replace(extra, pci_requests=to_text(spec.pci_requests))
+        extra = msgspec.structs.replace(extra, pci_requests=to_json(spec.pci_requests))
     database, tables = api.database(API)
     workflow, password = ids.new_uuid(), _choose_password(api, request)
     sealed = None if password is None else api.passwords.seal(password)

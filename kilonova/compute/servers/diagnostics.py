@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.bus.calls import DiagnosticsOf, guest_diagnostics
+from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, host_agent
@@ -22,5 +22,5 @@ def get_diagnostics(api: ApiContext, ctx: Context, found: FoundServer) -> Diagno
     if server.power_state != states.RUNNING:
         power_state = states.POWER_NAMES[server.power_state]
         raise actions.WrongState(action=row.action, server=server.uuid, what="power_state", value=power_state)
-    request = DiagnosticsOf(server.host or "", server.uuid)
+    request = GetDiagnostics(server.host or "", server.uuid)
     return host_agent.call_agent(api, ctx, server, guest_diagnostics, request)

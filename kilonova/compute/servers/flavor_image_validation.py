@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from kilonova.core.errors import Invalid
-from kilonova.core.numa.guest_topology import guest_topology
-from kilonova.core.pci.requests import Alias, PciRequest, of_flavor
+from kilonova.core.numa.guest_topology import build_guest_topology
+from kilonova.core.pci.requests import Alias, PciRequest, from_flavor
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 
 _TRUE: Final = frozenset({"1", "t", "true", "on", "y", "yes"})
@@ -32,7 +32,7 @@ def check(flavor: FlavorSpec, image: ImageSpec, aliases: Mapping[str, Alias]) ->
     Raises FlavorImageConflict, TopologyInvalid, AliasUnknown, AliasRequestInvalid.
     """
     specs, properties = flavor.extra_specs, image.properties
-    guest_topology(flavor.vcpus, flavor.memory_mb, specs, properties)
+    build_guest_topology(flavor.vcpus, flavor.memory_mb, specs, properties)
     for key in _BOOLEAN_KEYS:
         if _is_set_in_both(specs, properties, key) and _is_true(specs[key]) != _is_true(
             properties[_to_property_name(key)]
@@ -46,7 +46,7 @@ def check(flavor: FlavorSpec, image: ImageSpec, aliases: Mapping[str, Alias]) ->
     _check_serial_ports(specs, properties)
     _check_tpm(specs, properties)
     _check_encrypted_memory(specs, properties)
-    return of_flavor(specs, properties, aliases)
+    return from_flavor(specs, properties, aliases)
 
 
 def _to_property_name(key: str) -> str:

@@ -18,7 +18,7 @@ from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
-from kilonova.core.regex import holds, is_regex
+from kilonova.core.regex import is_regex, sql_regexp
 from kilonova.core.server import Server
 from kilonova.db.queries import flavors, requests, server_lists, servers
 from kilonova.db.queries.server_filters import ServerFilter
@@ -194,7 +194,7 @@ def _list_build_requests(
 def _matches(server: Server, tags: Sequence[str], server_filter: ServerFilter) -> bool:
     if any(getattr(server, name) not in values for name, values in server_filter.exact.items()):
         return False
-    if any(not holds(text, str(getattr(server, name) or "")) for name, text in server_filter.regex.items()):
+    if any(not sql_regexp(text, str(getattr(server, name) or "")) for name, text in server_filter.regex.items()):
         return False
     if server_filter.deleted or server_filter.locked:
         return False
@@ -304,7 +304,7 @@ def _parse_statuses(ctx: Context, query: ListRequest, names: list[str]) -> tuple
     vm_states: set[str] = set()
     tasks: set[str] | None = set()
     for name in names:
-        status_vm_states, only_tasks = states.states_of(name.upper())
+        status_vm_states, only_tasks = states.from_status(name.upper())
         if name.upper() == "DELETED" and not ctx.is_admin:
             raise DeletedForbidden
         vm_states |= set(status_vm_states)

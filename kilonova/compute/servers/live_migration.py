@@ -76,7 +76,7 @@ def wait_for_checks(api: ApiContext, found: FoundServer, migration: str) -> None
     """Wait for the pre-migration checks on both hosts. Raises LiveMigrationRefused if they fail."""
     database, deadline, pause = api.cells.database(require_cell(found)[1]), clock.monotonic() + _CHECKS_TIMEOUT_S, 0.02
     while clock.monotonic() < deadline:
-        with run_token.interrupted():
+        with run_token.release():
             clock.sleep(pause := min(1.0, pause * 1.5))
         with database.read() as connection:
             record = migrations.get(connection, migration)
@@ -120,7 +120,7 @@ def _check_and_find_migration(
     actions.check(api, row, server, ctx)
     if server.task_state is None:
         raise actions.WrongState(f"Instance {server.uuid} has no live migration in progress.")
-    id_ = ids.row_number(number)
+    id_ = ids.parse_row_id(number)
     with api.cells.database(cell).read() as connection:
         rows = migrations.list_page(connection, {"id": id_, "instance_uuid": server.uuid}, None, 1) if id_ else []
     return rows[0] if rows else None

@@ -14,9 +14,9 @@ from typing import Any, Final, Literal, Protocol
 
 import msgspec
 
-from kilonova.bus.notification_parts import flavor_payload
+from kilonova.bus.notification_parts import build_flavor_payload
 from kilonova.bus.notification_sender import Notification
-from kilonova.bus.notifications import Notifications, versioned
+from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.compute.keypairs import compute_fingerprint
 from kilonova.core import clock, states
 from kilonova.core.context import Context
@@ -71,7 +71,7 @@ def _build_fault_fields(source: NotificationContext) -> dict[str, Any]:
         "exception_message": failure.text,
         "traceback": failure.details,
     }
-    return {"fault": versioned("ExceptionPayload", "1.1", fields)}
+    return {"fault": wrap_versioned("ExceptionPayload", "1.1", fields)}
 
 
 def _build_create_fields(source: NotificationContext) -> dict[str, Any]:
@@ -81,7 +81,7 @@ def _build_create_fields(source: NotificationContext) -> dict[str, Any]:
         for key in extra.keypairs
     ]
     return _build_fault_fields(source) | {
-        "keypairs": [versioned("KeypairPayload", "1.0", key) for key in keys],
+        "keypairs": [wrap_versioned("KeypairPayload", "1.0", key) for key in keys],
         "tags": list(source.tags()),
         "trusted_image_certificates": extra.trusted_certs,
         "instance_name": source.guest,
@@ -98,7 +98,7 @@ def _build_rescue_fields(source: NotificationContext) -> dict[str, Any]:
 
 def _build_resize_fields(source: NotificationContext) -> dict[str, Any]:
     return _build_fault_fields(source) | {
-        "new_flavor": flavor_payload(source.params.flavor or _get_flavor(source.server))
+        "new_flavor": build_flavor_payload(source.params.flavor or _get_flavor(source.server))
     }
 
 
@@ -123,7 +123,7 @@ def _build_audit_period_fields(source: NotificationContext) -> dict[str, Any]:
     assert source.period is not None
     start, end = (clock.iso_z(moment) for moment in source.period)
     fields = {"audit_period_beginning": start, "audit_period_ending": end}
-    return {"audit_period": versioned("AuditPeriodPayload", "1.0", fields)}
+    return {"audit_period": wrap_versioned("AuditPeriodPayload", "1.0", fields)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,7 +227,7 @@ def build_notification(row: ServerNotification, source: NotificationContext, *, 
     context = source.ctx.to_message()
     error = source.phase == "error"
     if in_versions:
-        payload = versioned(row.payload, row.version, build_server_fields(source) | row.details(source))
+        payload = wrap_versioned(row.payload, row.version, build_server_fields(source) | row.details(source))
         return Notification(event, f"nova-{row.source}:{host}", payload, True, context, error)
     event = event.replace(row.name, row.old_name or row.name)
     if row.unversioned == "end":
@@ -238,7 +238,7 @@ def build_notification(row: ServerNotification, source: NotificationContext, *, 
 def send(notifications: Notifications, row: ServerNotification, source: NotificationContext) -> None:
     """Queue a server notification in each configured format. Does not block or raise."""
     for in_versions in (False, True):
-        if notifications.wants(versioned=in_versions) and row.is_sent(source.phase, in_versions=in_versions):
+        if notifications.is_enabled(versioned=in_versions) and row.is_sent(source.phase, in_versions=in_versions):
             notifications.add(partial(build_notification, row, source, in_versions=in_versions))
 
 
@@ -259,10 +259,10 @@ def build_server_fields(source: NotificationContext) -> dict[str, Any]:
             "tenant_id": server.project_id,
             "host_name": server.hostname,
             "image_uuid": server.image_ref,
-            "flavor": flavor_payload(_get_flavor(server)),
+            "flavor": build_flavor_payload(_get_flavor(server)),
             "state": server.vm_state,
             "power_state": states.POWER_NAMES[server.power_state],
-            "ip_addresses": [versioned("IpPayload", "1.0", address) for address in _list_addresses(server)],
+            "ip_addresses": [wrap_versioned("IpPayload", "1.0", address) for address in _list_addresses(server)],
             "block_devices": None,
             "shares": None,
             "locked": server.locked_by is not None,
@@ -303,7 +303,7 @@ def build_unversioned_payload(source: NotificationContext) -> dict[str, Any]:
     times = ("launched_at", "terminated_at", "deleted_at")
     return (
         {name: getattr(server, name) for name in copied}
-        | {name: clock.raw(getattr(server, name)) or "" for name in times}
+        | {name: clock.iso_micro(getattr(server, name)) or "" for name in times}
         | {
             "tenant_id": server.project_id,
             "instance_id": server.uuid,

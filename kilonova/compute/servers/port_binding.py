@@ -16,7 +16,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import port_dns
 from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
 from kilonova.core.errors import Invalid
-from kilonova.core.scheduling.port_resources import held_by
+from kilonova.core.scheduling.port_resources import get_allocated
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
@@ -182,7 +182,7 @@ def to_vif(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
         "tag": entry.get("tag"),
         "ours": not entry["port"],
         "active": is_ready(port),
-        "resources": held_by(entry),
+        "resources": get_allocated(entry),
     }
 
 

@@ -16,7 +16,7 @@ from kilonova.clients.placement import ConsumerConflict
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.port_binding import Vif, change_vifs
 from kilonova.core.errors import Invalid
-from kilonova.core.scheduling.port_resources import Resources, add, groups_of, held_by, with_allocation
+from kilonova.core.scheduling.port_resources import Resources, add, get_allocated, get_request_groups, with_allocation
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
@@ -44,14 +44,14 @@ def select_providers(api: ApiContext, server: Server, entry: dict[str, Any]) -> 
 
 def build_shortage_error(server: Server, entry: dict[str, Any]) -> HostLacksResources:
     """Build the error for an interface whose resources the server's host does not have."""
-    amounts = [f"{amount} {name}" for group in groups_of(entry) for name, amount in group.resources.items()]
+    amounts = [f"{amount} {name}" for group in get_request_groups(entry) for name, amount in group.resources.items()]
     return HostLacksResources(server=server.uuid, port=entry["port"], wanted=", ".join(amounts))
 
 
 def _build_candidates_query(server: Server, entry: dict[str, Any]) -> str:
     """Return the query for allocation candidates of the interface on the server's host."""
     pairs = [("group_policy", "none"), ("limit", "1")]
-    for group in groups_of(entry):
+    for group in get_request_groups(entry):
         amounts = ",".join(f"{name}:{amount}" for name, amount in sorted(group.resources.items()))
         pairs += [(f"resources{group.requester}", amounts), (f"in_tree{group.requester}", str(server.compute_id))]
         if group.required:
@@ -126,4 +126,4 @@ def _get_vif_resources(api: ApiContext, vif: Vif) -> Resources:
         resource_request = api.network.show_port(vif["id"]).get("resource_request")
     except PortNotFound:
         return {}
-    return held_by({"port": vif["id"], "resource_request": resource_request, "allocation": allocation})
+    return get_allocated({"port": vif["id"], "resource_request": resource_request, "allocation": allocation})

@@ -22,7 +22,7 @@ from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
-from kilonova.core.numa.guest_topology import guest_topology
+from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
 from kilonova.db.queries import servers
@@ -194,5 +194,5 @@ def _check_image(
     flavor_image_validation.check(flavor, image, api.settings.pci_aliases)
     if other:
         size = (flavor.vcpus, flavor.memory_mb, flavor.extra_specs)
-        if guest_topology(*size, image.properties) != guest_topology(*size, server.image_properties):
+        if build_guest_topology(*size, image.properties) != build_guest_topology(*size, server.image_properties):
             raise NumaChangeUnsupported(image=image.id, server=server.uuid)

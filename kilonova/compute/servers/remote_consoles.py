@@ -12,7 +12,7 @@ from datetime import UTC
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 from kilonova.bus.calls import console_address
-from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAddress, ConsoleOf
+from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAddress, GetConsoleAddress
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
@@ -56,7 +56,7 @@ def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: st
     server, cell = require_cell(found)
     row = actions.ROWS["console"]
     actions.check(api, row, server, ctx)
-    request = ConsoleOf(server.host or "", server.uuid, console_type)
+    request = GetConsoleAddress(server.host or "", server.uuid, console_type)
     try:
         console = host_agent.call_agent(api, ctx, server, console_address, request)
     except NotFound:
@@ -112,7 +112,7 @@ def find_console(api: ApiContext, token: str) -> FoundConsole:
     server = servers.get(cell.database, record.instance_uuid)
     if server is None:
         raise ConsoleTokenNotFound
-    request = ConsoleOf(server.host or "", server.uuid, record.console_type)
+    request = GetConsoleAddress(server.host or "", server.uuid, record.console_type)
     ctx = service_context(overwrite=False)
     return FoundConsole(
         record, server.project_id, host_agent.call_agent(api, ctx, server, console_address, request).address

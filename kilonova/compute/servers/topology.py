@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import FoundServer, get_extra
-from kilonova.core.numa.guest_topology import TopologyInvalid, guest_topology
+from kilonova.core.numa.guest_topology import TopologyInvalid, build_guest_topology
 from kilonova.core.numa.topology import GuestTopology
-from kilonova.core.numa.wire import read_guest
+from kilonova.core.numa.wire import load_guest
 
 
 def get_topology(api: ApiContext, found: FoundServer) -> GuestTopology | None:
     """Return a server's NUMA topology, or None if it has none."""
     text = get_extra(api, found).numa_topology
     if text is not None:
-        return read_guest(text)
+        return load_guest(text)
     server = found.server
     try:
         extra_specs = server.flavor.get("extra_specs") or {}
-        return guest_topology(server.vcpus, server.memory_mb, extra_specs, server.image_properties)
+        return build_guest_topology(server.vcpus, server.memory_mb, extra_specs, server.image_properties)
     except TopologyInvalid:  # the server was created before topologies were validated
         return None

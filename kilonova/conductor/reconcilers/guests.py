@@ -21,8 +21,8 @@ from functools import partial
 
 from kilonova.bus.calls import (
     Guest,
-    GuestList,
     Guests,
+    ListGuests,
     RemoveGuests,
     StopGuests,
     list_guests,
@@ -79,7 +79,7 @@ def _is_check_due(api: ApiContext, state: ReconcilerState, agent: Agent) -> bool
 def _compare(api: ApiContext, cell: Cell, agent: Agent) -> Iterator[Finding]:
     """Compare the guests of an agent with the servers."""
     for hosts in _batch_hosts(cell, agent):
-        response = api.bus.call(list_guests, GuestList(hosts), to=agent.id)
+        response = api.bus.call(list_guests, ListGuests(hosts), to=agent.id)
         yield from _find_orphans(api, cell, agent, response)
         yield from guest_power.find_differences(api, cell, response, partial(_stop, api, agent))
 

@@ -13,7 +13,7 @@ import logging
 from collections.abc import Iterator
 from functools import cache, partial
 
-from kilonova.bus.calls import GuestList, RemoveGuests, list_guests, remove_evacuated
+from kilonova.bus.calls import ListGuests, RemoveGuests, list_guests, remove_evacuated
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
@@ -98,7 +98,7 @@ def _complete(api: ApiContext, cell: Cell, migration: Migration, agent: str) -> 
     """
 
     def list_remaining() -> RemoveGuests:
-        host_guests = api.bus.call(list_guests, GuestList((migration.source_compute or "",)), to=agent).guests
+        host_guests = api.bus.call(list_guests, ListGuests((migration.source_compute or "",)), to=agent).guests
         return RemoveGuests(tuple(guest for guest in host_guests if guest.server == migration.instance_uuid))
 
     try:

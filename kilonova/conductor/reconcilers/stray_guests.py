@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kilonova.bus.calls import Guest, GuestList, list_guests
+from kilonova.bus.calls import Guest, ListGuests, list_guests
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.shelve import SHELVED_IMAGE
@@ -55,5 +55,5 @@ def _get_power_state(api: ApiContext, host: str | None, server: str) -> int:
     """Return the power state of a server's guest on a host, or NOSTATE if it has none there or the agent is down."""
     if host is None or (agent := hosts.get_agent_uncached(api, host)) is None or not agent.alive:
         return states.NOSTATE
-    host_guests = api.bus.call(list_guests, GuestList((host,)), to=agent.agent).guests
+    host_guests = api.bus.call(list_guests, ListGuests((host,)), to=agent.agent).guests
     return next((guest.power_state for guest in host_guests if guest.server == server), states.NOSTATE)

@@ -77,7 +77,7 @@ class BackgroundQueue(Generic[T]):
         while batch := self._next_batch():
             count, done = len(batch), 0
             try:
-                with run_token.turn():
+                with run_token.hold():
                     done = self._work(batch)
             except Exception as error:  # of any kind: the next batches must still be processed
                 LOG.debug("The thread %s failed", self._name, exc_info=error)

@@ -89,7 +89,7 @@ class Pool:
         while (task := self._queue.get()) is not None:
             function, arguments = task
             try:
-                with preserved(), run_token.turn():
+                with preserved(), run_token.hold():
                     function(*arguments)
             except PoolClosed as error:
                 LOG.info("Work in pool %s was left unfinished: %s", self._name, error.text)
@@ -101,7 +101,7 @@ class Pool:
                     self._idle += 1
 
 
-class Borrowed:
+class SharedExecutor:
     """An `Executor` that runs tasks in a shared single-thread pool, and leaves closing the pool to its owner."""
 
     def __init__(self, pool: Pool) -> None:

@@ -18,18 +18,18 @@ from typing import Final
 
 from kilonova.core import clock
 
-PATIENCE: Final = 0.05
+MAX_HOLD_SECONDS: Final = 0.05
 """Seconds after which a waiting thread takes the token from its holder."""
 
-_Turn = threading.Lock
+_Waiter = threading.Lock
 """Each request for the token is a lock on which its thread waits. The lock is released to grant the token."""
 
 _guard = threading.Lock()
 _enabled = False
 _current: threading.Lock | None = None
-_began = 0.0  # when the token was last granted
+_granted_at = 0.0  # when the token was last granted
 _waiting: deque[threading.Lock] = deque()
-_own = threading.local()  # attribute `turn`: the lock by which this thread holds the token
+_local = threading.local()  # attribute `turn`: the lock by which this thread holds the token
 
 
 def enable() -> None:
@@ -44,72 +44,72 @@ def disable() -> None:
     _enabled = False
 
 
-def enabled() -> bool:
+def is_enabled() -> bool:
     """Return whether the run token is enabled. If so, adding threads does not add throughput."""
     return _enabled
 
 
 @contextmanager
-def turn() -> Iterator[None]:
+def hold() -> Iterator[None]:
     """Hold the run token during the block. Reentrant; does nothing if the token is disabled."""
-    if not _enabled or getattr(_own, "turn", None) is not None:
+    if not _enabled or getattr(_local, "turn", None) is not None:
         yield
         return
-    _own.turn = _take()
+    _local.turn = _acquire()
     try:
         yield
     finally:
-        _give_up()
+        _hand_over()
 
 
 @contextmanager
-def interrupted() -> Iterator[None]:
+def release() -> Iterator[None]:
     """Release the run token during the block. Use it around blocking waits."""
-    if getattr(_own, "turn", None) is None:
+    if getattr(_local, "turn", None) is None:
         yield
         return
-    _give_up()
+    _hand_over()
     try:
         yield
     finally:
-        _own.turn = _take()
+        _local.turn = _acquire()
 
 
-def let_others() -> None:
+def yield_to_waiters() -> None:
     """Yield the run token to the waiting threads, then reacquire it. Call it between the parts of a long task."""
-    if _waiting and getattr(_own, "turn", None) is not None:
-        _give_up()
-        _own.turn = _take()
+    if _waiting and getattr(_local, "turn", None) is not None:
+        _hand_over()
+        _local.turn = _acquire()
 
 
-def _take() -> threading.Lock:
+def _acquire() -> threading.Lock:
     """Wait for the run token, and return the lock that identifies this thread as its holder."""
-    global _current, _began
-    waiter = _Turn()
+    global _current, _granted_at
+    waiter = _Waiter()
     with _guard:
         if _current is None:
-            _current, _began = waiter, clock.monotonic()
+            _current, _granted_at = waiter, clock.monotonic()
             return waiter
         waiter.acquire()
         _waiting.append(waiter)
-        timeout = _began + PATIENCE - clock.monotonic()
+        timeout = _granted_at + MAX_HOLD_SECONDS - clock.monotonic()
     while not waiter.acquire(timeout=max(0.0, timeout)):
         with _guard:
-            timeout = _began + PATIENCE - clock.monotonic()
+            timeout = _granted_at + MAX_HOLD_SECONDS - clock.monotonic()
             if timeout <= 0 and waiter in _waiting:  # otherwise the token was granted meanwhile
                 _waiting.remove(waiter)
-                _current, _began = waiter, clock.monotonic()
+                _current, _granted_at = waiter, clock.monotonic()
                 break
     return waiter
 
 
-def _give_up() -> None:
+def _hand_over() -> None:
     """Release the run token and grant it to the next waiter, unless another thread has already taken it."""
-    global _current, _began
-    waiter, _own.turn = _own.turn, None
+    global _current, _granted_at
+    waiter, _local.turn = _local.turn, None
     with _guard:
         if _current is waiter:
             _current = _waiting.popleft() if _waiting else None
             if _current is not None:
-                _began = clock.monotonic()
+                _granted_at = clock.monotonic()
                 _current.release()

@@ -53,7 +53,7 @@ def start(name: str, run: Callable[[], object]) -> threading.Thread:
 
     The thread inherits the caller's clock and seed. Raises RuntimeError if the system cannot create a thread.
     """
-    with seeds.use(seeds.source_for("thread", name)):
+    with seeds.use(seeds.derive_source("thread", name)):
         context = copy_context()
     thread = threading.Thread(target=context.run, args=(_supervise, name, run), name=name, daemon=True)
     thread.start()
@@ -130,7 +130,7 @@ def _supervise(name: str, run: Callable[[], object]) -> None:
             run()
             return
         except ProcessMustEnd as error:
-            _end(error)
+            _terminate_process(error)
             _interrupt_start_up(name, error)
             return
         except BaseException as error:
@@ -145,7 +145,7 @@ def _supervise(name: str, run: Callable[[], object]) -> None:
         pause = min(2 * pause, _LONGEST_PAUSE)
 
 
-def _end(error: ProcessMustEnd) -> None:
+def _terminate_process(error: ProcessMustEnd) -> None:
     """Stop this process by SIGTERM, which our commands and other HTTP servers handle as an orderly shutdown."""
     LOG.critical("%s", error.text)
     _fatal.append(error)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from kilonova.core.errors import Invalid
-from kilonova.core.numa.cpus import first, text
+from kilonova.core.numa.cpus import format_mask, range_mask
 from kilonova.core.numa.topology import GuestCell
 
 
@@ -24,23 +24,23 @@ class CellLayout:
     memory_mb: tuple[int, ...] = ()
 
 
-def guest_cells(
+def build_guest_cells(
     cpus: int, memory_mb: int, pinned: int, page_size: int | None, layout: CellLayout
 ) -> tuple[GuestCell, ...]:
     """Split a guest's CPUs and memory into NUMA cells. Raises CellsInvalid if the layout does not match them.
 
     pinned: mask of the guest CPUs that each need a dedicated host CPU.
     """
-    all_cpus = first(cpus)
-    masks, sizes = (layout.cpus, layout.memory_mb) if layout.cpus else _evenly(cpus, memory_mb, layout.count)
-    _check(all_cpus, memory_mb, masks, sizes)
+    all_cpus = range_mask(cpus)
+    masks, sizes = (layout.cpus, layout.memory_mb) if layout.cpus else _split_evenly(cpus, memory_mb, layout.count)
+    _check_layout(all_cpus, memory_mb, masks, sizes)
     return tuple(
         GuestCell(number, mask & ~pinned, mask & pinned, size, page_size)
         for number, (mask, size) in enumerate(zip(masks, sizes, strict=True))
     )
 
 
-def _evenly(cpus: int, memory_mb: int, count: int) -> tuple[tuple[int, ...], tuple[int, ...]]:
+def _split_evenly(cpus: int, memory_mb: int, count: int) -> tuple[tuple[int, ...], tuple[int, ...]]:
     if cpus % count or memory_mb % count:
         raise CellsInvalid(
             why=f"{cpus} CPUs and {memory_mb} MiB cannot be dealt evenly to {count} NUMA cells; "
@@ -50,19 +50,19 @@ def _evenly(cpus: int, memory_mb: int, count: int) -> tuple[tuple[int, ...], tup
     return tuple(((1 << share) - 1) << (share * number) for number in range(count)), (memory_mb // count,) * count
 
 
-def _check(vcpus: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
+def _check_layout(vcpus: int, memory_mb: int, masks: tuple[int, ...], sizes: tuple[int, ...]) -> None:
     assigned = 0
     for number, mask in enumerate(masks):
         if assigned & mask:
-            raise CellsInvalid(why=f"CPUs {text(assigned & mask)} are in two NUMA cells.")
+            raise CellsInvalid(why=f"CPUs {format_mask(assigned & mask)} are in two NUMA cells.")
         if not mask:
             raise CellsInvalid(why=f"NUMA cell {number} has no CPU.")
         assigned |= mask
     if assigned & ~vcpus:
         raise CellsInvalid(
-            why=f"CPUs {text(assigned & ~vcpus)} of the NUMA cells are not among the flavor's {vcpus.bit_count()}."
+            why=f"CPUs {format_mask(assigned & ~vcpus)} of the NUMA cells are not among the flavor's {vcpus.bit_count()}."
         )
     if assigned != vcpus:
-        raise CellsInvalid(why=f"CPUs {text(vcpus & ~assigned)} are in no NUMA cell.")
+        raise CellsInvalid(why=f"CPUs {format_mask(vcpus & ~assigned)} are in no NUMA cell.")
     if sum(sizes) != memory_mb:
         raise CellsInvalid(why=f"The NUMA cells have {sum(sizes)} MiB of memory, the flavor {memory_mb}.")

@@ -11,7 +11,7 @@ from typing import Final
 
 from kilonova.core.errors import Invalid
 
-MOST: Final = 4096
+MAX_CPUS: Final = 4096
 """CPU numbers must be below this: `0-999999999` would fill the memory."""
 
 _PART = re.compile(r"\s*(\^?)\s*([0-9]{1,6})\s*(?:-\s*([0-9]{1,6})\s*)?")
@@ -23,7 +23,7 @@ class CpuSetInvalid(Invalid):
     code, message = "cpu_set_invalid", "{text!r} is not a set of CPUs: {why}."
 
 
-def of(numbers: Iterable[int]) -> int:
+def to_mask(numbers: Iterable[int]) -> int:
     """Return the bit mask of the given CPU numbers."""
     mask = 0
     for number in numbers:
@@ -31,14 +31,14 @@ def of(numbers: Iterable[int]) -> int:
     return mask
 
 
-def first(count: int) -> int:
+def range_mask(count: int) -> int:
     """Return the mask of CPUs 0 to count - 1. Raises CpuSetInvalid if `count` exceeds MAX_CPUS."""
-    if count > MOST:
-        raise CpuSetInvalid(text=f"0-{count - 1}", why=f"{count - 1} is above {MOST - 1}")
+    if count > MAX_CPUS:
+        raise CpuSetInvalid(text=f"0-{count - 1}", why=f"{count - 1} is above {MAX_CPUS - 1}")
     return (1 << count) - 1
 
 
-def members(mask: int) -> list[int]:
+def list_cpus(mask: int) -> list[int]:
     """Return the CPU numbers of a mask, ascending."""
     numbers = []
     while mask:
@@ -48,7 +48,7 @@ def members(mask: int) -> list[int]:
     return numbers
 
 
-def parse(text: str, *, every: int = 0) -> int:
+def parse(text: str, *, all_cpus: int = 0) -> int:
     """Parse a CPU set like `0-3,^1,8`, where `^` excludes CPUs, into a mask. Raises CpuSetInvalid if malformed.
 
     all_cpus: mask of all CPUs. A list of exclusions only means all CPUs but these.
@@ -62,20 +62,20 @@ def parse(text: str, *, every: int = 0) -> int:
         first, last = int(match[2]), int(match[3] or match[2])
         if first > last:
             raise CpuSetInvalid(text=text, why=f"{part.strip()!r} ends before it begins")
-        if last >= MOST:
-            raise CpuSetInvalid(text=text, why=f"{last} is above {MOST - 1}")
+        if last >= MAX_CPUS:
+            raise CpuSetInvalid(text=text, why=f"{last} is above {MAX_CPUS - 1}")
         mask = ((1 << (last - first + 1)) - 1) << first
         if match[1]:
             excluded |= mask
         else:
             included, only_exclusions = included | mask, False
-    return (every if only_exclusions else included) & ~excluded
+    return (all_cpus if only_exclusions else included) & ~excluded
 
 
-def text(mask: int) -> str:
+def format_mask(mask: int) -> str:
     """Format a CPU mask as ranges, like `0-3,8`; an empty mask gives an empty string."""
     parts: list[str] = []
-    numbers = members(mask)
+    numbers = list_cpus(mask)
     start = 0
     for index, number in enumerate(numbers):
         if index + 1 < len(numbers) and numbers[index + 1] == number + 1:

@@ -13,8 +13,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from kilonova.core.numa.cpus import members, of
-from kilonova.core.numa.pinning import TooFewCpus, pin
+from kilonova.core.numa.cpus import list_cpus, to_mask
+from kilonova.core.numa.pinning import CpuShortage, pin
 from kilonova.core.numa.topology import (
     ANY,
     LARGE,
@@ -78,17 +78,17 @@ def fit(
         return Misfit("the guest requires threads of one core, and the host's cores have one thread each", ())
     if guest.thread_policy == "isolate" and guest.pinned and host.threads:
         return Misfit("the guest wants cores to itself, and the host's cores have several threads each", ())
-    ordered = _preferred(host.cells, guest, avoid, pack=pack)
+    ordered = _sort_by_preference(host.cells, guest, avoid, pack=pack)
     if len(guest.cells) == 1:
-        return _fit_one(ordered, guest, limits, accepts)
+        return _fit_single_cell(ordered, guest, limits, accepts)
     results = [[_fit_cell(cell, guest_cell, guest, limits) for cell in ordered] for guest_cell in guest.cells]
     for row in results:
         if not any(isinstance(cell, GuestCell) for cell in row):
-            return _misfit([cell for cell in row if isinstance(cell, _Shortage)])
-    possible = [of(index for index, cell in enumerate(row) if isinstance(cell, GuestCell)) for row in results]
+            return _to_misfit([cell for cell in row if isinstance(cell, _Shortage)])
+    possible = [to_mask(index for index, cell in enumerate(row) if isinstance(cell, GuestCell)) for row in results]
     matched = False
     for indices in combinations(range(len(ordered)), len(guest.cells)):
-        chosen = _assign(possible, of(indices))
+        chosen = _assign(possible, to_mask(indices))
         if chosen is None:
             continue
         matched = True
@@ -107,7 +107,7 @@ def fit(
 _NOT_ACCEPTED = Misfit("the cells with room lack the devices or networks that the guest wants near it", (), stage=9)
 
 
-def _fit_one(
+def _fit_single_cell(
     ordered: Sequence[HostCell], guest: GuestTopology, limits: Limits | None, accepts: Accepts | None
 ) -> GuestTopology | Misfit:
     """Fit a guest with a single cell, which is the usual case: the first suitable host cell is taken."""
@@ -118,10 +118,12 @@ def _fit_one(
             shortages.append(fitted)
         elif accepts is None or accepts([cell]):
             return replace(guest, cells=(fitted,))
-    return _misfit(shortages) if len(shortages) == len(ordered) else _NOT_ACCEPTED
+    return _to_misfit(shortages) if len(shortages) == len(ordered) else _NOT_ACCEPTED
 
 
-def _preferred(cells: Iterable[HostCell], guest: GuestTopology, avoid: frozenset[int], *, pack: bool) -> list[HostCell]:
+def _sort_by_preference(
+    cells: Iterable[HostCell], guest: GuestTopology, avoid: frozenset[int], *, pack: bool
+) -> list[HostCell]:
     sign = 1 if pack else -1
     pinned = guest.pinned
 
@@ -139,7 +141,7 @@ def _assign(possible: Sequence[int], allowed: int) -> list[int] | None:
     """
     chosen: list[int] = []
     for number, row in enumerate(possible):
-        for index in members(row & allowed):
+        for index in list_cpus(row & allowed):
             rest = allowed & ~(1 << index)
             if _can_assign(possible[number + 1 :], rest):
                 chosen.append(index)
@@ -155,7 +157,7 @@ def _can_assign(possible: Sequence[int], allowed: int) -> bool:
     owner: dict[int, int] = {}
 
     def find(number: int, seen: set[int]) -> bool:
-        for index in members(possible[number] & allowed):
+        for index in list_cpus(possible[number] & allowed):
             if index in seen:
                 continue
             seen.add(index)
@@ -167,7 +169,7 @@ def _can_assign(possible: Sequence[int], allowed: int) -> bool:
     return all(find(number, set()) for number in range(len(possible)))
 
 
-def _misfit(shortages: Sequence[_Shortage]) -> Misfit:
+def _to_misfit(shortages: Sequence[_Shortage]) -> Misfit:
     """Summarize the host cells' shortages as one Misfit, using the cell that came closest to fitting.
 
     That is the cell that passed the most checks and, among those, has the most of the missing resource.
@@ -189,19 +191,19 @@ def _fit_cell(
     shortage = _check_size(cell, guest_cell, emulator, None if guest.cpu_policy == "dedicated" else limits)
     if shortage is not None:
         return shortage
-    pages = _page_size(cell, guest_cell)
+    pages = _choose_page_size(cell, guest_cell)
     if isinstance(pages, _Shortage):
         return pages
     fitted = replace(guest_cell, host_cell=cell.id, page_size=pages)
     if not guest_cell.pcpuset and not emulator:
         return fitted
     pinned = pin(cell, guest_cell.pcpuset.bit_count(), emulator, guest.thread_policy)
-    if isinstance(pinned, TooFewCpus):
+    if isinstance(pinned, CpuShortage):
         resource = "free threads that share cores" if pinned.cores else "free dedicated CPUs"
         return _Shortage(7 if pinned.cores else 6, resource, pinned.wanted, pinned.available)
-    pairs = tuple(zip(members(guest_cell.pcpuset), pinned.cpus, strict=True))
+    pairs = tuple(zip(list_cpus(guest_cell.pcpuset), pinned.cpus, strict=True))
     guest_cpu = {host: number for number, host in pairs}
-    siblings = tuple(of(guest_cpu[host] for host in core) for core in pinned.shared_cores)
+    siblings = tuple(to_mask(guest_cpu[host] for host in core) for core in pinned.shared_cores)
     return replace(fitted, pinning=pairs, emulator=pinned.emulator, siblings=siblings)
 
 
@@ -228,7 +230,7 @@ def _check_size(cell: HostCell, guest_cell: GuestCell, emulator: int, limits: Li
     return None
 
 
-def _page_size(cell: HostCell, guest_cell: GuestCell) -> int | _Shortage | None:
+def _choose_page_size(cell: HostCell, guest_cell: GuestCell) -> int | _Shortage | None:
     """Return the page size (KiB) for the guest's memory; None when the guest requests none."""
     sizes = sorted(cell.pages, key=lambda pages: pages.size_kb)
     memory = guest_cell.memory_mb * 1024
@@ -249,14 +251,16 @@ def _page_size(cell: HostCell, guest_cell: GuestCell) -> int | _Shortage | None:
     for pages in allowed:
         if memory % pages.size_kb == 0 and memory <= pages.free * pages.size_kb:
             return pages.size_kb
-    return _Shortage(5, _page_text(guest_cell.page_size), guest_cell.memory_mb, max(map(_free_mb, allowed), default=0))
+    return _Shortage(
+        5, _describe_page_size(guest_cell.page_size), guest_cell.memory_mb, max(map(_free_mb, allowed), default=0)
+    )
 
 
 def _free_mb(pages: Pages) -> int:
     return pages.free * pages.size_kb // 1024
 
 
-def _page_text(size: int) -> str:
+def _describe_page_size(size: int) -> str:
     words = {SMALL: "small pages", LARGE: "large pages", ANY: "pages of one size"}
     return f"MiB free in {words.get(size, f'pages of {size} KiB')}"
 
@@ -264,21 +268,23 @@ def _page_text(size: int) -> str:
 # -- the host afterwards
 
 
-def take(host: HostTopology, guest: GuestTopology) -> HostTopology:
+def add_usage(host: HostTopology, guest: GuestTopology) -> HostTopology:
     """Return the host's topology with the usage of a fitted guest added."""
     by_id = {cell.host_cell: cell for cell in guest.cells}
-    return HostTopology(tuple(_taken(cell, by_id[cell.id]) if cell.id in by_id else cell for cell in host.cells))
+    return HostTopology(
+        tuple(_add_cell_usage(cell, by_id[cell.id]) if cell.id in by_id else cell for cell in host.cells)
+    )
 
 
-def used_by(host: HostTopology, guests: Iterable[GuestTopology]) -> HostTopology:
+def add_all_usage(host: HostTopology, guests: Iterable[GuestTopology]) -> HostTopology:
     """Return the host's topology with the usage of all these guests added."""
     for guest in guests:
-        host = take(host, guest)
+        host = add_usage(host, guest)
     return host
 
 
-def _taken(cell: HostCell, guest_cell: GuestCell) -> HostCell:
-    pinned = of(host for _, host in guest_cell.pinning) | guest_cell.emulator
+def _add_cell_usage(cell: HostCell, guest_cell: GuestCell) -> HostCell:
+    pinned = to_mask(host for _, host in guest_cell.pinning) | guest_cell.emulator
     pages = cell.pages
     if guest_cell.page_size is not None:
         count = guest_cell.memory_mb * 1024 // guest_cell.page_size

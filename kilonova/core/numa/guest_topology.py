@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any, Final, cast
 
 from kilonova.core.errors import Invalid
-from kilonova.core.numa.cells import CellLayout, CellsInvalid, guest_cells
-from kilonova.core.numa.cpus import CpuSetInvalid, first, parse
+from kilonova.core.numa.cells import CellLayout, CellsInvalid, build_guest_cells
+from kilonova.core.numa.cpus import CpuSetInvalid, parse, range_mask
 from kilonova.core.numa.topology import ANY, LARGE, SMALL, CpuPolicy, EmulatorPolicy, GuestTopology, ThreadPolicy
 
 TRUE: Final = frozenset({"1", "t", "true", "on", "y", "yes"})
@@ -39,16 +39,16 @@ class GuestSettings:
     extra_specs: Mapping[str, str]
     properties: Mapping[str, Any]
 
-    def flavor(self, name: str) -> str | None:
+    def get_extra_spec(self, name: str) -> str | None:
         """Return the extra spec `hw:name`."""
-        return _text(self.extra_specs.get(f"hw:{name}"))
+        return _to_text(self.extra_specs.get(f"hw:{name}"))
 
-    def image(self, name: str) -> str | None:
+    def get_image_property(self, name: str) -> str | None:
         """Return the image property `hw_name`."""
-        return _text(self.properties.get(f"hw_{name}"))
+        return _to_text(self.properties.get(f"hw_{name}"))
 
 
-def guest_topology(
+def build_guest_topology(
     cpus: int, memory_mb: int, extra_specs: Mapping[str, str], properties: Mapping[str, Any]
 ) -> GuestTopology | None:
     """Compute a guest's NUMA topology from its flavor and image; None if they require none.
@@ -63,43 +63,45 @@ def guest_topology(
 
 
 def _build_topology(settings: GuestSettings) -> GuestTopology | None:
-    policy = _cpu_policy(settings)
-    threads = _thread_policy(settings)
-    emulator = _emulator_policy(settings)
-    realtime = _realtime(settings, emulator)
-    dedicated = _dedicated(settings)
+    policy = _get_cpu_policy(settings)
+    threads = _get_thread_policy(settings)
+    emulator = _get_emulator_policy(settings)
+    realtime = _get_realtime_mask(settings, emulator)
+    dedicated = _get_dedicated_mask(settings)
     _check_policy(policy, threads, emulator, realtime, dedicated)
     pinned = 0
     if policy == "dedicated":
-        pinned = first(settings.cpus)
+        pinned = range_mask(settings.cpus)
     elif policy == "mixed":
         pinned = dedicated or realtime
-    page_size = _page_size(settings)
+    page_size = _get_page_size(settings)
     _check_locked_memory(settings, page_size)
     implied = page_size is not None or policy in _PINNING or bool(settings.extra_specs.get("hw:pmem"))
-    layout = _cell_layout(settings, implied=implied)
+    layout = _get_cell_layout(settings, implied=implied)
     if layout is None:
         return None
-    cells = guest_cells(settings.cpus, settings.memory_mb, pinned, page_size, layout)
+    cells = build_guest_cells(settings.cpus, settings.memory_mb, pinned, page_size, layout)
     return GuestTopology(cells, policy or "shared", threads, emulator)
 
 
 # -- CPUs
 
 
-def _cpu_policy(settings: GuestSettings) -> CpuPolicy | None:
-    by_flavor = _choice(settings.flavor("cpu_policy"), "hw:cpu_policy", ("dedicated", "shared", "mixed"))
-    by_image = _choice(settings.image("cpu_policy"), "hw_cpu_policy", ("dedicated", "shared", "mixed"))
+def _get_cpu_policy(settings: GuestSettings) -> CpuPolicy | None:
+    by_flavor = _check_choice(settings.get_extra_spec("cpu_policy"), "hw:cpu_policy", ("dedicated", "shared", "mixed"))
+    by_image = _check_choice(
+        settings.get_image_property("cpu_policy"), "hw_cpu_policy", ("dedicated", "shared", "mixed")
+    )
     if by_image is not None and by_flavor in ("shared", "mixed") and by_image != by_flavor and by_image != "shared":
         raise TopologyInvalid(
             why=f"The image's hw_cpu_policy {by_image} goes beyond the flavor's hw:cpu_policy {by_flavor}; "
             "use another flavor or another image."
         )
     policy = by_flavor or by_image
-    return cast("CpuPolicy | None", _explicit_policy(settings, policy))
+    return cast("CpuPolicy | None", _apply_resource_specs(settings, policy))
 
 
-def _explicit_policy(settings: GuestSettings, policy: str | None) -> str | None:
+def _apply_resource_specs(settings: GuestSettings, policy: str | None) -> str | None:
     """Return the CPU policy implied by the extra spec resources:VCPU or resources:PCPU, or `policy` without them."""
     amounts = {"VCPU": 0, "PCPU": 0}
     for key, value in settings.extra_specs.items():
@@ -114,16 +116,16 @@ def _explicit_policy(settings: GuestSettings, policy: str | None) -> str | None:
         raise TopologyInvalid(why="A flavor may ask for resources:VCPU or for resources:PCPU, not for both.")
     if not amounts["PCPU"]:
         return "shared"
-    expected = settings.cpus + int(settings.flavor("emulator_threads_policy") == "isolate")
+    expected = settings.cpus + int(settings.get_extra_spec("emulator_threads_policy") == "isolate")
     if amounts["PCPU"] != expected:
         raise TopologyInvalid(why=f"The flavor asks for resources:PCPU={amounts['PCPU']}; it must be {expected}.")
     return "dedicated"
 
 
-def _thread_policy(settings: GuestSettings) -> ThreadPolicy | None:
+def _get_thread_policy(settings: GuestSettings) -> ThreadPolicy | None:
     policies = ("prefer", "isolate", "require")
-    by_flavor = _choice(settings.flavor("cpu_thread_policy"), "hw:cpu_thread_policy", policies)
-    by_image = _choice(settings.image("cpu_thread_policy"), "hw_cpu_thread_policy", policies)
+    by_flavor = _check_choice(settings.get_extra_spec("cpu_thread_policy"), "hw:cpu_thread_policy", policies)
+    by_image = _check_choice(settings.get_image_property("cpu_thread_policy"), "hw_cpu_thread_policy", policies)
     if by_flavor in ("isolate", "require") and by_image is not None and by_image != by_flavor:
         raise TopologyInvalid(
             why=f"The image's hw_cpu_thread_policy {by_image} contradicts the flavor's hw:cpu_thread_policy"
@@ -138,17 +140,17 @@ def _thread_policy(settings: GuestSettings) -> ThreadPolicy | None:
     return "require" if trait == "required" else "isolate"
 
 
-def _emulator_policy(settings: GuestSettings) -> EmulatorPolicy | None:
-    policy = settings.flavor("emulator_threads_policy")
-    return cast("EmulatorPolicy | None", _choice(policy, "hw:emulator_threads_policy", ("share", "isolate")))
+def _get_emulator_policy(settings: GuestSettings) -> EmulatorPolicy | None:
+    policy = settings.get_extra_spec("emulator_threads_policy")
+    return cast("EmulatorPolicy | None", _check_choice(policy, "hw:emulator_threads_policy", ("share", "isolate")))
 
 
-def _realtime(settings: GuestSettings, emulator: EmulatorPolicy | None) -> int:
-    if settings.flavor("cpu_realtime") not in TRUE:
+def _get_realtime_mask(settings: GuestSettings, emulator: EmulatorPolicy | None) -> int:
+    if settings.get_extra_spec("cpu_realtime") not in TRUE:
         return 0
-    all_cpus = first(settings.cpus)
-    text = settings.image("cpu_realtime_mask") or settings.flavor("cpu_realtime_mask")
-    chosen = parse(text, every=all_cpus) if text else all_cpus
+    all_cpus = range_mask(settings.cpus)
+    text = settings.get_image_property("cpu_realtime_mask") or settings.get_extra_spec("cpu_realtime_mask")
+    chosen = parse(text, all_cpus=all_cpus) if text else all_cpus
     if chosen & ~all_cpus or not chosen:
         raise TopologyInvalid(why=f"The realtime mask {text} must name some of the {settings.cpus} CPUs and no other.")
     if chosen == all_cpus and emulator is None:
@@ -158,12 +160,12 @@ def _realtime(settings: GuestSettings, emulator: EmulatorPolicy | None) -> int:
     return chosen
 
 
-def _dedicated(settings: GuestSettings) -> int:
-    text = settings.flavor("cpu_dedicated_mask")
+def _get_dedicated_mask(settings: GuestSettings) -> int:
+    text = settings.get_extra_spec("cpu_dedicated_mask")
     if text is None:
         return 0
-    all_cpus = first(settings.cpus)
-    chosen = parse(text, every=all_cpus)
+    all_cpus = range_mask(settings.cpus)
+    chosen = parse(text, all_cpus=all_cpus)
     if not chosen or chosen & ~all_cpus or chosen == all_cpus:
         raise TopologyInvalid(
             why=f"hw:cpu_dedicated_mask {text} must name at least one of the {settings.cpus} CPUs, not all, and no"
@@ -191,19 +193,19 @@ def _check_policy(policy: str | None, threads: str | None, emulator: str | None,
 # -- memory
 
 
-def _page_size(settings: GuestSettings) -> int | None:
-    by_flavor, by_image = settings.flavor("mem_page_size"), settings.image("mem_page_size")
-    size = None if by_flavor is None else page_size(by_flavor)
+def _get_page_size(settings: GuestSettings) -> int | None:
+    by_flavor, by_image = settings.get_extra_spec("mem_page_size"), settings.get_image_property("mem_page_size")
+    size = None if by_flavor is None else parse_page_size(by_flavor)
     if by_image is None:
         return size
     if size not in (ANY, LARGE):
         raise TopologyInvalid(
             why=f"The image's hw_mem_page_size {by_image} needs a flavor whose hw:mem_page_size is any or large."
         )
-    return page_size(by_image)
+    return parse_page_size(by_image)
 
 
-def page_size(text: str) -> int:
+def parse_page_size(text: str) -> int:
     """Parse a page size into KiB, SMALL, LARGE or ANY. Raises TopologyInvalid if it is malformed.
 
     A number without a unit is in KiB.
@@ -224,7 +226,7 @@ def page_size(text: str) -> int:
 
 
 def _check_locked_memory(settings: GuestSettings, size: int | None) -> None:
-    by_flavor, by_image = settings.flavor("locked_memory"), settings.image("locked_memory")
+    by_flavor, by_image = settings.get_extra_spec("locked_memory"), settings.get_image_property("locked_memory")
     if by_flavor is not None and by_image is not None and (by_flavor in TRUE) != (by_image in TRUE):
         raise TopologyInvalid(why="The flavor's hw:locked_memory and the image's hw_locked_memory must be equal.")
     if (by_flavor in TRUE or by_image in TRUE) and size is None:
@@ -234,21 +236,21 @@ def _check_locked_memory(settings: GuestSettings, size: int | None) -> None:
 # -- cells
 
 
-def _cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | None:
+def _get_cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | None:
     """Return the NUMA cell layout that the flavor or image requests.
 
     If neither requests cells, return a single cell if another setting needs a topology (`implied`), and None otherwise.
     """
-    by_flavor, by_image = settings.flavor("numa_nodes"), settings.image("numa_nodes")
+    by_flavor, by_image = settings.get_extra_spec("numa_nodes"), settings.get_image_property("numa_nodes")
     if by_flavor is not None and by_image is not None:
         raise TopologyInvalid(why="The image may not set hw_numa_nodes where the flavor sets hw:numa_nodes.")
-    count = _number(by_flavor if by_flavor is not None else by_image, "hw:numa_nodes")
+    count = _parse_number(by_flavor if by_flavor is not None else by_image, "hw:numa_nodes")
     if count is None:
         if not implied:  # then hw:numa_cpus and hw:numa_mem mean nothing
             return None
         count = 1
-    cpus = _per_cell(settings, "numa_cpus")
-    memory = _per_cell(settings, "numa_mem")
+    cpus = _get_per_cell_values(settings, "numa_cpus")
+    memory = _get_per_cell_values(settings, "numa_mem")
     if count < 1:
         raise TopologyInvalid(why=f"hw:numa_nodes is {count}; it must be at least 1.")
     if not cpus and not memory:
@@ -257,14 +259,14 @@ def _cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | None
         raise TopologyInvalid(
             why=f"hw:numa_cpus.N and hw:numa_mem.N must be given for each of the {count} cells, or for none."
         )
-    sizes = tuple(_number(text, "hw:numa_mem") or 0 for text in memory)
+    sizes = tuple(_parse_number(text, "hw:numa_mem") or 0 for text in memory)
     return CellLayout(count, tuple(parse(text) for text in cpus), sizes)
 
 
-def _per_cell(settings: GuestSettings, name: str) -> list[str]:
+def _get_per_cell_values(settings: GuestSettings, name: str) -> list[str]:
     """Return the values of `hw:name.0`, `hw:name.1` … up to the first missing number, from the flavor or the image."""
     values_by_source = []
-    for read in (settings.flavor, settings.image):
+    for read in (settings.get_extra_spec, settings.get_image_property):
         row: list[str] = []
         while (value := read(f"{name}.{len(row)}")) is not None:
             row.append(value)
@@ -277,17 +279,17 @@ def _per_cell(settings: GuestSettings, name: str) -> list[str]:
 # -- values
 
 
-def _text(value: Any) -> str | None:
+def _to_text(value: Any) -> str | None:
     return None if value is None else str(value).strip()
 
 
-def _choice(value: str | None, name: str, words: tuple[str, ...]) -> str | None:
+def _check_choice(value: str | None, name: str, words: tuple[str, ...]) -> str | None:
     if value is not None and value not in words:
         raise TopologyInvalid(why=f"{name} is {value!r}; it must be one of {', '.join(words)}.")
     return value
 
 
-def _number(value: str | None, name: str) -> int | None:
+def _parse_number(value: str | None, name: str) -> int | None:
     if value is None:
         return None
     try:

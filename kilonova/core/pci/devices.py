@@ -60,32 +60,34 @@ class DeviceSpec:
             return False
         if self.devname is not None:
             return device.devname == self.devname
-        return self._at(device.address) or (device.parent is not None and self._at(device.parent))
+        return self._matches_address(device.address) or (
+            device.parent is not None and self._matches_address(device.parent)
+        )
 
-    def _at(self, address: str) -> bool:
+    def _matches_address(self, address: str) -> bool:
         if not self.address:
             return True
-        parts = _parts(address)
+        parts = _split_address(address)
         if self.regex:
             return all(re.fullmatch(pattern, part) for pattern, part in zip(self.address, parts, strict=True))
         return all(fnmatchcase(part, pattern) for pattern, part in zip(self.address, parts, strict=True))
 
 
 @dataclass(frozen=True, slots=True)
-class Offered:
+class AssignableDevice:
     """A PCI device that may be assigned to guests, with the tags of its device spec."""
 
     device: PciDevice
     tags: Mapping[str, str] = field(default_factory=dict)
 
 
-def offered(devices: Iterable[PciDevice], specs: Sequence[DeviceSpec]) -> tuple[Offered, ...]:
+def list_assignable(devices: Iterable[PciDevice], specs: Sequence[DeviceSpec]) -> tuple[AssignableDevice, ...]:
     """Return the devices that match a device spec, sorted by address, with the tags of the first matching spec."""
     assignable = []
     for device in sorted(devices, key=lambda device: device.address):
         spec = next((spec for spec in specs if spec.matches(device)), None)
         if spec is not None:
-            assignable.append(Offered(device, spec.tags))
+            assignable.append(AssignableDevice(device, spec.tags))
     return tuple(assignable)
 
 
@@ -94,10 +96,10 @@ def parse_specs(texts: Iterable[str]) -> tuple[DeviceSpec, ...]:
 
     Raises DeviceSpecInvalid if a value is malformed.
     """
-    return tuple(_spec(row, text) for text in texts for row in _rows(text))
+    return tuple(_parse_spec(row, text) for text in texts for row in _parse_entries(text))
 
 
-def _rows(text: str) -> list[Any]:
+def _parse_entries(text: str) -> list[Any]:
     try:
         parsed = json.loads(text)
     except ValueError:
@@ -105,10 +107,10 @@ def _rows(text: str) -> list[Any]:
     return parsed if isinstance(parsed, list) else [parsed]
 
 
-def _spec(row: Any, text: str) -> DeviceSpec:
+def _parse_spec(row: Any, text: str) -> DeviceSpec:
     if not isinstance(row, dict):
         raise DeviceSpecInvalid(text=text, why="it is no map")
-    tags = {key: _tag(key, value) for key, value in row.items() if key not in _CONDITIONS}
+    tags = {key: _parse_tag(key, value) for key, value in row.items() if key not in _CONDITIONS}
     for key in ("vendor_id", "product_id"):
         if not _ID.fullmatch(str(row.get(key, "*")).lower()):
             raise DeviceSpecInvalid(text=text, why=f"{key} is neither four hexadecimal digits nor *")
@@ -116,7 +118,7 @@ def _spec(row: Any, text: str) -> DeviceSpec:
         raise DeviceSpecInvalid(text=text, why="it has an address and a devname; one of them is enough")
     if not _CONDITIONS & row.keys():
         raise DeviceSpecInvalid(text=text, why="it names no device")
-    address, regex = _address(row.get("address"), text)
+    address, regex = _parse_address(row.get("address"), text)
     return DeviceSpec(
         str(row.get("vendor_id", "*")).lower(),
         str(row.get("product_id", "*")).lower(),
@@ -131,14 +133,14 @@ _CONDITIONS = frozenset({"vendor_id", "product_id", "address", "devname"})  # al
 _BOOLEANS = frozenset({"remote_managed", "trusted", "managed", "live_migratable", "one_time_use"})
 
 
-def _tag(key: str, value: Any) -> str:
+def _parse_tag(key: str, value: Any) -> str:
     text = "" if value is None else str(value)
     if key in _BOOLEANS:
         return "true" if text.strip().lower() in ("true", "yes", "1", "on", "t", "y") else "false"
     return text
 
 
-def _address(value: Any, text: str) -> tuple[tuple[str, ...], bool]:
+def _parse_address(value: Any, text: str) -> tuple[tuple[str, ...], bool]:
     if value is None:
         return (), False
     if isinstance(value, dict):
@@ -156,7 +158,7 @@ def _address(value: Any, text: str) -> tuple[tuple[str, ...], bool]:
     return (domain, bus, slot, function), False
 
 
-def _parts(address: str) -> tuple[str, str, str, str]:
+def _split_address(address: str) -> tuple[str, str, str, str]:
     domain, bus, rest = address.split(":")
     slot, function = rest.split(".")
     return domain, bus, slot, function

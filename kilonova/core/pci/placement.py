@@ -32,26 +32,26 @@ def provider_uuid(root: str, address: str) -> str:
     return ids.derived_uuid(_NAMESPACE, f"{root} {address}")
 
 
-def resource_class(settings: Mapping[str, str], vendor_id: str, product_id: str) -> str:
+def get_resource_class(settings: Mapping[str, str], vendor_id: str, product_id: str) -> str:
     """Return the resource class set by an alias or device spec; by default CUSTOM_PCI_<vendor>_<product>."""
     chosen = settings.get("resource_class")
     if not chosen:
         return f"CUSTOM_PCI_{vendor_id}_{product_id}".upper()
-    name = _normal(chosen)
+    name = _normalize(chosen)
     return name if name in _CLASSES or name.startswith("CUSTOM_") else f"CUSTOM_{name}"
 
 
-def traits(settings: Mapping[str, str]) -> frozenset[str]:
+def parse_traits(settings: Mapping[str, str]) -> frozenset[str]:
     """Return the traits in the comma-separated `traits` of an alias or device spec."""
-    names = (_normal(part) for part in settings.get("traits", "").split(",") if part.strip())
+    names = (_normalize(part) for part in settings.get("traits", "").split(",") if part.strip())
     return frozenset(name if name in _TRAITS or name.startswith("CUSTOM_") else f"CUSTOM_{name}" for name in names)
 
 
-def _normal(name: str) -> str:
+def _normalize(name: str) -> str:
     return re.sub(r"[^A-Z0-9_]", "_", name.strip().upper())
 
 
-def groups(requests: Sequence[PciRequest]) -> tuple[ResourceGroup, ...]:
+def build_request_groups(requests: Sequence[PciRequest]) -> tuple[ResourceGroup, ...]:
     """Build a Placement request group for each device requested through a PCI alias.
 
     Devices for ports are not tracked in Placement. Raises AliasAmbiguous if an alias has several alternatives.
@@ -63,15 +63,15 @@ def groups(requests: Sequence[PciRequest]) -> tuple[ResourceGroup, ...]:
         if len(request.specs) > 1:
             raise AliasAmbiguous(alias=request.alias)
         (spec,) = request.specs
-        class_name = resource_class(spec, spec.get("vendor_id", ""), spec.get("product_id", ""))
+        class_name = get_resource_class(spec, spec.get("vendor_id", ""), spec.get("product_id", ""))
         request_groups += [
-            ResourceGroup(f"{request.id}-{number}", {class_name: 1}, tuple(sorted(traits(spec))))
+            ResourceGroup(f"{request.id}-{number}", {class_name: 1}, tuple(sorted(parse_traits(spec))))
             for number in range(request.count)
         ]
     return tuple(request_groups)
 
 
-def providers_of(requests: Sequence[PciRequest], mappings: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+def get_providers(requests: Sequence[PciRequest], mappings: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
     """Map each PCI request id to the resource providers of its devices; requests without groups are omitted.
 
     mappings: an allocation candidate's mapping of request group suffixes to providers.
@@ -85,7 +85,7 @@ def providers_of(requests: Sequence[PciRequest], mappings: Mapping[str, Sequence
     return by_request
 
 
-def addresses_of(root: str, providers: Mapping[str, Sequence[str]], pools: Pools) -> dict[str, list[str]]:
+def to_addresses(root: str, providers: Mapping[str, Sequence[str]], pools: Pools) -> dict[str, list[str]]:
     """Replace the provider UUIDs in the result of `get_providers` by the PCI addresses of the host's cards.
 
     root: UUID of the host's root provider. The UUID of a card that is in no pool is left unchanged.

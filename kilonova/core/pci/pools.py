@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from kilonova.core.pci.devices import DeviceType, Offered
+from kilonova.core.pci.devices import AssignableDevice, DeviceType
 from kilonova.core.pci.requests import NumaPolicy, PciRequest
 
 _ONLY_BY_TYPE: Final = frozenset({"type-PF", "type-VDPA"})
@@ -69,7 +69,7 @@ class NoDevice:
         return self.reason.format(*self.numbers)
 
 
-def kind_of(offered: Offered, families: frozenset[str], *, providers: bool = False) -> Pool:
+def get_pool_key(offered: AssignableDevice, families: frozenset[str], *, providers: bool = False) -> Pool:
     """Return the key of the pool to which a device belongs: a Pool with a count of 0.
 
     families: the result of `find_families`.
@@ -88,24 +88,24 @@ def kind_of(offered: Offered, families: frozenset[str], *, providers: bool = Fal
     )
 
 
-def families_of(devices: Iterable[Offered]) -> frozenset[str]:
+def find_families(devices: Iterable[AssignableDevice]) -> frozenset[str]:
     """Return the addresses of the assignable physical functions that also have assignable virtual functions."""
     rows = list(devices)
     physical = {row.device.address for row in rows if row.device.dev_type == "type-PF"}
     return frozenset(row.device.parent for row in rows if row.device.parent in physical)
 
 
-def pools_of(devices: Sequence[Offered], taken: Iterable[str] = (), *, providers: bool = False) -> Pools:
+def build_pools(devices: Sequence[AssignableDevice], taken: Iterable[str] = (), *, providers: bool = False) -> Pools:
     """Group the free devices into pools, in a deterministic order.
 
     taken: addresses of the devices in use. providers: separate the pools by card, for PCI in Placement.
     """
-    families = families_of(devices)
-    count = Counter(kind_of(row, families, providers=providers) for row in free(devices, taken))
+    families = find_families(devices)
+    count = Counter(get_pool_key(row, families, providers=providers) for row in list_free(devices, taken))
     return tuple(sorted((replace(kind, count=number) for kind, number in count.items()), key=msgspec.json.encode))
 
 
-def free(devices: Sequence[Offered], taken: Iterable[str]) -> list[Offered]:
+def list_free(devices: Sequence[AssignableDevice], taken: Iterable[str]) -> list[AssignableDevice]:
     """Return the devices that are free: not in use, and not blocked by a parent PF or child VF that is in use."""
     used = frozenset(taken)
     used_parents = {row.device.parent for row in devices if row.device.address in used and row.device.parent}
@@ -116,7 +116,7 @@ def free(devices: Sequence[Offered], taken: Iterable[str]) -> list[Offered]:
     ]
 
 
-def take(
+def allocate(
     pools: Pools,
     requests: Sequence[PciRequest],
     near: NumaLocality | None = None,
@@ -131,7 +131,7 @@ def take(
     allocated = []
     for request in requests:
         from_providers = None if providers is None else providers.get(request.id)
-        result = _take_one(pools, request, near, from_providers)
+        result = _allocate_request(pools, request, near, from_providers)
         if isinstance(result, NoDevice):
             return result
         pools, picked = result
@@ -139,7 +139,7 @@ def take(
     return pools, allocated
 
 
-def _take_one(
+def _allocate_request(
     pools: Pools, request: PciRequest, near: NumaLocality | None, providers: Sequence[str] | None
 ) -> tuple[Pools, list[tuple[Pool, int]]] | NoDevice:
     policy = request.numa_policy or "legacy"
@@ -155,8 +155,8 @@ def _take_one(
             and (remaining is None or remaining[pool.provider or ""] > 0)
         ]
         if not usable:
-            return _no_device(pools, request, near, policy, picked.total())
-        pool = min(usable, key=lambda pool: _preference(pool, near, free_pools))
+            return _explain_shortage(pools, request, near, policy, picked.total())
+        pool = min(usable, key=lambda pool: _pool_sort_key(pool, near, free_pools))
         free_pools = _remove_one(free_pools, pool)
         picked[pool.kind] += 1
         if remaining is not None:
@@ -164,7 +164,7 @@ def _take_one(
     return free_pools, list(picked.items())
 
 
-def _no_device(
+def _explain_shortage(
     pools: Pools, request: PciRequest, near: NumaLocality | None, policy: NumaPolicy, available: int
 ) -> NoDevice:
     name = request.alias or f"port {request.requester}"
@@ -201,7 +201,7 @@ def _is_near(pool: Pool, near: NumaLocality | None, policy: NumaPolicy) -> bool:
     return pool.numa_node in near.cells or (policy == "legacy" and pool.numa_node is None)
 
 
-def _preference(pool: Pool, near: NumaLocality | None, pools: Pools) -> tuple[bool, bool, int, bytes]:
+def _pool_sort_key(pool: Pool, near: NumaLocality | None, pools: Pools) -> tuple[bool, bool, int, bytes]:
     """Return a sort key that prefers NUMA-local pools, then pools that block no free PF, then pools with few tags."""
     is_far = near is not None and pool.numa_node not in near.cells
     blocks_physical = pool.family is not None and any(
@@ -226,7 +226,7 @@ def _remove_one(pools: Pools, taken: Pool) -> Pools:
 # -- text
 
 
-def to_text(pools: Pools) -> str:
+def to_json(pools: Pools) -> str:
     """Serialize PCI pools to JSON. Equal pools give equal strings."""
     return msgspec.json.encode(pools).decode()
 
@@ -235,6 +235,6 @@ _decode = msgspec.json.Decoder(Pools).decode
 
 
 @lru_cache(maxsize=4096)
-def from_text(data: str) -> Pools:
+def from_json(data: str) -> Pools:
     """Parse PCI pools from JSON. Cached, because hosts with equal hardware and usage have equal JSON."""
     return _decode(data)

@@ -69,7 +69,7 @@ def parse_aliases(texts: Iterable[str]) -> dict[str, Alias]:
     """
     aliases: dict[str, Alias] = {}
     for text in texts:
-        name, spec, policy = _alias(text)
+        name, spec, policy = _parse_alias(text)
         existing = aliases.get(name)
         if existing is None:
             aliases[name] = Alias(name, (spec,), policy)
@@ -80,7 +80,7 @@ def parse_aliases(texts: Iterable[str]) -> dict[str, Alias]:
     return aliases
 
 
-def _alias(text: str) -> tuple[str, dict[str, str], NumaPolicy | None]:
+def _parse_alias(text: str) -> tuple[str, dict[str, str], NumaPolicy | None]:
     try:
         row = json.loads(text)
     except ValueError:
@@ -95,10 +95,10 @@ def _alias(text: str) -> tuple[str, dict[str, str], NumaPolicy | None]:
         raise AliasInvalid(text=text, why=f"device_type is none of {', '.join(TYPES)}")
     if policy is not None and policy not in NUMA_POLICIES:
         raise AliasInvalid(text=text, why=f"numa_policy is none of {', '.join(NUMA_POLICIES)}")
-    return str(row["name"]), _match(row, kind, text), policy
+    return str(row["name"]), _parse_spec(row, kind, text), policy
 
 
-def _match(row: Mapping[str, Any], kind: str | None, text: str) -> dict[str, str]:
+def _parse_spec(row: Mapping[str, Any], kind: str | None, text: str) -> dict[str, str]:
     spec: dict[str, str] = {}
     for key in ("vendor_id", "product_id"):
         if key in row:
@@ -115,7 +115,7 @@ def _match(row: Mapping[str, Any], kind: str | None, text: str) -> dict[str, str
     return spec
 
 
-def of_flavor(
+def from_flavor(
     extra_specs: Mapping[str, str], properties: Mapping[str, Any], aliases: Mapping[str, Alias]
 ) -> tuple[PciRequest, ...]:
     """Build the PCI requests from a flavor's `pci_passthrough:alias`, in the order given there.
@@ -123,7 +123,7 @@ def of_flavor(
     Raises AliasUnknown if an alias is not configured, and AliasRequestInvalid if the extra spec is malformed.
     """
     text = extra_specs.get("pci_passthrough:alias")
-    override = affinity_policy(extra_specs, properties)
+    override = get_affinity_policy(extra_specs, properties)
     if not text:
         return ()
     requests = []
@@ -141,7 +141,7 @@ def of_flavor(
     return tuple(requests)
 
 
-def affinity_policy(extra_specs: Mapping[str, str], properties: Mapping[str, Any]) -> NumaPolicy | None:
+def get_affinity_policy(extra_specs: Mapping[str, str], properties: Mapping[str, Any]) -> NumaPolicy | None:
     """Return the PCI NUMA affinity policy set by the flavor or image.
 
     Raises AliasRequestInvalid if the policy is unknown, or if flavor and image disagree.
@@ -162,7 +162,7 @@ def affinity_policy(extra_specs: Mapping[str, str], properties: Mapping[str, Any
     return None
 
 
-def to_text(requests: Sequence[PciRequest]) -> str:
+def to_json(requests: Sequence[PciRequest]) -> str:
     """Serialize PCI requests to JSON."""
     return msgspec.json.encode(requests).decode()
 
@@ -170,6 +170,6 @@ def to_text(requests: Sequence[PciRequest]) -> str:
 _decode = msgspec.json.Decoder(tuple[PciRequest, ...]).decode
 
 
-def from_text(data: str) -> tuple[PciRequest, ...]:
+def from_json(data: str) -> tuple[PciRequest, ...]:
     """Parse PCI requests from JSON."""
     return _decode(data)

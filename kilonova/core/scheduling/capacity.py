@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 
-class Share(msgspec.Struct, frozen=True):
+class HostGroupCapacity(msgspec.Struct, frozen=True):
     """The capacity of one availability zone or aggregate.
 
     hosts: number of hosts that take at least one more server. fits: number of servers. runs_out_first: the resource
@@ -18,7 +18,7 @@ class Share(msgspec.Struct, frozen=True):
     runs_out_first: str = ""
 
 
-class Limit(msgspec.Struct, frozen=True):
+class LimitingFactor(msgspec.Struct, frozen=True):
     """A resource class or filter, and the number of hosts on which it prevents one more server."""
 
     name: str
@@ -33,8 +33,8 @@ class Capacity(msgspec.Struct, frozen=True):
 
     fits: int
     hosts: int
-    zones: tuple[Share, ...] = ()
-    aggregates: tuple[Share, ...] = ()
-    limits: tuple[Limit, ...] = ()
+    zones: tuple[HostGroupCapacity, ...] = ()
+    aggregates: tuple[HostGroupCapacity, ...] = ()
+    limits: tuple[LimitingFactor, ...] = ()
     explanation: str = ""
     answer: str = ""

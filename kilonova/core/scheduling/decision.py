@@ -16,7 +16,7 @@ import msgspec
 
 from kilonova.core.scheduling.request_spec import RequestSpec
 
-MOST_BYTES = 32 * 1024
+MAX_BYTES = 32 * 1024
 """Maximum size of a compressed decision."""
 
 
@@ -45,24 +45,24 @@ class Reason(msgspec.Struct, frozen=True, omit_defaults=True):
     text: str
 
 
-class Refusal(msgspec.Struct, frozen=True):
+class HostRejection(msgspec.Struct, frozen=True):
     """One rejected host. text: the reason, with this host's values."""
 
     host: str
     text: str
 
 
-class Filtered(msgspec.Struct, frozen=True, omit_defaults=True):
+class FilterSummary(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of one scheduler filter. before, after: numbers of hosts. first: the first few rejected hosts."""
 
     name: str
     before: int
     after: int
     reasons: tuple[Reason, ...] = ()
-    first: tuple[Refusal, ...] = ()
+    first: tuple[HostRejection, ...] = ()
 
 
-class Round(msgspec.Struct, frozen=True, omit_defaults=True):
+class FilterRound(msgspec.Struct, frozen=True, omit_defaults=True):
     """The filter results for one server of the request.
 
     dropped_by: a byte for each host in `Decision.hosts`: 0 if it passed, else the number (from 1) of the filter that
@@ -70,7 +70,7 @@ class Round(msgspec.Struct, frozen=True, omit_defaults=True):
     """
 
     server: str
-    filters: tuple[Filtered, ...] = ()
+    filters: tuple[FilterSummary, ...] = ()
     dropped_by: bytes = b""
 
 
@@ -82,7 +82,7 @@ class Score(msgspec.Struct, frozen=True):
     shares: tuple[float, ...]
 
 
-class Try(msgspec.Struct, frozen=True):
+class ClaimSummary(msgspec.Struct, frozen=True):
     """One attempt to claim a host's resources in Placement. taken: whether the claim succeeded."""
 
     server: str
@@ -90,7 +90,7 @@ class Try(msgspec.Struct, frozen=True):
     taken: bool
 
 
-class Added(msgspec.Struct, frozen=True):
+class QueryAddition(msgspec.Struct, frozen=True):
     """The traits and aggregates that a request filter added to the Placement query, as text."""
 
     name: str
@@ -117,16 +117,16 @@ class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
     servers: tuple[str, ...] = ()
     server_count: int = 0
     spec: RequestSpec | None = None
-    additions: tuple[Added, ...] = ()
+    additions: tuple[QueryAddition, ...] = ()
     query: str = ""
     candidates: int = 0
-    shortage: Filtered | None = None
+    shortage: FilterSummary | None = None
     known_hosts: int = 0
     hosts: tuple[str, ...] = ()
-    rounds: tuple[Round, ...] = ()
+    rounds: tuple[FilterRound, ...] = ()
     weighers: tuple[str, ...] = ()
     scores: tuple[Score, ...] = ()
-    tries: tuple[Try, ...] = ()
+    tries: tuple[ClaimSummary, ...] = ()
     try_count: int = 0
     winners: dict[str, str] = {}
     alternates: tuple[str, ...] = ()
@@ -145,54 +145,54 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Decision).decode
 
 
-def packed(decision: Decision) -> bytes:
+def pack(decision: Decision) -> bytes:
     """Serialize and compress a decision, truncating its long parts until it fits into `MAX_BYTES`."""
-    for cut in (_whole, _fewer_names, _few_servers, _no_hosts, _bare):
+    for cut in (_keep_all, _truncate_rejections, _truncate_servers, _drop_hosts, _strip_details):
         decision = cut(decision)
         data = zlib.compress(_encode(decision), 3)
-        while len(data) > MOST_BYTES and cut is _fewer_names and len(decision.hosts) > 1:
-            decision = _first_hosts(decision, len(decision.hosts) // 2)
+        while len(data) > MAX_BYTES and cut is _truncate_rejections and len(decision.hosts) > 1:
+            decision = _truncate_hosts(decision, len(decision.hosts) // 2)
             data = zlib.compress(_encode(decision), 3)
-        if len(data) <= MOST_BYTES:
+        if len(data) <= MAX_BYTES:
             break
     return data
 
 
-def unpacked(data: bytes) -> Decision:
+def unpack(data: bytes) -> Decision:
     """Decompress and parse a decision stored by `pack`."""
     return _decode(zlib.decompress(data))
 
 
-def _whole(decision: Decision) -> Decision:
+def _keep_all(decision: Decision) -> Decision:
     return decision
 
 
-def _fewer_names(decision: Decision) -> Decision:
+def _truncate_rejections(decision: Decision) -> Decision:
     """Keep five rejected hosts per filter. If that is not enough, `pack` also halves the number of hosts."""
-    return _with_rounds(decision, lambda row: msgspec.structs.replace(row, first=row.first[:5]))
+    return _map_filter_results(decision, lambda row: msgspec.structs.replace(row, first=row.first[:5]))
 
 
-def _first_hosts(decision: Decision, count: int) -> Decision:
+def _truncate_hosts(decision: Decision, count: int) -> Decision:
     rounds = tuple(msgspec.structs.replace(row, dropped_by=row.dropped_by[:count]) for row in decision.rounds)
     return msgspec.structs.replace(decision, hosts=decision.hosts[:count], rounds=rounds)
 
 
-def _few_servers(decision: Decision) -> Decision:
+def _truncate_servers(decision: Decision) -> Decision:
     servers = decision.servers[:100]
     winners = {server: host for server, host in decision.winners.items() if server in servers}
     return msgspec.structs.replace(decision, servers=servers, winners=winners)
 
 
-def _no_hosts(decision: Decision) -> Decision:
-    return msgspec.structs.replace(_first_hosts(decision, 0), spec=None, tries=decision.tries[-5:], query="")
+def _drop_hosts(decision: Decision) -> Decision:
+    return msgspec.structs.replace(_truncate_hosts(decision, 0), spec=None, tries=decision.tries[-5:], query="")
 
 
-def _bare(decision: Decision) -> Decision:
+def _strip_details(decision: Decision) -> Decision:
     """Strip a decision to a minimal record, which always fits into `MAX_BYTES`."""
     stripped = msgspec.structs.replace(decision, scores=(), weighers=(), additions=(), alternates=(), shortage=None)
-    return _with_rounds(stripped, lambda row: msgspec.structs.replace(row, first=(), reasons=row.reasons[:1]))
+    return _map_filter_results(stripped, lambda row: msgspec.structs.replace(row, first=(), reasons=row.reasons[:1]))
 
 
-def _with_rounds(decision: Decision, change: Callable[[Filtered], Filtered]) -> Decision:
+def _map_filter_results(decision: Decision, change: Callable[[FilterSummary], FilterSummary]) -> Decision:
     rounds = tuple(msgspec.structs.replace(row, filters=tuple(map(change, row.filters))) for row in decision.rounds)
     return msgspec.structs.replace(decision, rounds=rounds)

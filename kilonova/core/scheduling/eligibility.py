@@ -8,8 +8,8 @@ import msgspec
 
 from kilonova.core.scheduling.request_spec import RequestSpec
 
-MOST_COLUMNS: Final = 50
-MOST_ROWS: Final = 30
+MAX_COLUMNS: Final = 50
+MAX_ROWS: Final = 30
 """Maximum number of rows of each kind: flavors, images and projects."""
 
 
@@ -72,17 +72,17 @@ class Row(msgspec.Struct, frozen=True):
     cells: tuple[Cell, ...]
 
 
-class Omitted(msgspec.Struct, frozen=True):
+class OmittedCounts(msgspec.Struct, frozen=True):
     """The numbers of rows and columns left out of the eligibility matrix because of size and time limits."""
 
     rows: int
     columns: int
 
 
-class Board(msgspec.Struct, frozen=True):
+class EligibilityMatrix(msgspec.Struct, frozen=True):
     """The eligibility matrix, and the filters with which it was computed."""
 
     columns: tuple[Column, ...]
     rows: tuple[Row, ...]
     filters: tuple[FilterSwitch, ...]
-    omitted: Omitted
+    omitted: OmittedCounts

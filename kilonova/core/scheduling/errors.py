@@ -45,7 +45,7 @@ class UnknownAggregate(Invalid):
     code, message = "unknown_aggregate", "Aggregate {name} could not be found."
 
 
-class BoardBusy(TryAgain):
+class EligibilityBusy(TryAgain):
     """The scheduler is already computing an eligibility matrix.
 
     It computes one at a time, so that these dry runs cannot crowd out real requests.

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from kilonova.core import aliases
 from kilonova.core.numa import fit as numa
 from kilonova.core.numa.fit import Misfit
-from kilonova.core.numa.guest_topology import guest_topology
+from kilonova.core.numa.guest_topology import build_guest_topology
 from kilonova.core.numa.topology import GuestTopology, HostCell, HostTopology, Limits
 from kilonova.core.pci import pools as pci
 from kilonova.core.pci.pools import NoDevice, NumaLocality, Pool, Pools
@@ -41,7 +41,7 @@ NO_HARDWARE = HardwareRequest()
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class FreeHardware:
     """The free NUMA cells and PCI devices of a host. topology: None for a host that reports none."""
 
     topology: HostTopology | None = None
@@ -58,7 +58,7 @@ class Fitted:
 
     topology: GuestTopology | None
     devices: Sequence[Sequence[tuple[Pool, int]]]
-    left: Room
+    left: FreeHardware
 
 
 def hardware_request(
@@ -68,11 +68,13 @@ def hardware_request(
 
     Raises TopologyInvalid if the NUMA settings of flavor and image are invalid.
     """
-    return HardwareRequest(guest_topology(flavor.vcpus, flavor.memory_mb, flavor.extra_specs, properties), requests)
+    return HardwareRequest(
+        build_guest_topology(flavor.vcpus, flavor.memory_mb, flavor.extra_specs, properties), requests
+    )
 
 
 def fit(
-    room: Room,
+    room: FreeHardware,
     guest: HardwareRequest,
     limits: Limits | None = None,
     *,
@@ -85,19 +87,19 @@ def fit(
     devices must come. pack: prefer NUMA cells that are in use.
     """
     if guest.topology is None:
-        taken = pci.take(room.pools, guest.requests, None, providers)
+        taken = pci.allocate(room.pools, guest.requests, None, providers)
         if isinstance(taken, NoDevice):
             return taken
-        return Fitted(None, taken[1], Room(room.topology, taken[0]))
+        return Fitted(None, taken[1], FreeHardware(room.topology, taken[0]))
     host = room.topology
     if host is None:
         return Misfit(NO_TOPOLOGY.reason, (len(guest.topology.cells),))
     pci_failures: list[NoDevice] = []
 
     def accepts(cells: Sequence[HostCell]) -> bool:
-        if not _near_networks(host, cells, guest):
+        if not _has_network_affinity(host, cells, guest):
             return False
-        taken = pci.take(room.pools, guest.requests, near(host, [cell.id for cell in cells]), providers)
+        taken = pci.allocate(room.pools, guest.requests, near(host, [cell.id for cell in cells]), providers)
         if isinstance(taken, NoDevice):
             pci_failures.append(taken)
         return not isinstance(taken, NoDevice)
@@ -108,10 +110,10 @@ def fit(
     fitted = numa.fit(host, guest.topology, limits, accepts=accepts if needs_check else None, avoid=avoid, pack=pack)
     if isinstance(fitted, Misfit):
         return pci_failures[0] if pci_failures else fitted
-    taken = pci.take(room.pools, guest.requests, near(host, [cell.host_cell for cell in fitted.cells]), providers)
+    taken = pci.allocate(room.pools, guest.requests, near(host, [cell.host_cell for cell in fitted.cells]), providers)
     if isinstance(taken, NoDevice):
         return taken
-    return Fitted(fitted, taken[1], Room(numa.take(host, fitted), taken[0]))
+    return Fitted(fitted, taken[1], FreeHardware(numa.add_usage(host, fitted), taken[0]))
 
 
 def near(host: HostTopology, cells: Sequence[int | None]) -> NumaLocality:
@@ -121,7 +123,7 @@ def near(host: HostTopology, cells: Sequence[int | None]) -> NumaLocality:
     return NumaLocality(chosen, frozenset(cell.id for cell in host.cells if cell.socket in sockets))
 
 
-def _near_networks(host: HostTopology, chosen: Sequence[HostCell], guest: HardwareRequest) -> bool:
+def _has_network_affinity(host: HostTopology, chosen: Sequence[HostCell], guest: HardwareRequest) -> bool:
     """Return whether the NICs of the guest's networks are attached to the chosen NUMA cells.
 
     Networks without a configured cell are ignored.

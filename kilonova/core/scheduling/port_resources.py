@@ -15,7 +15,7 @@ Resources = dict[str, dict[str, int]]
 """Amounts by resource provider and resource class."""
 
 
-def groups_of(entry: Mapping[str, Any]) -> list[ResourceGroup]:
+def get_request_groups(entry: Mapping[str, Any]) -> list[ResourceGroup]:
     """Return the Placement request groups of an interface's port.
 
     Neutron's `resource_request` holds a list of groups or, in its older form, a single group whose suffix is the port
@@ -33,7 +33,7 @@ def with_allocation(entry: dict[str, Any], mappings: Mapping[str, Sequence[str]]
 
     mappings: the providers by request group suffix, from the claimed allocation request.
     """
-    names = [group.requester for group in groups_of(entry)]
+    names = [group.requester for group in get_request_groups(entry)]
     providers = {name: mappings[name][0] for name in names if mappings.get(name)}
     if not providers:
         return entry
@@ -42,11 +42,11 @@ def with_allocation(entry: dict[str, Any], mappings: Mapping[str, Sequence[str]]
     }
 
 
-def held_by(entry: Mapping[str, Any]) -> Resources:
+def get_allocated(entry: Mapping[str, Any]) -> Resources:
     """Return the resources allocated to an interface's port, by resource provider and resource class."""
     allocation = entry.get("allocation") or {}
     resources: Resources = {}
-    for group in groups_of(entry):
+    for group in get_request_groups(entry):
         provider = allocation if isinstance(allocation, str) else allocation.get(group.requester)
         if provider is not None:
             resources[provider] = add(resources.get(provider, {}), group.resources)

@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 import sqlalchemy as sa
 
-from kilonova.core.scheduling.decision import Decision, packed, unpacked
+from kilonova.core.scheduling.decision import Decision, pack, unpack
 from kilonova.db.api_schema import scheduler_decision_servers, scheduler_decisions
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
@@ -93,7 +93,7 @@ def _to_row(decision: Decision) -> dict[str, Any]:
         "server_count": decision.server_count,
         "host": next(iter(decision.winners.values()), ""),
         "milliseconds": sum(decision.milliseconds.values()),
-        "decision": packed(decision),
+        "decision": pack(decision),
     }
 
 
@@ -153,7 +153,7 @@ def _build_conditions(filters: DecisionFilter) -> Iterator[sa.ColumnElement[bool
 def list_newest(database: Database, limit: int) -> list[Decision]:
     """Return the full records of the newest `limit` decisions, newest first."""
     with database.read() as connection:
-        return [unpacked(data) for data in connection.execute(_LATEST, {"b_most": limit}).scalars()]
+        return [unpack(data) for data in connection.execute(_LATEST, {"b_most": limit}).scalars()]
 
 
 def get(database: Database, decision_id: int) -> Decision | None:
@@ -176,4 +176,4 @@ def list_ids_for_request(database: Database, request_id: str, limit: int) -> Seq
 
 def _read(connection: Connection, decision_id: int) -> Decision | None:
     row = connection.execute(_BY_ID, {"b_id": decision_id}).first()
-    return None if row is None else unpacked(row.decision)
+    return None if row is None else unpack(row.decision)

@@ -101,8 +101,8 @@ def _build_value_term(name: str, values: Sequence[Any]) -> tuple[Term, tuple[Any
 
 def _build_regex_term(name: str, pattern: str) -> tuple[Term, tuple[Any, ...]]:
     if name in _VALUES:
-        return _build_value_term(name, [value for value in _VALUES[name] if regex.holds(pattern, str(int(value)))])
-    plain = regex.plain(pattern)
+        return _build_value_term(name, [value for value in _VALUES[name] if regex.sql_regexp(pattern, str(int(value)))])
+    plain = regex.parse_literal(pattern)
     if plain is not None and plain.at_start and plain.at_end and isinstance(_I[name].type, sa.String):
         return Term("is", name), (plain.text,)
     if plain is not None and not (plain.at_start or plain.at_end):
@@ -115,7 +115,7 @@ def _build_address_term(version: int, pattern: str) -> tuple[Term, tuple[Any, ..
 
     Digits and dots match literally. A complete IPv4 address also matches addresses that contain it as a substring.
     """
-    plain, on = regex.plain(pattern, literal="."), str(version)
+    plain, on = regex.parse_literal(pattern, literal="."), str(version)
     if plain is None or plain.at_start != plain.at_end:
         return Term("address_matches", on), (version, pattern)
     text = plain.text.lower()

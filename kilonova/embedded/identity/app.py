@@ -17,7 +17,7 @@ from kilonova.embedded.identity.tables import metadata
 from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.embedded.store import open_tables
 from kilonova.http.app import App, HttpService
-from kilonova.http.op import Answer
+from kilonova.http.op import Response
 from kilonova.sql.engine import Database
 
 _VERSION, _UPDATED = "v3.14", "2020-04-07T00:00:00Z"
@@ -29,8 +29,8 @@ def _build_version(req: Request) -> dict[str, Any]:
     return {"id": _VERSION, "status": "stable", "updated": _UPDATED, "links": links, "media-types": _MEDIA}
 
 
-def _list_versions(req: Request) -> Answer:
-    return Answer({"versions": {"values": [_build_version(req)]}}, headers=(("Location", f"{req.base_url}/v3/"),))
+def _list_versions(req: Request) -> Response:
+    return Response({"versions": {"values": [_build_version(req)]}}, headers=(("Location", f"{req.base_url}/v3/"),))
 
 
 def _show_v3(req: Request) -> dict[str, Any]:

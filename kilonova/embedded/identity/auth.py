@@ -16,9 +16,9 @@ from kilonova.embedded.identity.policy import get_caller_token
 from kilonova.embedded.identity.projects import list_accessible_domains, list_user_projects
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.store import Row
-from kilonova.http.client_address import client_address
+from kilonova.http.client_address import get_client_address
 from kilonova.http.fields import Any_, Arr, Field, Obj, Str, wrap
-from kilonova.http.op import Answer
+from kilonova.http.op import Response
 
 _LOGIN = wrap(
     "auth",
@@ -75,9 +75,11 @@ def render_token(req: Request, token: Token) -> dict[str, Any]:
     return document
 
 
-def _issue(req: Request) -> Answer:
-    secret, token = login(req.api, req.body["auth"], client_address(req.environ))
-    return Answer({"token": render_token(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
+def _issue(req: Request) -> Response:
+    secret, token = login(req.api, req.body["auth"], get_client_address(req.environ))
+    return Response(
+        {"token": render_token(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token"))
+    )
 
 
 def _get_subject_token(req: Request, rule: str, *, expired: bool = False) -> tuple[str, Token]:
@@ -99,14 +101,16 @@ def _allows_expired(req: Request) -> bool:
     return "allow_expired" in req.query and req.query["allow_expired"][-1].lower() in ("1", "true")
 
 
-def _validate(req: Request) -> Answer:
+def _validate(req: Request) -> Response:
     secret, token = _get_subject_token(req, "service_or_read", expired=_allows_expired(req))
-    return Answer({"token": render_token(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
+    return Response(
+        {"token": render_token(req, token)}, headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token"))
+    )
 
 
-def _check(req: Request) -> Answer:
+def _check(req: Request) -> Response:
     secret, _ = _get_subject_token(req, "read", expired=_allows_expired(req))
-    return Answer(headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
+    return Response(headers=(("X-Subject-Token", secret), ("Vary", "X-Auth-Token")))
 
 
 def _revoke(req: Request) -> None:

@@ -105,7 +105,7 @@ def _create(req: Request) -> dict[str, Any]:
             raise NameTaken(name=row["name"])
         CREDENTIALS.insert(connection, row)
         _add_roles(connection, [row])
-    return {"application_credential": CREDENTIAL.view.one(row, req) | {"secret": secret}}
+    return {"application_credential": CREDENTIAL.view.render(row, req) | {"secret": secret}}
 
 
 def _check_limit(connection: Connection, user_id: str, limit: int) -> None:
@@ -186,7 +186,7 @@ def _build_links(row: Row, req: Request) -> Row:
 
 
 def _format_expiry(row: Row, req: Request) -> str | None:
-    return clock.raw(row["expires_at"])
+    return clock.iso_micro(row["expires_at"])
 
 
 CREDENTIAL = declare(

@@ -20,7 +20,7 @@ from kilonova.sql.transient_errors import to_try_again
 
 
 class DirectAuth:
-    """An in-process replacement for keystonemiddleware; implements `http.auth.Authenticates`."""
+    """An in-process replacement for keystonemiddleware; implements `http.auth.Authenticator`."""
 
     def __init__(self, identity: Identity) -> None:
         self._identity = identity

@@ -14,7 +14,7 @@ from kilonova.embedded.identity.tokens import BadCredentials, revoke_all
 from kilonova.embedded.resource import crud
 from kilonova.embedded.resource.definition import Attribute, Caller, get_caller
 from kilonova.embedded.store import Row
-from kilonova.http.client_address import client_address
+from kilonova.http.client_address import get_client_address
 from kilonova.http.fields import Field, Obj, Str, wrap
 from kilonova.http.views import ABSENT
 from kilonova.sql.connection import Connection
@@ -65,7 +65,7 @@ def _change_password(req: Request) -> None:
     caller = get_caller(req)
     row = crud.show(caller, USER, req.path["user_id"])
     is_valid = api.throttle.check(
-        client_address(req.environ),
+        get_client_address(req.environ),
         user_account(row["id"]),
         lambda: api.verifier.matches(body["original_password"], row["password_hash"]),
     )

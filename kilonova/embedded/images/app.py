@@ -39,7 +39,7 @@ from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_emp
 from kilonova.embedded.store import Duplicate, Row, open_tables, transact
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Query
-from kilonova.http.op import Answer
+from kilonova.http.op import Response
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 
@@ -97,7 +97,7 @@ def build_image_row(body: Row, owner: str | None) -> Row:
     return row
 
 
-def _create(req: Request) -> Answer:
+def _create(req: Request) -> Response:
     check_allowed(req, req.body, {})
     row = build_image_row(req.body, req.ctx.project_id)
     quota = quotas.fetch_quota(req)
@@ -107,7 +107,7 @@ def _create(req: Request) -> Answer:
         _insert(connection, row)
 
     transact(req.api.database, work)
-    return Answer(render_image(req, row), headers=(("Location", f"{req.base_url}/v2/images/{row['id']}"),))
+    return Response(render_image(req, row), headers=(("Location", f"{req.base_url}/v2/images/{row['id']}"),))
 
 
 def _insert(connection: Connection, row: Row) -> None:

@@ -6,7 +6,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.embedded.images import quotas
 from kilonova.embedded.images.records import Op, Request, load_target_image
 from kilonova.embedded.images.uploads import Upload, store_image_data
-from kilonova.http.op import Answer
+from kilonova.http.op import Response
 
 _OCTET_STREAM = "application/octet-stream"
 
@@ -24,17 +24,17 @@ def _upload(req: Request) -> None:
     store_image_data(req.api, upload.begin(), upload, upload.expected)
 
 
-def _download(req: Request) -> Answer:
+def _download(req: Request) -> Response:
     image = req.target
     if image["status"] != "active":
-        return Answer(status=204)
+        return Response(status=204)
     try:
         chunks = req.api.files.read_chunks(image["id"])
     except FileNotFoundError:
         load_target_image(req)  # raises ImageNotFound when the image was deleted since it was looked up
         raise
     headers = (("Content-Length", str(image["size"])), ("Content-MD5", image["checksum"]))
-    return Answer(chunks, headers=headers, content_type=_OCTET_STREAM)
+    return Response(chunks, headers=headers, content_type=_OCTET_STREAM)
 
 
 _FILE = "/v2/images/{id}/file"

@@ -8,11 +8,11 @@ from typing import Any
 from kilonova.core.errors import Conflict, Forbidden, Invalid, KilonovaError
 from kilonova.embedded.images.records import READ_ONLY, SETTABLE, ReadOnly, check_property
 from kilonova.embedded.store import Row
-from kilonova.http.validate import Body
+from kilonova.http.validate import BodyReader
 
 V20, V21 = "application/openstack-images-v2.0-json-patch", "application/openstack-images-v2.1-json-patch"
 _OPERATIONS = ("add", "replace", "remove")
-VALIDATORS = {name: Body(kind, None) for name, kind in SETTABLE.items()}
+VALIDATORS = {name: BodyReader(kind, None) for name, kind in SETTABLE.items()}
 """The validator of each settable image attribute."""
 
 

@@ -191,4 +191,4 @@ def add_updated_at(changes: Row) -> Row:
 
 def render_image(req: Request, row: Row) -> Row:
     """Return an image's API representation, with its custom properties as top-level keys."""
-    return {**row["properties"], **VIEW.one(row, req)}
+    return {**row["properties"], **VIEW.render(row, req)}

@@ -10,7 +10,7 @@ from typing import Any
 from kilonova.embedded.images.records import READ_ONLY, SETTABLE, VIEW, Op, Request
 
 _INTEGERS = ("size", "virtual_size")
-_SHOWN = {key for key, _, _ in VIEW.plan(None, "show")}
+_SHOWN = {key for key, _, _ in VIEW.get_plan(None, "show")}
 _SHOWN_READ_ONLY = tuple(name for name in READ_ONLY if name in _SHOWN)
 
 

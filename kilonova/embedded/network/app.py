@@ -119,7 +119,7 @@ def _build_create_handler(resource: Resource) -> Handler:
         bodies = req.body.get(resource.plural)
         if isinstance(bodies, list):
             rows = crud.create(get_caller(req), resource, bodies)
-            return {resource.plural: resource.view.many(rows, req, "create")}
+            return {resource.plural: resource.view.render_list(rows, req, "create")}
         if resource.name not in req.body:
             raise errors.HTTPBadRequest(f"The body must have the key '{resource.name}'.")
         return create_one(req)

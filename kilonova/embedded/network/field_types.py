@@ -10,7 +10,7 @@ from typing import Any
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
 from kilonova.http import fields, formats
-from kilonova.http.fields import Converted, Converter, Enum, Field, Obj, Schema, Str, Type, nullable, shortest_address
+from kilonova.http.fields import Converted, Converter, Enum, Field, Obj, Schema, Str, Type, normalize_ip, nullable
 from kilonova.http.versions import Version
 
 _MAC = re.compile(r"\A([0-9a-f]{2}[:-]){5}[0-9a-f]{2}\Z", re.IGNORECASE)
@@ -79,8 +79,8 @@ def _normalize_cidr(value: str) -> str:
 
 def _or_empty(word: str) -> Str:
     """Return a string field type with the format `word` that also accepts null and the empty string."""
-    check = formats.checker(word)
-    formats.register(f"{word} or empty", lambda text: not text or check(text), formats.words(word))
+    check = formats.get_validator(word)
+    formats.register(f"{word} or empty", lambda text: not text or check(text), formats.get_error_text(word))
     return Str(format=f"{word} or empty", pattern="^[^%]*$", null=True)
 
 
@@ -93,13 +93,13 @@ FLAG = Converted(
 UUID = Converted(fields.UUID, ids.canonical_uuid)
 UUID_OR_NONE = Converted(nullable(fields.UUID), ids.canonical_uuid)
 ADDRESS = fields.IP
-ADDRESS_OR_NONE = Converted(_or_empty("ip"), lambda value: shortest_address(value) if value else None)
-IPV4_OR_NONE = Converted(Str(format="ipv4", null=True), shortest_address)
+ADDRESS_OR_NONE = Converted(_or_empty("ip"), lambda value: normalize_ip(value) if value else None)
+IPV4_OR_NONE = Converted(Str(format="ipv4", null=True), normalize_ip)
 CIDR = Converted(Str(format="cidr"), _normalize_cidr)
 PREFIX_OR_NONE = Converted(_or_empty("cidr"), lambda value: str(ipaddress.ip_interface(value)) if value else None)
 """A CIDR whose host bits are preserved, such as 192.0.2.7/24."""
 ADDRESS_OR_PREFIX = Converted(
-    Str(format="cidr"), lambda value: str(ipaddress.ip_interface(value)) if "/" in value else shortest_address(value)
+    Str(format="cidr"), lambda value: str(ipaddress.ip_interface(value)) if "/" in value else normalize_ip(value)
 )
 """An address or a CIDR, shown in the form that was sent; otherwise Terraform would see a change in every plan."""
 MAC = Converted(Str(format="mac"), lambda value: value.lower().replace("-", ":"))

@@ -149,7 +149,7 @@ def _filter_by_default(values: Sequence[str]) -> Conditions:
 
 def _render_rules(row: Row, req: Request) -> list[Row]:
     return [
-        RULES[rule["type"]].view.one(rule, req) | {"type": rule["type"], "qos_policy_id": row["id"]}
+        RULES[rule["type"]].view.render(rule, req) | {"type": rule["type"], "qos_policy_id": row["id"]}
         for rule in row.get("rules", ())
     ]
 
@@ -284,7 +284,7 @@ def _list_rules(resource: Resource, req: Request) -> Row:
             for rule in load_rules(c, [scope["qos_policy_id"]])[scope["qos_policy_id"]]
             if rule["type"] == scope["type"]
         ]
-    return {resource.plural: resource.view.many(rules, req)}
+    return {resource.plural: resource.view.render_list(rules, req)}
 
 
 def _show_rule(resource: Resource, req: Request) -> Row:

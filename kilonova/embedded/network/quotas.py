@@ -10,7 +10,7 @@ from kilonova.embedded.resource.definition import Caller, Resource
 from kilonova.embedded.resource.project_limits import UNLIMITED, ProjectLimits
 from kilonova.embedded.store import Row, transact
 from kilonova.http.fields import Field, Int, Obj
-from kilonova.http.validate import Body, BodyInvalid
+from kilonova.http.validate import BodyInvalid, BodyReader
 from kilonova.sql.connection import Connection
 
 _NOT_LIMITS = frozenset(("project_id", "tenant_id", "force", "check_limit"))
@@ -23,7 +23,7 @@ DEFAULTS: dict[str, int] = {
 This service has no subnet pools, but Terraform sets their limit together with the others.
 """
 LIMITS = ProjectLimits(quotas, DEFAULTS, USAGE)
-_BODY = Body(Obj(*(Field(name, Int(UNLIMITED, 2**31 - 1)) for name in DEFAULTS)), None)
+_BODY = BodyReader(Obj(*(Field(name, Int(UNLIMITED, 2**31 - 1)) for name in DEFAULTS)), None)
 
 
 def check(c: Connection, resource: Resource, row: Row) -> None:

@@ -16,7 +16,7 @@ from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource
 from kilonova.embedded.store import Row, transact
 from kilonova.http.fields import AnyOf, Enum, Field, Obj
-from kilonova.http.validate import Body, BodyInvalid
+from kilonova.http.validate import BodyInvalid, BodyReader
 from kilonova.sql.connection import Connection
 
 # -- gateway -----------------------------------------------------------------------------------------------------
@@ -236,7 +236,7 @@ def _render_interface(router: Row, port: Row) -> Row:
     }
 
 
-_INTERFACE = Body(Obj(Field("subnet_id", UUID), Field("port_id", UUID)), None)
+_INTERFACE = BodyReader(Obj(Field("subnet_id", UUID), Field("port_id", UUID)), None)
 _NO_GATEWAY = Enum(None, {}, [], "", 0, False)  # Neutron takes every empty value for it
 _GATEWAY = Obj(
     Field("network_id", UUID, required=True),

@@ -191,7 +191,7 @@ def get_protocol_number(protocol: str | None) -> int | None:
 
 
 def _render_rules(row: Row, req: Request) -> list[Row]:
-    return RULE.view.many(row.get("security_group_rules", ()), req)
+    return RULE.view.render_list(row.get("security_group_rules", ()), req)
 
 
 def _create_rule(c: Connection, caller: Caller, row: Row) -> None:

@@ -20,7 +20,7 @@ from kilonova.embedded.store import Row, Rows
 from kilonova.http.fields import Field, Obj, Type
 from kilonova.http.op import AnyRequest
 from kilonova.http.response_types import TEXT
-from kilonova.http.validate import Body
+from kilonova.http.validate import BodyReader
 from kilonova.http.views import Getter, Out, View
 from kilonova.sql.connection import Connection
 from kilonova.sql.paging import Keys
@@ -223,8 +223,8 @@ class Resource:
         return {a.stored: a.default for a in self.attributes if a.stored in self.columns and a.default is not REQUIRED}
 
     @cached_property
-    def _checks(self) -> dict[str, Body]:
-        return {a.name: Body(Obj(Field(a.name, a.type)), None) for a in self.attributes if a.type is not None}
+    def _checks(self) -> dict[str, BodyReader]:
+        return {a.name: BodyReader(Obj(Field(a.name, a.type)), None) for a in self.attributes if a.type is not None}
 
     def read(self, name: str, value: Any) -> Any:
         """Validate an attribute's request value and convert it to its stored form.

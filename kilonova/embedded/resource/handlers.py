@@ -21,7 +21,7 @@ def parse_fields(req: AnyRequest) -> frozenset[str]:
 
 def render_many(req: AnyRequest, resource: Resource, rows: list[Row], shape: str = "show") -> list[Row]:
     """Render rows as API objects for the caller, including any client-supplied `extra` attributes."""
-    rendered = resource.view.many(rows, req, shape)
+    rendered = resource.view.render_list(rows, req, shape)
     return (
         [row["extra"] | document for row, document in zip(rows, rendered, strict=True)]
         if "extra" in resource.columns
@@ -51,7 +51,7 @@ def build_list_handler(resource: Resource, brief: View | None = None, shape: str
             page = lists.fetch_page(c, caller, resource, search)
             if brief is None and resource.needs_derive(search.fields):
                 resource.derive(c, page.rows)
-        rendered = brief.many(page.rows, req) if brief else render_many(req, resource, page.rows, shape)
+        rendered = brief.render_list(page.rows, req) if brief else render_many(req, resource, page.rows, shape)
         return conventions.document(
             req, resource, [_select_fields(document, search.fields) for document in rendered], page
         )

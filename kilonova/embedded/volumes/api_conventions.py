@@ -181,7 +181,7 @@ def render_page(req: Request, resource: Resource, documents: list[Row], result: 
 
 def build_time_getter(name: str) -> Getter:
     """Return a getter that formats a timestamp column as Cinder does, without a time zone."""
-    return lambda row, req: clock.raw(row[name])
+    return lambda row, req: clock.iso_micro(row[name])
 
 
 def build_links_getter(kind: str) -> Getter:

@@ -34,7 +34,7 @@ from kilonova.embedded.volumes.tables import METADATA
 from kilonova.embedded.volumes.volumes import HOST, ZONE
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Query
-from kilonova.http.versions import Versions, show
+from kilonova.http.versions import Versions, format_version
 from kilonova.sql.engine import Database
 
 if TYPE_CHECKING:
@@ -124,8 +124,8 @@ def _build_version(req: Request) -> Row:
     return {
         "id": "v3.0",
         "status": "CURRENT",
-        "version": show(VERSIONS.maximum),
-        "min_version": show(VERSIONS.minimum),
+        "version": format_version(VERSIONS.maximum),
+        "min_version": format_version(VERSIONS.minimum),
         "updated": "2026-01-01T00:00:00Z",
         "links": links,
         "media-types": [{"base": "application/json", "type": _MEDIA}],
@@ -141,7 +141,7 @@ def _list_zones(req: Request) -> Row:
 
 
 def _list_services(req: Request) -> Row:
-    now = clock.raw(clock.utcnow())
+    now = clock.iso_micro(clock.utcnow())
     known = (("cinder-scheduler", "kilonova"), ("cinder-volume", HOST.partition("#")[0]))
     rows = [
         {

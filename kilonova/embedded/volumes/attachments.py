@@ -152,7 +152,7 @@ def _delete(req: Request) -> Row:
     check_unused(req, row)
     with req.api.database.write() as c:
         remaining = remove_attachment(c, *_lock_attachment(c, caller, req.path["id"]))
-    return {"attachments": _BRIEF.many(remaining, req)}
+    return {"attachments": _BRIEF.render_list(remaining, req)}
 
 
 def check_unused(req: Request, row: Row) -> None:
@@ -199,7 +199,7 @@ ATTACHMENT = Resource(
         Attribute("status"),
         Attribute("instance", column="instance_uuid"),
         Attribute("volume_id"),
-        Attribute("attached_at", get=lambda row, req: clock.raw(row["attached_at"]) or ""),
+        Attribute("attached_at", get=lambda row, req: clock.iso_micro(row["attached_at"]) or ""),
         Attribute("detached_at", default="", column=""),
         Attribute("attach_mode"),
         Attribute("connection_info", column="", get=_get_connection_info),

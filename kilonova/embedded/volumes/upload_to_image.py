@@ -40,7 +40,7 @@ def _upload(req: Request) -> Row:
     summary = {key: volume[key] for key in ("id", "size", "volume_type")} | {
         "display_description": volume["description"]
     }
-    state = {"status": UPLOADING, "updated_at": clock.raw(clock.utcnow()), "image_id": image, "image_name": name}
+    state = {"status": UPLOADING, "updated_at": clock.iso_micro(clock.utcnow()), "image_id": image, "image_name": name}
     return {_ACTION: summary | options | state}
 
 

@@ -111,7 +111,7 @@ def _render_attachments(row: Row, req: Request) -> list[Row]:
         {
             "server_id": attachment["instance_uuid"],
             "attachment_id": attachment["id"],
-            "attached_at": clock.raw(attachment["attached_at"]),
+            "attached_at": clock.iso_micro(attachment["attached_at"]),
             "host_name": attachment["attached_host"],
             "volume_id": attachment["volume_id"],
             "device": attachment["mountpoint"],

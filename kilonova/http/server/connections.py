@@ -25,7 +25,7 @@ _MAX_DIGITS = 100
 """Maximum digits in Content-Length. The parser allows any number of leading zeros, but `int` does not."""
 _MAX_PIPELINED = 16
 """Requests that a client may send before it has received the response to an earlier one."""
-_ENOUGH = 64 * 1024
+_MIN_UPLOAD_PROGRESS = 64 * 1024
 """Minimum bytes that an upload must deliver within `transfer_seconds`."""
 
 
@@ -57,9 +57,9 @@ class ConnectionTable:
         """Add a new connection. Returns False if the limit is reached and no connection can be evicted."""
         address = connection.address
         if self._by_address[address] >= self.limits.connections_per_address:
-            admitted = self._close_one(address)
+            admitted = self._evict_waiting(address)
         else:
-            admitted = len(self) < self.limits.connections or self._close_one(None) or self._close_surplus(address)
+            admitted = len(self) < self.limits.connections or self._evict_waiting(None) or self._evict_surplus(address)
         if admitted:
             self._by_address[address] += 1
             self._phases[connection.phase][connection] = None
@@ -84,10 +84,10 @@ class ConnectionTable:
         """Close the connections whose clients have exceeded a timeout."""
         now = clock.monotonic()
         for connection in list(chain(*self._phases)):
-            if connection.too_slow(now):
+            if connection.is_too_slow(now):
                 connection.abort()
 
-    def _close_one(self, address: str | None) -> bool:
+    def _evict_waiting(self, address: str | None) -> bool:
         """Evict the connection that has waited longest for its client, optionally only among those of one address."""
         for connection in chain(*self._phases):
             if address in (None, connection.address) and connection.waits_for_client:
@@ -95,7 +95,7 @@ class ConnectionTable:
                 return True
         return False
 
-    def _close_surplus(self, new_address: str) -> bool:
+    def _evict_surplus(self, new_address: str) -> bool:
         """Evict the newest request of the address with the most connections, if it has more than the new client."""
         ((address, number),) = self._by_address.most_common(1)
         if number > self._by_address[new_address] + 1:
@@ -220,7 +220,7 @@ class Connection(HttpToolsProtocol):
 
     # -- called by applications and the table -------------------------------------------------------------------------
 
-    def now(self, phase: Phase) -> None:
+    def set_phase(self, phase: Phase) -> None:
         """Change the connection's state."""
         if phase is not self.phase:
             self._table.move(self, phase)
@@ -235,25 +235,25 @@ class Connection(HttpToolsProtocol):
     @property
     def waits_for_client(self) -> bool:
         """Whether the server is waiting for the client to send data or to read a (possibly earlier) response."""
-        return self.phase <= Phase.TRANSFER or self._unsent() > 0
+        return self.phase <= Phase.TRANSFER or self._count_unsent() > 0
 
     def abort(self) -> None:
         """Close the connection at once, and drop unsent data."""
         self._table.remove(self)
         self._socket.abort()
 
-    def _unsent(self) -> int:
+    def _count_unsent(self) -> int:
         """Return the number of response bytes still buffered in this process, excluding the kernel's buffer."""
         encrypted = self._socket.get_write_buffer_size()
         return encrypted + (self.transport.get_write_buffer_size() if self._ready and self._tls else 0)
 
-    def too_slow(self, now: float) -> bool:
+    def is_too_slow(self, now: float) -> bool:
         """Return whether the client has exceeded the request or transfer timeout. Call about once a second."""
         limits = self._table.limits
-        unsent = self._unsent()
+        unsent = self._count_unsent()
         if self.closed and not unsent:
             return True  # it became a websocket, whose protocol was notified of the close instead
-        progress = unsent, self._received // _ENOUGH
+        progress = unsent, self._received // _MIN_UPLOAD_PROGRESS
         if progress != self._progress or (self.phase > Phase.TRANSFER and not unsent):
             self._progress, self._moved = progress, now
         if self.phase is Phase.REQUEST and not unsent:

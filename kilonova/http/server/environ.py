@@ -12,7 +12,7 @@ from urllib.parse import unquote_to_bytes
 LOG = logging.getLogger(__name__)
 
 
-class LogErrors:
+class ErrorLogStream:
     """The `wsgi.errors` stream, which turns text written by an application into log lines."""
 
     def write(self, text: str) -> int:
@@ -28,10 +28,10 @@ class LogErrors:
         """Do nothing: there is no buffer."""
 
 
-ALWAYS: dict[str, Any] = {
+BASE_ENVIRON: dict[str, Any] = {
     "SCRIPT_NAME": "",
     "wsgi.version": (1, 0),
-    "wsgi.errors": LogErrors(),
+    "wsgi.errors": ErrorLogStream(),
     "wsgi.multithread": True,
     "wsgi.multiprocess": False,
     "wsgi.run_once": False,
@@ -39,7 +39,7 @@ ALWAYS: dict[str, Any] = {
 }
 
 
-def of_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
+def from_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
     """Convert an ASGI HTTP scope to a WSGI environ with an empty body.
 
     PATH_INFO is percent-decoded; REQUEST_URI is as the client sent it. Repeated headers are joined. Headers with an
@@ -49,7 +49,7 @@ def of_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
     query = scope["query_string"].decode("latin-1")
     server, client = scope["server"] or ("localhost", None), scope["client"]
     environ = {
-        **ALWAYS,
+        **BASE_ENVIRON,
         "REQUEST_METHOD": scope["method"],
         "PATH_INFO": unquote_to_bytes(raw).decode("latin-1") if "%" in raw else raw,
         "QUERY_STRING": query,
@@ -62,7 +62,7 @@ def of_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
         "wsgi.input": io.BytesIO(),
     }
     for name, value in scope["headers"]:
-        key = _variable(name)
+        key = _to_environ_key(name)
         if key:
             text = value.decode("latin-1")
             environ[key] = f"{environ[key]}, {text}" if key in environ else text
@@ -70,7 +70,7 @@ def of_scope(scope: MutableMapping[str, Any]) -> dict[str, Any]:
 
 
 @lru_cache(maxsize=256)
-def _variable(header: bytes) -> str:
+def _to_environ_key(header: bytes) -> str:
     """Return the WSGI environ key for a header name, or an empty string if the header is dropped."""
     name = header.decode("latin-1").upper()
     if "_" in name:

@@ -16,13 +16,13 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any
 
-from kilonova.http.delayed_response import LATE, Late
+from kilonova.http.delayed_response import DELAY_KEY, ResponseDelay
 from kilonova.http.router import Router
 from kilonova.http.server import environ as environs
 from kilonova.http.server.connections import Connection, Phase
-from kilonova.http.server.request_body import BodyCutOff, Message, Receive, RequestBody
+from kilonova.http.server.request_body import BodyIncomplete, Message, Receive, RequestBody
 from kilonova.http.server.settings import ServerSettings
-from kilonova.http.server.worker_pool import ClientLeft, WorkerPool
+from kilonova.http.server.worker_pool import ClientDisconnected, WorkerPool
 from kilonova.http.task_waits import TaskWaits
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
@@ -30,13 +30,13 @@ Send = Callable[[Message], Awaitable[None]]
 AsgiApp = Callable[[Message, Receive, Send], Awaitable[None]]
 
 _CLOSE = (b"connection", b"close")
-_READ_AT_ONCE = 256 * 1024  # bytes of an upload
-_HEAVY = 0.01  # seconds of CPU time; requests that need more run in a separate pool
-_REMEMBERED = 1000
+_UPLOAD_BUFFER_SIZE = 256 * 1024  # bytes of an upload
+_HEAVY_CPU_SECONDS = 0.01  # seconds of CPU time; requests that need more run in a separate pool
+_MAX_HEAVY_KEYS = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class WsgiResponse:
     """The response of a WSGI application.
 
     body: the first chunk. rest: the remaining chunks, if any. cpu: the CPU seconds that the request used. late: the
@@ -48,7 +48,7 @@ class Answer:
     body: bytes
     rest: Iterator[bytes] | None
     cpu: float
-    late: Late | None = None
+    late: ResponseDelay | None = None
 
 
 class Gateway:
@@ -72,7 +72,10 @@ class Gateway:
     ) -> None:
         self._app, self._max_body, self._waits = app, settings.max_body, waits
         self._waits_for_others = waits_for_others
-        self._streamed, self._mounted = streamed, tuple((_pattern(prefix), app) for prefix, app in mounted.items())
+        self._streamed, self._mounted = (
+            streamed,
+            tuple((_compile_prefix(prefix), app) for prefix, app in mounted.items()),
+        )
         self._workers = WorkerPool("http", settings.workers, settings.most_workers, 0.05)
         self._heavy_workers = WorkerPool("http-heavy", settings.workers, settings.most_workers, 0.5)
         self._uploads = WorkerPool("upload", settings.uploads, settings.uploads, 0.5)
@@ -96,25 +99,25 @@ class Gateway:
                 await send({"type": "websocket.close"})
             else:
                 await self._call_wsgi(connection, scope, receive, send)
-        except (BodyCutOff, ClientLeft):
+        except (BodyIncomplete, ClientDisconnected):
             return
         finally:
-            connection.now(Phase.REQUEST)
+            connection.set_phase(Phase.REQUEST)
 
     async def _call_wsgi(self, connection: Connection, scope: Message, receive: Receive, send: Send) -> None:
-        environ = environs.of_scope(scope)
+        environ = environs.from_scope(scope)
         request_key = hash((environ["REQUEST_METHOD"], environ["PATH_INFO"]))
         workers = self._heavy_workers if request_key in self._heavy else self._workers
         if self._waits_for_others(environ["PATH_INFO"]):
             workers = self._waiting
         body = RequestBody(connection, receive, environ)
         if body.more and self._streamed.has(environ["REQUEST_METHOD"], environ["PATH_INFO"]):
-            workers, environ["wsgi.input"] = self._uploads, io.BufferedReader(body, _READ_AT_ONCE)
+            workers, environ["wsgi.input"] = self._uploads, io.BufferedReader(body, _UPLOAD_BUFFER_SIZE)
         elif body.more:
-            await body.take(environ, self._max_body)
-        connection.now(Phase.ANSWER)
-        response = await self._answered(workers, connection, environ)
-        self._note(request_key, response.cpu)
+            await body.read_all(environ, self._max_body)
+        connection.set_phase(Phase.ANSWER)
+        response = await self._run_wsgi(workers, connection, environ)
+        self._record_cpu_time(request_key, response.cpu)
         if response.late is not None:
             await response.late.wait(lambda: connection.closed or self.is_stopping())
         headers = [*response.headers, _CLOSE] if body.more else response.headers
@@ -128,19 +131,21 @@ class Gateway:
         if unfinished:
             await send({"type": "http.response.body"})
 
-    def _answered(self, workers: WorkerPool, connection: Connection, environ: dict[str, Any]) -> Awaitable[Answer]:
+    def _run_wsgi(
+        self, workers: WorkerPool, connection: Connection, environ: dict[str, Any]
+    ) -> Awaitable[WsgiResponse]:
         """Run the WSGI application on a worker thread. Raises ClientDisconnected if the client has gone."""
         if connection.closed:
-            raise ClientLeft
+            raise ClientDisconnected
         if self._waits is None or environ["REQUEST_METHOD"] != "GET":
             return workers.run(partial(_call, self._app, environ), connection)
         return self._waits.run(lambda extra: workers.run(partial(_call, self._app, environ | extra), connection))
 
-    def _note(self, request_key: int, cpu: float) -> None:
+    def _record_cpu_time(self, request_key: int, cpu: float) -> None:
         """Record whether a request was CPU-heavy, such as a large list, so that its repeats run in a separate pool."""
-        if cpu > _HEAVY:
+        if cpu > _HEAVY_CPU_SECONDS:
             self._heavy[request_key] = None
-            if len(self._heavy) > _REMEMBERED:
+            if len(self._heavy) > _MAX_HEAVY_KEYS:
                 self._heavy.popitem(last=False)
         else:
             self._heavy.pop(request_key, None)
@@ -152,7 +157,7 @@ class Gateway:
         """
         try:
             while not connection.closed and (chunk := await self._workers.run(partial(next, chunks, None))) is not None:
-                connection.now(Phase.TRANSFER)
+                connection.set_phase(Phase.TRANSFER)
                 await send({"type": "http.response.body", "body": chunk, "more_body": True})
         finally:
             await self._workers.run(chunks.close)  # type: ignore[attr-defined]  # it is a generator
@@ -162,25 +167,25 @@ class Gateway:
     ) -> None:
         """Call an ASGI application with the complete request body. It may respond until the client disconnects."""
         if scope["type"] == "http":
-            environ = environs.of_scope(scope)
+            environ = environs.from_scope(scope)
             body = RequestBody(connection, receive, environ)
             if body.more:
-                if not await body.take(environ, self._max_body):
-                    await _refuse_body(body, send)
+                if not await body.read_all(environ, self._max_body):
+                    await _reject_body(body, send)
                     return
-                receive = _preceded({"type": "http.request", "body": environ["wsgi.input"].read()}, receive)
-            send = _ending(send, connection)
-        connection.now(Phase.EVENTS)
+                receive = _prepend_message({"type": "http.request", "body": environ["wsgi.input"].read()}, receive)
+            send = _raise_on_disconnect(send, connection)
+        connection.set_phase(Phase.EVENTS)
         await app(scope, receive, send)
 
 
-def _pattern(prefix: str) -> re.Pattern[str]:
+def _compile_prefix(prefix: str) -> re.Pattern[str]:
     """Compile a regular expression for the paths below a prefix. A segment in braces matches any segment."""
     segments = ("[^/]+" if segment.startswith("{") else re.escape(segment) for segment in prefix.split("/"))
     return re.compile("/".join(segments) + r"(?=/|\Z)")
 
 
-def _call(app: WsgiApp, environ: dict[str, Any]) -> Answer:
+def _call(app: WsgiApp, environ: dict[str, Any]) -> WsgiResponse:
     """Call a WSGI application on the current thread, up to its status and the first chunk of its body."""
     cpu_start = time.thread_time()
     started: list[Any] = []
@@ -194,14 +199,16 @@ def _call(app: WsgiApp, environ: dict[str, Any]) -> Answer:
     if isinstance(result, list | tuple):
         written.extend(result)
     else:
-        rest = _pieces(result)
+        rest = _iter_chunks(result)
         written.append(next(rest, b""))
     status, headers = started
-    encoded = [(_header(name), value.encode("latin-1")) for name, value in headers]
-    return Answer(int(status[:3]), encoded, b"".join(written), rest, time.thread_time() - cpu_start, environ.get(LATE))
+    encoded = [(_encode_header_name(name), value.encode("latin-1")) for name, value in headers]
+    return WsgiResponse(
+        int(status[:3]), encoded, b"".join(written), rest, time.thread_time() - cpu_start, environ.get(DELAY_KEY)
+    )
 
 
-def _pieces(result: Iterable[bytes]) -> Iterator[bytes]:
+def _iter_chunks(result: Iterable[bytes]) -> Iterator[bytes]:
     try:
         yield from result
     finally:
@@ -210,7 +217,7 @@ def _pieces(result: Iterable[bytes]) -> Iterator[bytes]:
             close()
 
 
-class _Header(bytes):
+class _CasePreservingName(bytes):
     """A header name that preserves its case. uvicorn lowercases names, but scripts look for `X-Subject-Token`."""
 
     def lower(self) -> bytes:
@@ -218,13 +225,17 @@ class _Header(bytes):
 
 
 @lru_cache(maxsize=256)
-def _header(name: str) -> bytes:
+def _encode_header_name(name: str) -> bytes:
     """Encode a header name, preserving its case except for the framing headers that uvicorn itself reads."""
     lower = name.lower().encode("latin-1")
-    return lower if lower in (b"content-length", b"transfer-encoding", b"connection") else _Header(name, "latin-1")
+    return (
+        lower
+        if lower in (b"content-length", b"transfer-encoding", b"connection")
+        else _CasePreservingName(name, "latin-1")
+    )
 
 
-def _preceded(message: Message, receive: Receive) -> Receive:
+def _prepend_message(message: Message, receive: Receive) -> Receive:
     waiting = [message]
 
     async def receive_next() -> Message:
@@ -233,18 +244,18 @@ def _preceded(message: Message, receive: Receive) -> Receive:
     return receive_next
 
 
-def _ending(send: Send, connection: Connection) -> Send:
+def _raise_on_disconnect(send: Send, connection: Connection) -> Send:
     """Wrap `send` to raise ClientDisconnected once the client has gone, which ends an event stream."""
 
     async def send_next(message: Message) -> None:
         if connection.closed:
-            raise ClientLeft
+            raise ClientDisconnected
         await send(message)
 
     return send_next
 
 
-async def _refuse_body(body: RequestBody, send: Send) -> None:
+async def _reject_body(body: RequestBody, send: Send) -> None:
     text = b"The body of the request is too large.\n"
     headers = [(b"content-type", b"text/plain"), (b"content-length", str(len(text)).encode()), _CLOSE]
     await send({"type": "http.response.start", "status": 413, "headers": headers})

@@ -15,11 +15,11 @@ from kilonova.http.server.connections import Connection, Phase
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 
-_DISCARDED, _DISCARDED_WITHIN = 1024 * 1024, 2.0
+_DRAIN_BYTES, _DRAIN_SECONDS = 1024 * 1024, 2.0
 """Limits (bytes, seconds) for draining a rejected body: some clients read the response only after sending it all."""
 
 
-class BodyCutOff(Invalid):
+class BodyIncomplete(Invalid):
     """The client disconnected or timed out before it had sent the whole request body."""
 
     code, message = "body_cut_off", "The request ended before its body was complete."
@@ -34,12 +34,12 @@ class RequestBody(io.RawIOBase):
     def __init__(self, connection: Connection, receive: Receive, environ: dict[str, Any]) -> None:
         self._connection, self._receive = connection, receive
         self._loop = asyncio.get_running_loop()
-        self._piece = memoryview(b"")
+        self._chunk = memoryview(b"")
         self.received = 0
-        self._announced = "HTTP_EXPECT" in environ  # the client waits for `100 Continue`
+        self._expects_continue = "HTTP_EXPECT" in environ  # the client waits for `100 Continue`
         self.more = environ.get("CONTENT_LENGTH", "0") != "0" or "HTTP_TRANSFER_ENCODING" in environ
 
-    async def take(self, environ: dict[str, Any], max_size: int) -> bool:
+    async def read_all(self, environ: dict[str, Any], max_size: int) -> bool:
         """Read the body into the WSGI environ, and return whether its size is at most `max_size` bytes.
 
         A body with a larger Content-Length is not read, and a body without a length is read only up to the limit. The
@@ -50,7 +50,7 @@ class RequestBody(io.RawIOBase):
             return False
         data = bytearray()
         while self.more and len(data) <= max_size:
-            data += await self._next()
+            data += await self._receive_chunk()
         environ["wsgi.input"] = io.BytesIO(data)
         if not self.more:
             environ["CONTENT_LENGTH"] = str(len(data))
@@ -59,11 +59,11 @@ class RequestBody(io.RawIOBase):
 
     async def discard(self) -> None:
         """Read and drop a limited amount of a rejected body, so that the client gets to read the response."""
-        remaining = 0 if self._announced else _DISCARDED
-        with suppress(TimeoutError, BodyCutOff):
-            async with asyncio.timeout(_DISCARDED_WITHIN):
+        remaining = 0 if self._expects_continue else _DRAIN_BYTES
+        with suppress(TimeoutError, BodyIncomplete):
+            async with asyncio.timeout(_DRAIN_SECONDS):
                 while self.more and remaining > 0:
-                    remaining -= len(await self._next())
+                    remaining -= len(await self._receive_chunk())
 
     def readable(self) -> bool:
         """Return True: the body is a readable file."""
@@ -74,33 +74,33 @@ class RequestBody(io.RawIOBase):
 
         Raises BodyIncomplete if the client disconnects or the server stops.
         """
-        while self.more and not self._piece:
+        while self.more and not self._chunk:
             try:
-                self._piece = memoryview(asyncio.run_coroutine_threadsafe(self._wait(), self._loop).result())
+                self._chunk = memoryview(asyncio.run_coroutine_threadsafe(self._wait_for_chunk(), self._loop).result())
             except CancelledError:  # the server stops
-                raise BodyCutOff from None
-        size = min(len(buffer), len(self._piece))
-        buffer[:size] = self._piece[:size]
-        self._piece = self._piece[size:]
+                raise BodyIncomplete from None
+        size = min(len(buffer), len(self._chunk))
+        buffer[:size] = self._chunk[:size]
+        self._chunk = self._chunk[size:]
         return size
 
-    async def _wait(self) -> bytes:
-        self._connection.now(Phase.TRANSFER)
-        chunk = await self._next()
-        self._connection.now(Phase.ANSWER)
+    async def _wait_for_chunk(self) -> bytes:
+        self._connection.set_phase(Phase.TRANSFER)
+        chunk = await self._receive_chunk()
+        self._connection.set_phase(Phase.ANSWER)
         return chunk
 
-    async def _next(self) -> bytes:
-        self._announced = False
+    async def _receive_chunk(self) -> bytes:
+        self._expects_continue = False
         message = await self._receive()
         self.more = message.get("more_body", False)
         if message["type"] != "http.request":
-            raise BodyCutOff
+            raise BodyIncomplete
         self.received += len(message["body"])
         return bytes(message["body"])
 
 
-def bytes_received(environ: dict[str, Any]) -> int:
+def count_received_bytes(environ: dict[str, Any]) -> int:
     """Return the bytes of a request's body that have arrived, whether it was streamed or read whole."""
     stream = environ["wsgi.input"]
     if isinstance(stream, io.BufferedReader) and isinstance(stream.raw, RequestBody):

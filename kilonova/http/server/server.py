@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from kilonova.core.concurrency import threads
 from kilonova.http.router import Router
 from kilonova.http.server.settings import ServerSettings
-from kilonova.http.server.sockets import BACKLOG, handed_over, listen
+from kilonova.http.server.sockets import BACKLOG, listen, take_systemd_sockets
 from kilonova.http.task_waits import TaskWaits
 
 if TYPE_CHECKING:
@@ -28,8 +28,8 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 AsgiApp = Callable[[Any, Any, Any], Awaitable[None]]
 
 _DEFAULTS = ServerSettings()
-_ENDS_WITHIN = 5  # seconds for running requests to finish when the server stops
-_TURN = 0.0005
+_SHUTDOWN_TIMEOUT = 5  # seconds for running requests to finish when the server stops
+_SWITCH_INTERVAL = 0.0005
 """The interpreter's thread switch interval in seconds, for the whole process. A response passes through three
 threads; with Python's default of 5 ms they wait too long while another request builds a large list."""
 
@@ -68,24 +68,24 @@ class HttpServer:
             Gateway,  # imported here, because processes without a port do not need it
         )
 
-        sockets = self._sockets or handed_over() or listen(self._host, self._port)
+        sockets = self._sockets or take_systemd_sockets() or listen(self._host, self._port)
         for sock in sockets:
             if sock.family != socket.AF_UNIX:  # connections inherit this; a response is sent in two parts
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         gateway = Gateway(self.app, self._settings, self._streamed, self.mounted, self._waits, self._waits_for_others)
-        self._server = _uvicorn(gateway, self._settings, websockets=bool(self.mounted))
+        self._server = _create_uvicorn_server(gateway, self._settings, websockets=bool(self.mounted))
         self._thread = threads.start("http", partial(_run, self._server, sockets, gateway))
 
     def stop(self) -> None:
         """Stop accepting requests, let running requests finish, and close idle connections."""
         if self._server is not None and self._thread is not None:
             self._server.should_exit = True
-            self._thread.join(_ENDS_WITHIN + 2)
+            self._thread.join(_SHUTDOWN_TIMEOUT + 2)
         self._server = self._thread = None
 
 
 def _run(server: Server, sockets: list[socket.socket], gateway: Gateway) -> None:
-    sys.setswitchinterval(_TURN)
+    sys.setswitchinterval(_SWITCH_INTERVAL)
     gateway.is_stopping = lambda: server.should_exit
     try:
         server.run(sockets)
@@ -95,14 +95,14 @@ def _run(server: Server, sockets: list[socket.socket], gateway: Gateway) -> None
         gateway.close()
 
 
-def _websocket(**kwargs: Any) -> Any:
+def _create_websocket_protocol(**kwargs: Any) -> Any:
     """Create the protocol object of a websocket connection, importing its module on first use."""
     from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
     return WebSocketsSansIOProtocol(**kwargs)
 
 
-def _uvicorn(gateway: Gateway, settings: ServerSettings, *, websockets: bool) -> Server:
+def _create_uvicorn_server(gateway: Gateway, settings: ServerSettings, *, websockets: bool) -> Server:
     from uvicorn import Config, Server
 
     from kilonova.http.server.connections import Connection, ConnectionTable
@@ -110,7 +110,7 @@ def _uvicorn(gateway: Gateway, settings: ServerSettings, *, websockets: bool) ->
     logging.getLogger("uvicorn.error").setLevel(logging.ERROR)  # uvicorn warns of each malformed request
     table = ConnectionTable(settings)
     connection: Any = partial(Connection, table=table)
-    websocket: Any = _websocket if websockets else "none"
+    websocket: Any = _create_websocket_protocol if websockets else "none"
     return Server(
         Config(
             gateway,
@@ -125,7 +125,7 @@ def _uvicorn(gateway: Gateway, settings: ServerSettings, *, websockets: bool) ->
             server_header=False,
             backlog=BACKLOG,
             timeout_keep_alive=settings.idle_seconds,
-            timeout_graceful_shutdown=_ENDS_WITHIN,
+            timeout_graceful_shutdown=_SHUTDOWN_TIMEOUT,
             callback_notify=table.close_slow,
             timeout_notify=0,
             ws_max_size=settings.max_body,

@@ -37,18 +37,18 @@ class ServerSettings:
     tls: ssl.SSLContext | None = None
 
 
-def server_settings(conf: Any) -> ServerSettings:
+def load_server_settings(conf: Any) -> ServerSettings:
     """Read the HTTP server settings from the configuration. Raises ConfigError if the certificate is unusable."""
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return read_settings(
         ServerSettings,
         conf,
         connections=min(conf.http.max_connections, files // 2),
-        tls=tls_context(conf.http.cert_file, conf.http.key_file) if conf.http.cert_file else None,
+        tls=create_tls_context(conf.http.cert_file, conf.http.key_file) if conf.http.cert_file else None,
     )
 
 
-def tls_context(certificate: str, key: str | None) -> ssl.SSLContext:
+def create_tls_context(certificate: str, key: str | None) -> ssl.SSLContext:
     """Return the TLS context for a server's certificate. Raises ConfigError if it cannot be used."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     try:

@@ -7,7 +7,7 @@ import socket
 from contextlib import suppress
 
 BACKLOG = 256
-_FIRST = 3  # file descriptor, sd_listen_fds(3)
+_FIRST_FD = 3  # file descriptor, sd_listen_fds(3)
 
 
 def listen(host: str, port: int) -> list[socket.socket]:
@@ -23,27 +23,27 @@ def listen(host: str, port: int) -> list[socket.socket]:
     return opened
 
 
-def handed_over() -> list[socket.socket]:
+def take_systemd_sockets() -> list[socket.socket]:
     """Return the sockets that systemd passed to this process (LISTEN_FDS). Only the first call returns them."""
-    number = _number()
+    number = _count_systemd_sockets()
     for name in ("LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"):
         os.environ.pop(name, None)
-    sockets = [socket.socket(fileno=_FIRST + index) for index in range(number)]
+    sockets = [socket.socket(fileno=_FIRST_FD + index) for index in range(number)]
     for sock in sockets:
         sock.set_inheritable(False)
     return sockets
 
 
-def handed_port() -> int | None:
+def get_systemd_port() -> int | None:
     """Return the port of the first socket passed by systemd, or None if there is none or it is a Unix socket."""
     with suppress(OSError):
-        if _number():
-            with socket.socket(fileno=os.dup(_FIRST)) as first:
+        if _count_systemd_sockets():
+            with socket.socket(fileno=os.dup(_FIRST_FD)) as first:
                 if first.family != socket.AF_UNIX:
                     return int(first.getsockname()[1])
     return None
 
 
-def _number() -> int:
+def _count_systemd_sockets() -> int:
     ours = os.environ.get("LISTEN_PID") == str(os.getpid())
     return int(os.environ.get("LISTEN_FDS") or 0) if ours else 0

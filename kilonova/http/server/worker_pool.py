@@ -23,7 +23,7 @@ T = TypeVar("T")
 _Job = tuple[Callable[[], Any], "asyncio.Future[Any]"]
 
 
-class ClientLeft(OSError):
+class ClientDisconnected(OSError):
     """The client has closed the connection, or the server is stopping."""
 
 
@@ -43,7 +43,7 @@ class WorkerPool:
     """
 
     def __init__(self, name: str, concurrency: int, max_threads: int, long_after: float) -> None:
-        self._name, self._at_once, self._most, self._patience = (
+        self._name, self._concurrency, self._max_threads, self._long_after = (
             name,
             concurrency,
             max(concurrency, max_threads),
@@ -51,8 +51,8 @@ class WorkerPool:
         )
         self._numbers = count()
         self._jobs: dict[int, _Job] = {}  # by number, until a thread takes them or their client disconnects
-        self._order: FairQueue[int] = FairQueue()
-        self._calls: SimpleQueue[bool] = SimpleQueue()  # True for each queued job; False stops a thread
+        self._queue: FairQueue[int] = FairQueue()
+        self._wakeups: SimpleQueue[bool] = SimpleQueue()  # True for each queued job; False stops a thread
         self._unfinished = 0
         self._lock = threading.Lock()
         self._threads = 0
@@ -70,40 +70,40 @@ class WorkerPool:
         number = next(self._numbers)
         with self._lock:
             self._jobs[number] = work, future
-            self._order.put(client.address if client else "", number)
+            self._queue.put(client.address if client else "", number)
         if client:
             client.on_lost = partial(self._drop, number)
-        self._calls.put(True)
+        self._wakeups.put(True)
         if self._unfinished > self._threads:
-            if self._threads < self._at_once:
+            if self._threads < self._concurrency:
                 self._add_thread()
             elif not self._watching:
                 self._watching = True
-                loop.call_later(self._patience, self._watch, loop)
+                loop.call_later(self._long_after, self._watch, loop)
         return future
 
     def close(self) -> None:
         """Stop the threads once the queue is empty."""
         for _ in range(self._threads):
-            self._calls.put(False)
+            self._wakeups.put(False)
 
     def _drop(self, number: int) -> None:
         with self._lock:
             job = self._jobs.pop(number, None)
         if job is not None:
-            self._finish(job[1], None, ClientLeft())
+            self._finish(job[1], None, ClientDisconnected())
 
     def _watch(self, loop: asyncio.AbstractEventLoop) -> None:
         """Add threads to replace those occupied by long-running jobs, for as long as jobs are queued."""
         self._watching = bool(self._jobs)
         if self._watching:
-            if self._not_long() < self._at_once and self._threads < self._most:
+            if self._count_available_threads() < self._concurrency and self._threads < self._max_threads:
                 self._add_thread()
-            loop.call_later(self._patience, self._watch, loop)
+            loop.call_later(self._long_after, self._watch, loop)
 
-    def _not_long(self) -> int:
+    def _count_available_threads(self) -> int:
         """Return the number of threads that are not occupied by a long-running job."""
-        cutoff = clock.monotonic() - self._patience
+        cutoff = clock.monotonic() - self._long_after
         return self._threads - sum(since < cutoff for since in list(self._busy_since.values()))
 
     def _add_thread(self) -> None:
@@ -113,31 +113,31 @@ class WorkerPool:
 
     def _work(self) -> None:
         thread_id = threading.get_ident()
-        while self._calls.get():
+        while self._wakeups.get():
             with self._lock:
-                job = self._jobs.pop(self._order.get(), None)
+                job = self._jobs.pop(self._queue.get(), None)
             if job is None:
                 continue
             self._busy_since[thread_id] = clock.monotonic()
-            self._do(*job)
+            self._execute(*job)
             del job, self._busy_since[thread_id]
-            if self._threads > self._at_once and self._replaced():
+            if self._threads > self._concurrency and self._retire_if_surplus():
                 return
         with self._lock:
             self._threads -= 1
 
-    def _replaced(self) -> bool:
+    def _retire_if_surplus(self) -> bool:
         """Return whether the current thread is surplus and should exit; if so, remove it from the thread count."""
         with self._lock:
-            surplus = self._not_long() > self._at_once
+            surplus = self._count_available_threads() > self._concurrency
             self._threads -= surplus
             return surplus
 
-    def _do(self, work: Callable[[], T], future: asyncio.Future[T]) -> None:
+    def _execute(self, work: Callable[[], T], future: asyncio.Future[T]) -> None:
         result: T | None = None
         error: BaseException | None = None
         try:
-            with run_token.turn():
+            with run_token.hold():
                 result = work()
         except BaseException as raised:
             error = raised

@@ -29,7 +29,7 @@ def stop(req: LabRequest) -> None:
 
 def calls(req: LabRequest) -> bytes:
     """Return the recorded calls, as a file for `kilonova calls diff` and `kilonova calls replay`."""
-    return req.api.recorder.document()
+    return req.api.recorder.to_json()
 
 
 _STATE: Final = whole(recording=whole(active=FLAG, count=NUMBER, truncated=FLAG))

@@ -14,38 +14,38 @@ from kilonova.core.errors import Invalid
 from kilonova.http.op import Op
 from kilonova.http.response_types import TEXTS, whole
 from kilonova.lab.calls import steps
-from kilonova.lab.calls.recorder import MOST_BYTES
+from kilonova.lab.calls.recorder import MAX_BYTES
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.replay import ReplayLoginFailed
 from kilonova.lab.lab_context import LabRequest
 
 
-class NotARecording(Invalid):
+class RecordingInvalid(Invalid):
     code, message = "not_a_recording", "This is not a recording of API calls of at most {megabytes} MB: {reason}."
 
 
 def diff(req: LabRequest) -> dict[str, Any]:
     """Compare the saved recording in the request body with the cloud's current recording."""
-    saved, present = _uploaded(req), msgspec.json.decode(req.api.recorder.document(), type=Recording)
+    saved, present = _read_recording(req), msgspec.json.decode(req.api.recorder.to_json(), type=Recording)
     return {"differences": list(steps.diff(saved, present))}
 
 
 def replay(req: LabRequest) -> dict[str, Any]:
     """Replay the saved recording in the request body, stopping at the first response that differs."""
-    saved = _uploaded(req)
-    with run_token.interrupted():  # other threads of this process serve the calls
+    saved = _read_recording(req)
+    with run_token.release():  # other threads of this process serve the calls
         running = req.api.new_replay(saved)
-        for step in steps.steps_of(saved.calls):
+        for step in steps.build_steps(saved.calls):
             if lines := running.run(step):
                 return {"differences": [f"~ {step}", *(f"    {line}" for line in lines)]}
     return {"differences": []}
 
 
-def _uploaded(req: LabRequest) -> Recording:
+def _read_recording(req: LabRequest) -> Recording:
     try:
-        return msgspec.json.decode(req.stream.read(MOST_BYTES), type=Recording)
+        return msgspec.json.decode(req.stream.read(MAX_BYTES), type=Recording)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
-        raise NotARecording(megabytes=MOST_BYTES >> 20, reason=str(error)) from error
+        raise RecordingInvalid(megabytes=MAX_BYTES >> 20, reason=str(error)) from error
 
 
 _DIFFERENCES: Final = whole(differences=TEXTS)

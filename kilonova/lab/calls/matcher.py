@@ -14,12 +14,12 @@ from kilonova.lab.calls.volatile import (
     GENERATED,
     VOLATILE_FIELDS,
     VOLATILE_REQUEST_FIELDS,
-    blanked,
-    in_transition,
+    is_in_transition,
+    mask_generated,
 )
 
 _MISSING: Final = object()
-_SHOWN: Final = 120  # characters of a value
+_MAX_VALUE_LENGTH: Final = 120  # characters of a value
 
 
 @dataclass(frozen=True)
@@ -50,38 +50,38 @@ class Matcher:
         self.partners[old], self.sure[old], self.taken[new] = new, True, True
         return True
 
-    def differences(self, old: Any, new: Any, where: str) -> list[str]:
+    def compare(self, old: Any, new: Any, where: str) -> list[str]:
         """Return one line for each difference between two JSON bodies.
 
         New id pairings are stored only if there is no difference.
         """
-        trial = self._trial()
-        lines = list(trial._values(old, new, where))
+        trial = self._fork()
+        lines = list(trial._compare_values(old, new, where))
         if not lines:
-            self._adopt(trial, sure=True)
+            self._merge(trial, sure=True)
         return lines
 
-    def _trial(self) -> Matcher:
+    def _fork(self) -> Matcher:
         return replace(
             self, partners=self.partners.new_child(), sure=self.sure.new_child(), taken=self.taken.new_child()
         )
 
-    def _adopt(self, trial: Matcher, *, sure: bool) -> None:
+    def _merge(self, trial: Matcher, *, sure: bool) -> None:
         self.partners.update(trial.partners.maps[0])
         if sure:
             self.sure.update(trial.sure.maps[0])
             self.taken.update(trial.taken.maps[0])
 
-    def _values(self, old: Any, new: Any, where: str) -> Iterator[str]:
+    def _compare_values(self, old: Any, new: Any, where: str) -> Iterator[str]:
         if isinstance(old, dict) and isinstance(new, dict):
-            yield from self._objects(old, new, where)
+            yield from self._compare_objects(old, new, where)
         elif isinstance(old, list) and isinstance(new, list):
-            yield from self._lists(old, new, where)
-        elif not (self._same_text(old, new) if isinstance(old, str) and isinstance(new, str) else old == new):
-            yield f"{where}: was {_shown(old)}, is {_shown(new)}"
+            yield from self._compare_lists(old, new, where)
+        elif not (self._match_text(old, new) if isinstance(old, str) and isinstance(new, str) else old == new):
+            yield f"{where}: was {_format_value(old)}, is {_format_value(new)}"
 
-    def _same_text(self, old: str, new: str) -> bool:
-        if blanked(old) != blanked(new):
+    def _match_text(self, old: str, new: str) -> bool:
+        if mask_generated(old) != mask_generated(new):
             return False
         for before, after in zip(GENERATED.finditer(old), GENERATED.finditer(new), strict=False):
             if before.lastgroup == "id" and not self.pair(before[0], after[0]):
@@ -92,11 +92,11 @@ class Matcher:
                 self.partners[before[0]] = after[0]
         return True
 
-    def _objects(self, old: dict[str, Any], new: dict[str, Any], where: str) -> Iterator[str]:
+    def _compare_objects(self, old: dict[str, Any], new: dict[str, Any], where: str) -> Iterator[str]:
         if old and all(map(GENERATED.fullmatch, old)):  # objects by their ids, as Placement has them
-            yield from self._lists(_entries(old), _entries(new), where)
+            yield from self._compare_lists(_to_entries(old), _to_entries(new), where)
             return
-        transitional = not self.request and (in_transition(old) or (self.lenient and in_transition(new)))
+        transitional = not self.request and (is_in_transition(old) or (self.lenient and is_in_transition(new)))
         for key in ("id", "name") if transitional else old | new:
             before, after = old.get(key, _MISSING), new.get(key, _MISSING)
             if key == "id" and isinstance(before, int) and isinstance(after, int):
@@ -105,42 +105,44 @@ class Matcher:
             elif before is _MISSING and key in ADDED_FIELDS and not self.request:
                 continue
             elif key not in (VOLATILE_REQUEST_FIELDS if self.request else VOLATILE_FIELDS):
-                yield from self._values(before, after, f"{where}.{key}")
+                yield from self._compare_values(before, after, f"{where}.{key}")
 
-    def _lists(self, old: list[Any], new: list[Any], where: str) -> Iterator[str]:
+    def _compare_lists(self, old: list[Any], new: list[Any], where: str) -> Iterator[str]:
         """Yield the differences between two lists, ignoring order, because many lists are sorted by id."""
         named: dict[str, dict[int, Any]] = defaultdict(dict)
         for index, item in enumerate(new):
-            named[_name(item)][index] = item
+            named[_get_item_name(item)][index] = item
         unmatched = dict(enumerate(new))
-        lost = [item for item in old if not self._take(item, named[_name(item)], unmatched, where)]
-        lost = [item for item in lost if not in_transition(item)]
-        added = [item for item in unmatched.values() if not (self.lenient and in_transition(item))]
-        for name in dict.fromkeys(map(_name, lost + added)):
-            sides = ([item for item in side if _name(item) == name] for side in (lost, added))
+        lost = [item for item in old if not self._match_item(item, named[_get_item_name(item)], unmatched, where)]
+        lost = [item for item in lost if not is_in_transition(item)]
+        added = [item for item in unmatched.values() if not (self.lenient and is_in_transition(item))]
+        for name in dict.fromkeys(map(_get_item_name, lost + added)):
+            sides = ([item for item in side if _get_item_name(item) == name] for side in (lost, added))
             for before, after in zip_longest(*sides, fillvalue=_MISSING):
-                yield from self._values(before, after, f"{where}[{name}]")
+                yield from self._compare_values(before, after, f"{where}[{name}]")
 
-    def _take(self, item: Any, candidates: dict[int, Any], unmatched: dict[int, Any], where: str) -> bool:
+    def _match_item(self, item: Any, candidates: dict[int, Any], unmatched: dict[int, Any], where: str) -> bool:
         """Find a candidate that matches the item and remove it from `unmatched`. Return False if there is none."""
-        trials = ((index, self._trial()) for index in candidates)
-        equal = {index: trial for index, trial in trials if not any(trial._values(item, candidates[index], where))}
+        trials = ((index, self._fork()) for index in candidates)
+        equal = {
+            index: trial for index, trial in trials if not any(trial._compare_values(item, candidates[index], where))
+        }
         for index, trial in equal.items():
             if index in unmatched:
                 del unmatched[index]
-                self._adopt(trial, sure=len(equal) == 1)
+                self._merge(trial, sure=len(equal) == 1)
                 return True
         return False
 
 
-def _entries(by_id: dict[str, Any]) -> list[Any]:
+def _to_entries(by_id: dict[str, Any]) -> list[Any]:
     return [{"key": key, "value": value} for key, value in by_id.items()]
 
 
-def _name(item: Any) -> str:
-    return blanked(str(item.get("name") or "")) if isinstance(item, dict) else ""
+def _get_item_name(item: Any) -> str:
+    return mask_generated(str(item.get("name") or "")) if isinstance(item, dict) else ""
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     text = "missing" if value is _MISSING else json.dump_str(value)
-    return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}…"
+    return text if len(text) <= _MAX_VALUE_LENGTH else f"{text[:_MAX_VALUE_LENGTH]}…"

@@ -11,16 +11,16 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 from kilonova.http.exchange import Exchange
-from kilonova.http.masking import masked_json
+from kilonova.http.masking import mask_json
 from kilonova.http.op import SERVICE
-from kilonova.http.server.request_body import bytes_received
-from kilonova.lab.calls.recording import Call, Caller, Recording, portable
+from kilonova.http.server.request_body import count_received_bytes
+from kilonova.lab.calls.recording import Call, Caller, Recording, replace_base_url
 
-MOST_BYTES: Final = 64 * 1024 * 1024
+MAX_BYTES: Final = 64 * 1024 * 1024
 _BYTES_PER_CALL: Final = 1000  # besides its path and bodies
 
 
-class NothingRecorded(NotFound):
+class RecordingNotFound(NotFound):
     code = "nothing_recorded"
     message = "No recording was started since the cloud's last start or reset. `kilonova calls start` starts one."
 
@@ -57,40 +57,40 @@ class Recorder:
         """Stop recording, but keep the calls recorded so far."""
         self.active = False
 
-    def document(self) -> bytes:
+    def to_json(self) -> bytes:
         """Return the `Recording` as JSON. Raises RecordingNotFound if none was started."""
         with self._lock:
             if self._names is None:
-                raise NothingRecorded
+                raise RecordingNotFound
             return msgspec.json.encode(Recording("kilonova-calls-1", self.truncated, self._names, self._calls))
 
     def add(self, exchange: Exchange) -> None:
         """Record a call if recording is active. Calls to the lab API are skipped, except those to /lab/faults."""
         if not self.active or (exchange.environ[SERVICE] == "lab" and not exchange.path.startswith("/lab/faults")):
             return
-        call = self._call(exchange)
+        call = self._to_call(exchange)
         with self._lock:
             self._bytes += len(call.path) + len(call.body or b"") + len(call.response) + _BYTES_PER_CALL
-            if self._bytes > MOST_BYTES:
+            if self._bytes > MAX_BYTES:
                 self.active, self.truncated = False, True
             else:
                 self._calls.append(call)
 
-    def _call(self, exchange: Exchange) -> Call:
+    def _to_call(self, exchange: Exchange) -> Call:
         """Convert an HTTP exchange to a `Call`. Bodies stay JSON text, which needs far less memory than objects."""
-        body = masked_json(exchange.body)
-        response = masked_json(b"".join(exchange.response)) if isinstance(exchange.response, list | tuple) else None
+        body = mask_json(exchange.body)
+        response = mask_json(b"".join(exchange.response)) if isinstance(exchange.response, list | tuple) else None
         return Call(
             method=exchange.environ["REQUEST_METHOD"],
             path=exchange.path,
             status=exchange.status,
-            caller=_caller(exchange.caller) if exchange.caller else None,
+            caller=_to_caller(exchange.caller) if exchange.caller else None,
             headers=exchange.headers,
-            body=msgspec.Raw(portable(body, self._base_url)) if body else None,
-            data_size=0 if body else bytes_received(exchange.environ),
-            response=msgspec.Raw(portable(response, self._base_url)),
+            body=msgspec.Raw(replace_base_url(body, self._base_url)) if body else None,
+            data_size=0 if body else count_received_bytes(exchange.environ),
+            response=msgspec.Raw(replace_base_url(response, self._base_url)),
         )
 
 
-def _caller(ctx: Context) -> Caller:
+def _to_caller(ctx: Context) -> Caller:
     return Caller(ctx.user_name or "", ctx.user_id or "", ctx.project_name, ctx.project_id, bool(ctx.system_scope))

@@ -6,9 +6,9 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-CLOUD: Final = "{cloud}"
+CLOUD_URL_PLACEHOLDER: Final = "{cloud}"
 """The placeholder for the cloud's URL in recorded bodies."""
-NAMED: Final = {"images": "/image/v2/images", "networks": "/networking/v2.0/networks"}
+NAMED_COLLECTIONS: Final = {"images": "/image/v2/images", "networks": "/networking/v2.0/networks"}
 """Paths of the collections whose ids a script may use without listing them. A replay finds their members by name."""
 
 _HeaderName = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9-]+\Z")]
@@ -55,6 +55,6 @@ class Recording(msgspec.Struct, frozen=True):
     calls: list[Call]
 
 
-def portable(masked: bytes | None, base_url: str) -> bytes:
+def replace_base_url(masked: bytes | None, base_url: str) -> bytes:
     """Replace the cloud's URL with a placeholder in a masked JSON body; a missing body becomes `null`."""
-    return (masked or b"null").replace(base_url.encode(), CLOUD.encode())
+    return (masked or b"null").replace(base_url.encode(), CLOUD_URL_PLACEHOLDER.encode())

@@ -9,16 +9,23 @@ from typing import Any, Final
 from kilonova.clients.rest import Body, RemoteUnavailable, Response, Transport, TransportError, format_query
 from kilonova.core import clock, ids, json
 from kilonova.core.errors import Unauthenticated
-from kilonova.http.masking import BASE64_KEYS, MASK, masked_json
+from kilonova.http.masking import BASE64_KEYS, MASK, mask_json
 from kilonova.lab.calls.matcher import Matcher
-from kilonova.lab.calls.recording import CLOUD, NAMED, Call, Caller, Recording, portable
-from kilonova.lab.calls.steps import STATE_STATUSES, Step, response_differences
-from kilonova.lab.calls.volatile import shows_transition
+from kilonova.lab.calls.recording import (
+    CLOUD_URL_PLACEHOLDER,
+    NAMED_COLLECTIONS,
+    Call,
+    Caller,
+    Recording,
+    replace_base_url,
+)
+from kilonova.lab.calls.steps import STATE_STATUSES, Step, compare_response
+from kilonova.lab.calls.volatile import contains_transition
 
-_SETTLE: Final = 3.0  # seconds to retry a step when no resource is visibly in transition
-_POLL_EACH: Final = 0.1
-_PIECE: Final = 1024 * 1024
-_FILE_FOR_GUESTS: Final = "Cg=="  # an empty line
+_SETTLE_TIMEOUT: Final = 3.0  # seconds to retry a step when no resource is visibly in transition
+_POLL_INTERVAL: Final = 0.1
+_CHUNK_SIZE: Final = 1024 * 1024
+_BASE64_PLACEHOLDER: Final = "Cg=="  # an empty line
 _OWN_HEADERS: Final = {"Content-Type": "application/json", "X-Kilonova-Page": "1"}  # exempt from injected faults
 
 
@@ -49,38 +56,38 @@ class Replay:
         """
         matcher, began = replace(self._matcher, lenient=not step.reads), clock.monotonic()
         while True:
-            reply = self._repeat(step.call)
-            response = json.loads(portable(masked_json(reply.body), self._base_url))
-            differences = response_differences(matcher, step.call, reply.status, response)
-            if not differences or clock.monotonic() - began >= self._patience(step, reply.status, response):
+            reply = self._resend(step.call)
+            response = json.loads(replace_base_url(mask_json(reply.body), self._base_url))
+            differences = compare_response(matcher, step.call, reply.status, response)
+            if not differences or clock.monotonic() - began >= self._get_retry_timeout(step, reply.status, response):
                 return differences
-            clock.sleep(_POLL_EACH)
+            clock.sleep(_POLL_INTERVAL)
 
-    def _patience(self, step: Step, status: int, response: Any) -> float:
+    def _get_retry_timeout(self, step: Step, status: int, response: Any) -> float:
         """Return for how many seconds to retry a step whose response differs from the recording.
 
         A write is retried only if it was rejected, because it may have come too early.
         """
-        briefly = min(_SETTLE, self._timeout)
+        briefly = min(_SETTLE_TIMEOUT, self._timeout)
         if not step.reads:
             return {409: self._timeout, 400: briefly}.get(status, 0) if step.call.status < 300 else 0
         if status not in STATE_STATUSES:
             return 0
-        return self._timeout if step.polled or shows_transition(response) else briefly
+        return self._timeout if step.polled or contains_transition(response) else briefly
 
-    def _repeat(self, call: Call) -> Response:
+    def _resend(self, call: Call) -> Response:
         headers = dict(call.headers)
         if call.caller is not None:
             headers["X-Auth-Token"] = self._tokens.get(call.caller) or self._log_in(call.caller)
-            self._find_named(call, headers["X-Auth-Token"])
-        return self._send(call.method, self._matcher.translate(call.path), headers, self._body(call))
+            self._resolve_named_ids(call, headers["X-Auth-Token"])
+        return self._send(call.method, self._matcher.translate(call.path), headers, self._build_body(call))
 
-    def _body(self, call: Call) -> Body:
+    def _build_body(self, call: Call) -> Body:
         if call.body is None:
-            return _zeros(call.data_size) if call.data_size else None
-        text = self._matcher.translate(json.dump_str(call.body)).replace(CLOUD, self._base_url)
+            return _generate_zeros(call.data_size) if call.data_size else None
+        text = self._matcher.translate(json.dump_str(call.body)).replace(CLOUD_URL_PLACEHOLDER, self._base_url)
         for key in BASE64_KEYS:
-            text = text.replace(f'"{key}":"{MASK}"', f'"{key}":"{_FILE_FOR_GUESTS}"')
+            text = text.replace(f'"{key}":"{MASK}"', f'"{key}":"{_BASE64_PLACEHOLDER}"')
         return text.replace(f'"{MASK}"', f'"{self._secret}"').encode()
 
     def _log_in(self, caller: Caller) -> str:
@@ -100,10 +107,10 @@ class Replay:
             self._matcher.pair(caller.project_id, token["project"]["id"])
         return self._tokens.setdefault(caller, response.headers["x-subject-token"])
 
-    def _find_named(self, call: Call, token: str) -> None:
+    def _resolve_named_ids(self, call: Call, token: str) -> None:
         """Map a call's image and network ids to this cloud's by name, unless they are already mapped."""
         request = call.path + json.dump_str(call.body)
-        for kind, path in NAMED.items():
+        for kind, path in NAMED_COLLECTIONS.items():
             for old, name in self._names.get(kind, {}).items():
                 if old in request and old not in self._matcher.partners:
                     response = self._send(
@@ -119,5 +126,5 @@ class Replay:
             raise RemoteUnavailable(service=path.split("/")[1], reason=str(error)) from error
 
 
-def _zeros(size: int) -> Iterator[bytes]:
-    return (bytes(min(_PIECE, size - start)) for start in range(0, size, _PIECE))
+def _generate_zeros(size: int) -> Iterator[bytes]:
+    return (bytes(min(_CHUNK_SIZE, size - start)) for start in range(0, size, _CHUNK_SIZE))

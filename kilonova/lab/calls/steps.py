@@ -11,7 +11,7 @@ from kilonova.core import json
 from kilonova.http.masking import MASK
 from kilonova.lab.calls.matcher import Matcher
 from kilonova.lab.calls.recording import Call, Recording
-from kilonova.lab.calls.volatile import blanked
+from kilonova.lab.calls.volatile import mask_generated
 
 STATE_STATUSES: Final = (200, 204, 404)
 """The HTTP statuses with which a read reports a resource's state. All others are failures."""
@@ -37,7 +37,7 @@ class Step:
         return f"call {self.number}: {self.call.method} {self.call.path}"
 
 
-def steps_of(calls: Iterable[Call]) -> list[Step]:
+def build_steps(calls: Iterable[Call]) -> list[Step]:
     """Convert recorded calls to steps, dropping token calls and merging identical reads between two writes."""
     steps: list[Step] = []
     places: dict[tuple[Any, ...], int] = {}
@@ -56,10 +56,10 @@ def steps_of(calls: Iterable[Call]) -> list[Step]:
     return steps
 
 
-def response_differences(matcher: Matcher, old: Call, status: int, response: Any) -> list[str]:
+def compare_response(matcher: Matcher, old: Call, status: int, response: Any) -> list[str]:
     """Return one line for each difference between a recorded call's response and a new response."""
     if status == old.status:
-        return matcher.differences(old.response, response, "response")
+        return matcher.compare(old.response, response, "response")
     if status == 404 and old.method == "GET" and '"deleting"' in json.dump_str(old.response):
         return []
     return [
@@ -70,8 +70,8 @@ def response_differences(matcher: Matcher, old: Call, status: int, response: Any
 
 def diff(old: Recording, new: Recording) -> Iterator[str]:
     """Yield a line for each step that was removed (-), added (+) or changed (~) between two recordings."""
-    before, after, matcher = steps_of(old.calls), steps_of(new.calls), Matcher()
-    outlines = [[(step.call.method, blanked(step.call.path)) for step in steps] for steps in (before, after)]
+    before, after, matcher = build_steps(old.calls), build_steps(new.calls), Matcher()
+    outlines = [[(step.call.method, mask_generated(step.call.path)) for step in steps] for steps in (before, after)]
     for tag, old_from, old_to, new_from, new_to in SequenceMatcher(None, outlines[0], outlines[1], False).get_opcodes():
         removed, added = before[old_from:old_to], after[new_from:new_to]
         if tag != "equal":
@@ -79,13 +79,13 @@ def diff(old: Recording, new: Recording) -> Iterator[str]:
             yield from (f"+ {step}" for step in added)
             continue
         for old_step, new_step in zip(removed, added, strict=True):
-            lines = replace(matcher, request=True).differences(
-                _request(old_step.call), _request(new_step.call), "request"
+            lines = replace(matcher, request=True).compare(
+                _describe_request(old_step.call), _describe_request(new_step.call), "request"
             )
-            lines += response_differences(matcher, old_step.call, new_step.call.status, new_step.call.response)
+            lines += compare_response(matcher, old_step.call, new_step.call.status, new_step.call.response)
             yield from (f"~ {old_step}", *(f"    {line}" for line in lines)) if lines else ()
 
 
-def _request(call: Call) -> dict[str, Any]:
+def _describe_request(call: Call) -> dict[str, Any]:
     caller = {"user": call.caller.user, "project": call.caller.project} if call.caller else {}
     return {**caller, "path": call.path, "headers": call.headers, "body": call.body, "data_size": call.data_size}

@@ -35,24 +35,24 @@ VOLATILE_REQUEST_FIELDS: Final = frozenset({"public_key"})
 ADDED_FIELDS: Final = frozenset({"dns_domain", "dns_name", "ip_allocation", "kilonova_dns_name"})
 """Fields of responses that recordings of earlier releases lack. They are compared only if a recording has them."""
 
-_PASSING_STATUSES: Final = frozenset({
+_TRANSITIONAL_STATUSES: Final = frozenset({
     "BUILD", "saving", "creating", "downloading", "reserved", "attaching", "detaching", "extending", "deleting",
 })  # fmt: skip
 
 
-def blanked(text: str) -> str:
+def mask_generated(text: str) -> str:
     """Replace the generated ids, addresses and timestamps in a text with placeholders."""
     return GENERATED.sub(lambda match: f"<{match.lastgroup}>", text)
 
 
-def in_transition(value: Any) -> bool:
+def is_in_transition(value: Any) -> bool:
     """Return whether a JSON value is a server, volume or image with a running task or a transitional status."""
     if not isinstance(value, dict):
         return False
-    return bool(value.get("OS-EXT-STS:task_state")) or str(value.get("status")) in _PASSING_STATUSES
+    return bool(value.get("OS-EXT-STS:task_state")) or str(value.get("status")) in _TRANSITIONAL_STATUSES
 
 
-def shows_transition(value: Any) -> bool:
+def contains_transition(value: Any) -> bool:
     """Return whether a JSON document contains a resource in a transitional state, at any depth."""
     inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return in_transition(value) or any(map(shows_transition, inner))
+    return is_in_transition(value) or any(map(contains_transition, inner))

@@ -10,18 +10,18 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from kilonova.core.errors import Conflict, NotFound
-from kilonova.lab.faults.kinds import Kind
+from kilonova.lab.faults.kinds import FaultKind
 
 LOG = logging.getLogger(__name__)
 
-MOST_FAULTS: Final = 1000
+MAX_FAULTS: Final = 1000
 
 
 class FaultNotFound(NotFound):
     code, message = "fault_not_found", "There is no fault {fault}. It may be used up or removed."
 
 
-class TooManyFaults(Conflict):
+class FaultLimitExceeded(Conflict):
     code, message = "too_many_faults", "A cloud can have {most} faults at a time. Remove some first."
 
 
@@ -34,7 +34,7 @@ class Fault:
     """
 
     id: int
-    kind: Kind
+    kind: FaultKind
     parameters: Mapping[str, Any]
     selectors: Mapping[str, Any]
     hits: int = 0
@@ -50,7 +50,7 @@ class Fault:
         """A sentence that describes the fault's effect."""
         return self.kind.describe(self.parameters)
 
-    def selects(self, event: Mapping[str, Collection[str]]) -> bool:
+    def matches(self, event: Mapping[str, Collection[str]]) -> bool:
         """Return whether the fault applies to an event.
 
         event: the values that identify the event, by parameter name.
@@ -70,11 +70,11 @@ class ActiveFaults:
         self._last_id = 0
         self._in_effect: WeakSet[Fault] = WeakSet()  # also used-up ones, while they still delay something
 
-    def add(self, kind: Kind, parameters: Mapping[str, Any], selectors: Mapping[str, Any]) -> Fault:
+    def add(self, kind: FaultKind, parameters: Mapping[str, Any], selectors: Mapping[str, Any]) -> Fault:
         """Register a new fault. Raises FaultLimitExceeded if there are MAX_FAULTS already."""
         with self._lock:
-            if len(self.all) >= MOST_FAULTS:
-                raise TooManyFaults(most=MOST_FAULTS)
+            if len(self.all) >= MAX_FAULTS:
+                raise FaultLimitExceeded(most=MAX_FAULTS)
             self._last_id += 1
             fault = Fault(self._last_id, kind, parameters, selectors)
             self.all += (fault,)
@@ -98,14 +98,14 @@ class ActiveFaults:
                 fault.removed = True
             self.all = ()
 
-    def of_kind(self, kind: Kind) -> list[Fault]:
+    def list_by_kind(self, kind: FaultKind) -> list[Fault]:
         """Return the active faults of one kind."""
         return [fault for fault in self.all if fault.kind is kind]
 
-    def hit(self, kind: Kind, event: Mapping[str, Collection[str]]) -> Fault | None:
+    def trigger(self, kind: FaultKind, event: Mapping[str, Collection[str]]) -> Fault | None:
         """Return the oldest fault of a kind that matches an event, or None, and count the hit against its limit."""
         with self._lock:
-            fault = next((fault for fault in self.of_kind(kind) if fault.selects(event)), None)
+            fault = next((fault for fault in self.list_by_kind(kind) if fault.matches(event)), None)
             if fault is not None:
                 fault.hits += 1
                 if fault.remaining == 0:

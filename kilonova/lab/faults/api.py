@@ -7,22 +7,22 @@ from typing import Any, Final
 from kilonova.http.fields import Any_, Arr, Enum, Field, Int, Obj, Raw, Str, Type, wrap
 from kilonova.http.op import Op
 from kilonova.http.response_types import FLAG, NUMBER, NUMBER_OR_NONE, OBJECT, TEXT, whole
-from kilonova.http.validate import Body
+from kilonova.http.validate import BodyReader
 from kilonova.lab.faults.active import Fault
-from kilonova.lab.faults.kinds import KINDS, Kind, Parameter
+from kilonova.lab.faults.kinds import KINDS, FaultKind, Parameter
 from kilonova.lab.lab_context import LabRequest
 
 
 def index(req: LabRequest) -> dict[str, Any]:
     """List the faults that are neither removed nor used up."""
-    return {"faults": [_view(fault) for fault in req.api.faults.active.all]}
+    return {"faults": [_to_view(fault) for fault in req.api.faults.active.all]}
 
 
 def create(req: LabRequest) -> dict[str, Any]:
     """Inject a fault. GET /fault-kinds lists the parameters of each kind."""
     kind = KINDS[req.body["fault"]["kind"]]
-    given = Body(_body_of(kind), req.version).read(req.body)["fault"]
-    return {"fault": _view(req.api.faults.add(kind, {name: given[name] for name in given if name != "kind"}))}
+    given = BodyReader(_build_body_schema(kind), req.version).read(req.body)["fault"]
+    return {"fault": _to_view(req.api.faults.add(kind, {name: given[name] for name in given if name != "kind"}))}
 
 
 def delete(req: LabRequest) -> None:
@@ -37,19 +37,19 @@ def clear(req: LabRequest) -> None:
 
 def kinds(_req: LabRequest) -> dict[str, Any]:
     """List the kinds of faults with their parameters."""
-    return {"fault_kinds": [_kind_view(kind) for kind in KINDS.values()]}
+    return {"fault_kinds": [_to_kind_view(kind) for kind in KINDS.values()]}
 
 
-def _view(fault: Fault) -> dict[str, Any]:
+def _to_view(fault: Fault) -> dict[str, Any]:
     return {field.name: getattr(fault, field.name) for field in _FAULT.fields} | {"kind": fault.kind.name}
 
 
-def _kind_view(kind: Kind) -> dict[str, Any]:
+def _to_kind_view(kind: FaultKind) -> dict[str, Any]:
     parameters = [{field.name: getattr(row, field.name) for field in _PARAMETER.fields} for row in kind.parameters]
     return {"name": kind.name, "summary": kind.summary, "parameters": parameters}
 
 
-def _type_of(row: Parameter) -> Type:
+def _get_schema_type(row: Parameter) -> Type:
     low, high = row.bounds
     if row.choices:
         return Enum(*row.choices)
@@ -58,12 +58,16 @@ def _type_of(row: Parameter) -> Type:
     return Int(low, high, strict=True) if row.type == "integer" else Str(low, high, "printable")
 
 
-def _body_of(kind: Kind) -> Obj:
-    return wrap("fault", Obj(_KIND_FIELD, *(Field(row.name, _type_of(row), row.required) for row in kind.parameters)))
+def _build_body_schema(kind: FaultKind) -> Obj:
+    return wrap(
+        "fault", Obj(_KIND_FIELD, *(Field(row.name, _get_schema_type(row), row.required) for row in kind.parameters))
+    )
 
 
 _KIND_FIELD: Final = Field("kind", Enum(*KINDS), required=True)
-_FIELDS: Final = {row.name: Field(row.name, _type_of(row)) for kind in KINDS.values() for row in kind.parameters}
+_FIELDS: Final = {
+    row.name: Field(row.name, _get_schema_type(row)) for kind in KINDS.values() for row in kind.parameters
+}
 _ANY_FAULT: Final = wrap("fault", Obj(_KIND_FIELD, *_FIELDS.values()))
 _FAULT: Final = whole(id=NUMBER, kind=TEXT, parameters=OBJECT, description=TEXT, hits=NUMBER, remaining=NUMBER_OR_NONE)
 _PARAMETER: Final = whole(name=TEXT, type=TEXT, required=FLAG, default=Any_, choices=Arr(Any_, null=True), help=TEXT)

@@ -17,18 +17,18 @@ from kilonova.lab.faults.kinds import CALLS, DRIVER_DELAY, DRIVER_ERROR, SERVER_
 from kilonova.virt.driver import GuestAborted, GuestFailed, GuestUnharmed
 
 _ERRORS: Final = {"failed": GuestFailed, "aborted": GuestAborted, "unharmed": GuestUnharmed}
-_REMEMBERED: Final = 2000  # commands; conductors keep at most 500 open at an agent
+_MAX_TRACKED_COMMANDS: Final = 2000  # commands; conductors keep at most 500 open at an agent
 
 
 @dataclass(frozen=True, slots=True)
-class _Hits:
+class _TriggeredFaults:
     """The faults that one agent command triggered when it arrived."""
 
     at: float
     delays: tuple[Fault, ...]
     error: Fault | None
 
-    def seconds_left(self) -> float:
+    def get_remaining_delay(self) -> float:
         """Return the seconds that the command must still wait. Delays add up, and a hold is infinite."""
         delay: float = sum(fault.parameters.get("seconds", float("inf")) for fault in self.delays if not fault.removed)
         return self.at + delay - clock.monotonic()
@@ -43,17 +43,17 @@ class CommandFaults:
     def __init__(self, faults: ActiveFaults, names_of: Callable[[str], Collection[str]]) -> None:
         self._faults, self._names_of = faults, names_of
         self._lock = threading.Lock()
-        self._hits: dict[str, _Hits] = {}  # by command, so that a rechecked command triggers faults once
+        self._hits: dict[str, _TriggeredFaults] = {}  # by command, so that a rechecked command triggers faults once
 
-    def before(self, command: str, request: Any) -> float:
+    def check_command(self, command: str, request: Any) -> float:
         """Return the seconds that a command must still wait, or 0 if it may run.
 
         Once any delay has passed, raises the driver's error if a fault makes the command fail.
         """
         if not self._faults.all and not self._hits:
             return 0.0
-        hits = self._hits_of(command, request)
-        if (remaining := hits.seconds_left()) > 0:
+        hits = self._get_triggered(command, request)
+        if (remaining := hits.get_remaining_delay()) > 0:
             return remaining
         for fault in hits.delays:
             if fault.kind is SLOW_IMAGE:
@@ -63,18 +63,18 @@ class CommandFaults:
             raise _ERRORS[hits.error.parameters["outcome"]](reason=reason)
         return 0.0
 
-    def _hits_of(self, command: str, request: Any) -> _Hits:
+    def _get_triggered(self, command: str, request: Any) -> _TriggeredFaults:
         with self._lock:
-            hits = self._hits.pop(request.ticket.id, None) or self._hit(command, request)
+            hits = self._hits.pop(request.ticket.id, None) or self._trigger_faults(command, request)
             if hits.delays:
                 self._hits[request.ticket.id] = hits
-            if len(self._hits) > _REMEMBERED:
+            if len(self._hits) > _MAX_TRACKED_COMMANDS:
                 del self._hits[next(iter(self._hits))]
         return hits
 
-    def _hit(self, command: str, request: Any) -> _Hits:
-        ticket, image = request.ticket, _downloaded_image(request)
-        names = self._names_of(ticket.server) if self._faults.of_kind(SERVER_HOLD) else ()
+    def _trigger_faults(self, command: str, request: Any) -> _TriggeredFaults:
+        ticket, image = request.ticket, _get_required_image(request)
+        names = self._names_of(ticket.server) if self._faults.list_by_kind(SERVER_HOLD) else ()
         event = {"host": [ticket.host], "call": [CALLS[command]], "server": [ticket.server, *names], "image": [image]}
         applies = {
             DRIVER_DELAY: True,
@@ -82,11 +82,13 @@ class CommandFaults:
             SLOW_BUILD: isinstance(request, Spawn),
             SLOW_IMAGE: bool(image),
         }
-        delays = [self._faults.hit(kind, event) for kind in applies if applies[kind]]
-        return _Hits(clock.monotonic(), tuple(filter(None, delays)), self._faults.hit(DRIVER_ERROR, event))
+        delays = [self._faults.trigger(kind, event) for kind in applies if applies[kind]]
+        return _TriggeredFaults(
+            clock.monotonic(), tuple(filter(None, delays)), self._faults.trigger(DRIVER_ERROR, event)
+        )
 
 
-def _downloaded_image(request: Any) -> str:
+def _get_required_image(request: Any) -> str:
     """Return the id of the image that the host needs for a command; empty if it needs none."""
     if isinstance(request, Rescue):
         return request.image.id

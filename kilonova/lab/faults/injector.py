@@ -13,12 +13,12 @@ from kilonova.core.errors import Invalid
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.lab.faults.active import ActiveFaults, Fault
 from kilonova.lab.faults.commands import CommandFaults
-from kilonova.lab.faults.kinds import AGENT_SILENT, API_DELAY, API_ERROR, HOST_FULL, Kind
-from kilonova.lab.faults.operations import Operations, canonical, service_of
-from kilonova.lab.faults.silence import Agent, SilentHosts
+from kilonova.lab.faults.kinds import AGENT_SILENT, API_DELAY, API_ERROR, HOST_FULL, FaultKind
+from kilonova.lab.faults.operations import Operations, find_service, normalize_operation
+from kilonova.lab.faults.silence import Agent, HostOutages
 
 
-class FaultImpossible(Invalid):
+class FaultInvalid(Invalid):
     code, message = "fault_impossible", "This fault cannot be set: {reason}."
 
 
@@ -31,18 +31,18 @@ class FaultInjector:
     def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory, operations: Operations) -> None:
         self.active = ActiveFaults()
         self._api, self._agent, self._operations = api, agent, operations
-        self._silent = SilentHosts(api, agent, directory)
+        self._silent = HostOutages(api, agent, directory)
         self._lock = threading.Lock()
-        agent.intercept(CommandFaults(self.active, self._names_of).before)
+        agent.intercept(CommandFaults(self.active, self._list_server_names).check_command)
 
-    def add(self, kind: Kind, given: Mapping[str, Any]) -> Fault:
+    def add(self, kind: FaultKind, given: Mapping[str, Any]) -> Fault:
         """Validate and inject a fault. Raises FaultInvalid, OperationUnknown or FaultLimitExceeded."""
-        parameters = kind.defaults() | dict(given)
+        parameters = kind.get_defaults() | dict(given)
         if kind in (API_ERROR, API_DELAY):
-            parameters["service"] = service_of(self._operations, given.get("operation"), given.get("service"))
+            parameters["service"] = find_service(self._operations, given.get("operation"), given.get("service"))
         if (parameters.get("service"), parameters.get("callers")) == ("identity", "services"):
-            raise FaultImpossible(reason="no token could be checked any more, so nobody could remove it")
-        resolvers = {"operation": canonical, "host": self._host, "image": self._image_id}
+            raise FaultInvalid(reason="no token could be checked any more, so nobody could remove it")
+        resolvers = {"operation": normalize_operation, "host": self._require_host, "image": self._resolve_image_id}
         resolved = {name: resolve(given[name]) for name, resolve in resolvers.items() if name in given}
         fault = self.active.add(kind, parameters, parameters | resolved)
         self._apply()
@@ -60,27 +60,27 @@ class FaultInjector:
 
     def _apply(self) -> None:
         with self._lock:
-            self._silent.set(self._hosts_with(AGENT_SILENT))
-            self._agent.set_full(self._hosts_with(HOST_FULL))
+            self._silent.set(self._list_affected_hosts(AGENT_SILENT))
+            self._agent.set_full(self._list_affected_hosts(HOST_FULL))
         self._agent.resume()
 
-    def _hosts_with(self, kind: Kind) -> frozenset[str]:
-        named = frozenset(fault.selectors.get("host", "") for fault in self.active.of_kind(kind))
+    def _list_affected_hosts(self, kind: FaultKind) -> frozenset[str]:
+        named = frozenset(fault.selectors.get("host", "") for fault in self.active.list_by_kind(kind))
         return frozenset(self._agent.hosts) if "" in named else named
 
-    def _host(self, name: str) -> str:
+    def _require_host(self, name: str) -> str:
         hosts = self._agent.hosts
         if name not in hosts:
-            raise FaultImpossible(reason=f"there is no host {name}; the hosts are {hosts[0]} to {hosts[-1]}")
+            raise FaultInvalid(reason=f"there is no host {name}; the hosts are {hosts[0]} to {hosts[-1]}")
         return name
 
-    def _image_id(self, image: str) -> str:
+    def _resolve_image_id(self, image: str) -> str:
         images = self._api.images.list_images(**{"id" if ids.is_uuid_like(image) else "name": image})
         if not images:
-            raise FaultImpossible(reason=f"there is no image {image}")
+            raise FaultInvalid(reason=f"there is no image {image}")
         if len(images) > 1:
-            raise FaultImpossible(reason=f"{len(images)} images have the name {image}; give the id of one")
+            raise FaultInvalid(reason=f"{len(images)} images have the name {image}; give the id of one")
         return str(images[0]["id"])
 
-    def _names_of(self, server: str) -> list[str]:
+    def _list_server_names(self, server: str) -> list[str]:
         return [record.display_name for record in lookup.load_from_cells(self._api, [server])]

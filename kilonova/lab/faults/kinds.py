@@ -31,7 +31,7 @@ class Parameter:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Kind:
+class FaultKind:
     """A kind of fault that can be injected, with its parameters.
 
     sentence: a format string that describes one fault from its parameters.
@@ -42,7 +42,7 @@ class Kind:
     sentence: str
     parameters: tuple[Parameter, ...]
 
-    def defaults(self) -> dict[str, Any]:
+    def get_defaults(self) -> dict[str, Any]:
         """Return the default values of the parameters that have a default, by name."""
         return {row.name: row.default for row in self.parameters if row.default is not None}
 
@@ -92,46 +92,46 @@ _OUTCOME = Parameter(
 _IMAGE = Parameter("image", "the name or id of the image to delay; otherwise all images", absent="every image")
 _SERVER = Parameter("server", "the id or name of the server to hold, which need not exist yet", required=True)
 
-API_ERROR: Final = Kind(
+API_ERROR: Final = FaultKind(
     "api-error",
     "An operation answers with an error and does nothing.",
     "The {service} API answers {operation} of {callers} with {status}.",
     (_OPERATION, _SERVICE, _STATUS, _TIMES, _RETRY_AFTER, _CALLERS),
 )
-API_DELAY: Final = Kind(
+API_DELAY: Final = FaultKind(
     "api-delay",
     "An operation does its work and answers late.",
     "The {service} API answers {operation} {seconds:g} s late.",
     (_OPERATION, _SERVICE, _SECONDS, _TIMES),
 )
-DRIVER_ERROR: Final = Kind(
+DRIVER_ERROR: Final = FaultKind(
     "driver-error",
     "The driver of a host fails.",
     "The driver of {host} fails at {call}.",
     (_ANY_HOST, _CALL, _OUTCOME, _TIMES),
 )
-DRIVER_DELAY: Final = Kind(
+DRIVER_DELAY: Final = FaultKind(
     "driver-delay",
     "The driver of a host is slow.",
     "The driver of {host} needs {seconds:g} s more for {call}.",
     (_ANY_HOST, _ANY_CALL, _SECONDS, _TIMES),
 )
-HOST_FULL: Final = Kind(
+HOST_FULL: Final = FaultKind(
     "host-full", "A host has no room for more servers.", "The memory and disk of {host} are full.", (_ANY_HOST,)
 )
-AGENT_SILENT: Final = Kind(
+AGENT_SILENT: Final = FaultKind(
     "agent-silent", "The agent of a host falls silent: the host is down.", "The agent of {host} is silent.", (_HOST,)
 )
-SLOW_BUILD: Final = Kind(
+SLOW_BUILD: Final = FaultKind(
     "slow-build", "New servers stay in BUILD for some time.", "Builds take {seconds:g} s.", (_SECONDS, _TIMES)
 )
-SLOW_IMAGE: Final = Kind(
+SLOW_IMAGE: Final = FaultKind(
     "slow-image",
     "Hosts need a long time to download an image.",
     "The download of {image} takes {seconds:g} s.",
     (_IMAGE, _SECONDS, _TIMES),
 )
-SERVER_HOLD: Final = Kind(
+SERVER_HOLD: Final = FaultKind(
     "server-hold",
     "A server stays in BUILD, REBOOT or another task until the fault is removed.",
     "Server {server} is held before {call}.",

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 from kilonova.core.errors import Invalid
 from kilonova.http.client_address import IN_PROCESS
-from kilonova.http.delayed_response import LATE, Late
-from kilonova.http.error_format import ErrorResponse, tokens_from
-from kilonova.http.exchange import only_watches
+from kilonova.http.delayed_response import DELAY_KEY, ResponseDelay
+from kilonova.http.error_format import ErrorResponse, build_authenticate_header
+from kilonova.http.exchange import is_own_read_request
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.op import INTERCEPT, OPERATION, SERVICE, AnyOp, AnyRequest
 from kilonova.lab.faults.active import ActiveFaults
@@ -28,13 +28,13 @@ class OperationUnknown(Invalid):
     code, message = "operation_unknown", 'There is no operation "{operation}" in {where}. The closest are: {closest}.'
 
 
-def canonical(operation: str) -> str:
+def normalize_operation(operation: str) -> str:
     """Normalize `METHOD path [action]`: drop the path's version prefix and write each variable as `{id}`."""
     method, _, rest = " ".join(operation.split()).partition(" ")
     return f"{method.upper()} {_VARIABLE.sub('{id}', _PREFIX.sub('', rest))}"
 
 
-def service_of(operations: Operations, operation: str | None, service: str | None) -> str:
+def find_service(operations: Operations, operation: str | None, service: str | None) -> str:
     """Return the service that has an operation: `service` if given, otherwise the first that matches.
 
     Raises OperationUnknown if none has it.
@@ -47,48 +47,50 @@ def service_of(operations: Operations, operation: str | None, service: str | Non
         for op in operations[name]:
             for spelling in (f"{op.method} {op.path}", f"{op.method} {op.path} {op.action or ''}"):
                 known.setdefault(spelling.strip(), name)
-                known.setdefault(canonical(spelling), name)
-    owner = known.get(operation) or known.get(canonical(operation))  # `GET /v2/images` is not Compute's `GET /images`
+                known.setdefault(normalize_operation(spelling), name)
+    owner = known.get(operation) or known.get(
+        normalize_operation(operation)
+    )  # `GET /v2/images` is not Compute's `GET /images`
     if owner is None:
-        closest = ", ".join(get_close_matches(canonical(operation), known, cutoff=0))
+        closest = ", ".join(get_close_matches(normalize_operation(operation), known, cutoff=0))
         raise OperationUnknown(operation=operation, where=service or "any service", closest=closest)
     return owner
 
 
-def with_faults(app: WsgiApp, faults: ActiveFaults) -> WsgiApp:
+def add_fault_injection(app: WsgiApp, faults: ActiveFaults) -> WsgiApp:
     """Wrap a cloud's WSGI application so that active faults make operations fail or respond late."""
 
     def call(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         if not faults.all:
             return app(environ, start_response)
-        environ[INTERCEPT] = lambda request: _error(faults, request)
+        environ[INTERCEPT] = lambda request: _build_error_response(faults, request)
         response = app(environ, start_response)
-        if OPERATION in environ and IN_PROCESS not in environ and not only_watches(environ):
-            fault = faults.hit(API_DELAY, _event(environ))
+        if OPERATION in environ and IN_PROCESS not in environ and not is_own_read_request(environ):
+            fault = faults.trigger(API_DELAY, _build_event(environ))
             if fault is not None:
-                environ[LATE] = Late(fault.parameters["seconds"], lambda: fault.removed)
+                environ[DELAY_KEY] = ResponseDelay(fault.parameters["seconds"], lambda: fault.removed)
         return response
 
     return call
 
 
-def _error(faults: ActiveFaults, request: AnyRequest) -> ErrorResponse | None:
+def _build_error_response(faults: ActiveFaults, request: AnyRequest) -> ErrorResponse | None:
     environ, service = request.environ, request.app.service
-    fault = None if only_watches(environ) else faults.hit(API_ERROR, _event(environ))
+    fault = None if is_own_read_request(environ) else faults.trigger(API_ERROR, _build_event(environ))
     if fault is None:
         return None
-    request.say(fault=fault.id)
+    request.add_log_fields(fault=fault.id)
     text = f"This error was ordered in the laboratory (fault {fault.id})."
-    status, headers, body = service.error_format.fault(fault.parameters["status"], text, environ, None)
+    status, headers, body = service.error_format.format_fault(fault.parameters["status"], text, environ, None)
     if status in (429, 503):
         headers += (("Retry-After", str(fault.parameters["retry_after"])),)
     if status == 401:
-        headers += (tokens_from(service.auth_uri),)
+        headers += (build_authenticate_header(service.auth_uri),)
     return status, headers, body
 
 
-def _event(environ: Mapping[str, Any]) -> dict[str, Collection[str]]:
-    operation = canonical(environ[OPERATION])
+def _build_event(environ: Mapping[str, Any]) -> dict[str, Collection[str]]:
+    operation = normalize_operation(environ[OPERATION])
     without_action = " ".join(operation.split()[:2])
     callers = "services" if IN_PROCESS in environ else "clients"
     return {"service": (environ[SERVICE],), "operation": (operation, without_action), "callers": (callers,)}

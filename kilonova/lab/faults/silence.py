@@ -20,7 +20,7 @@ from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.db.queries.hosts import AgentDirectory, assign_to_offline_agent
 
-_ABSENT_AGENT: Final = "silent-agent"
+_OFFLINE_AGENT: Final = "silent-agent"
 
 
 class Agent(Protocol):
@@ -40,7 +40,7 @@ class Agent(Protocol):
     def set_silent(self, hosts: Collection[str]) -> None: ...
 
 
-class SilentHosts:
+class HostOutages:
     """The hosts of one agent that are simulated as down, and the commands queued for them."""
 
     def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory) -> None:
@@ -48,7 +48,7 @@ class SilentHosts:
         self._lock = threading.Lock()
         self._queues: dict[str, dict[str, Callable[[], None]]] = {}  # by silent host and command id
         handlers = {name: partial(self._receive, row) for name, row in COMMANDS.items()}
-        api.bus.serve("agent", handlers, address=_ABSENT_AGENT)
+        api.bus.serve("agent", handlers, address=_OFFLINE_AGENT)
 
     def set(self, hosts: frozenset[str]) -> None:
         """Make exactly these hosts appear down, and deliver the queued commands of the others. Not thread-safe."""
@@ -57,7 +57,7 @@ class SilentHosts:
         self._agent.set_silent(hosts)
         long_ago = clock.after(-2 * self._api.settings.service_down_time)
         for cell in self._api.cells:
-            assign_to_offline_agent(cell.database, _ABSENT_AGENT, hosts, long_ago)
+            assign_to_offline_agent(cell.database, _OFFLINE_AGENT, hosts, long_ago)
         self._directory.clear_cache()
         self._api.bus.cast(hosts_changed, HostsChanged(tuple(hosts ^ self._queues.keys())))
         with self._lock:

@@ -7,40 +7,42 @@ from functools import partial
 from typing import Any
 
 from kilonova.bus import calls
-from kilonova.bus.address import place
-from kilonova.bus.bus import Bus, NoAnswer, NobodyServes
+from kilonova.bus.address import parse_location
+from kilonova.bus.bus import Bus, NoConsumer, RpcTimeout
 from kilonova.bus.call import Call
 from kilonova.conf.load import ConfigError
 from kilonova.core.context import service_context
-from kilonova.core.urls import masked_transport
-from kilonova.operate.doctor.cells import Region, name_of
-from kilonova.operate.doctor.report import Problem, Report
+from kilonova.core.urls import mask_transport_url
+from kilonova.operate.doctor.cells import RegionInfo, get_display_name
+from kilonova.operate.doctor.report import CheckFailed, Report
 from kilonova.wiring.broker import open_bus
 
 _OPTION = "[DEFAULT] transport_url"
 
 
-def check(report: Report, closing: ExitStack, conf: Any, region: Region | None) -> None:
+def check(report: Report, closing: ExitStack, conf: Any, region: RegionInfo | None) -> None:
     """Check the configured message broker and the brokers of other cells.
 
     region: None on a compute host.
     """
     configured_url = conf.transport_url or ""
-    brokers = {place(configured_url): ("", configured_url, _OPTION)}
+    brokers = {parse_location(configured_url): ("", configured_url, _OPTION)}
     for cell in region.cells if region else ():
         if cell.transport_url.startswith("rabbit:"):
             fix = f"kilonova cell update_cell --cell_uuid {cell.uuid} --transport-url"
-            brokers.setdefault(place(cell.transport_url), (f" of {name_of(cell)}", cell.transport_url, fix))
+            brokers.setdefault(
+                parse_location(cell.transport_url), (f" of {get_display_name(cell)}", cell.transport_url, fix)
+            )
     for address, (suffix, url, fix) in brokers.items():
         opened: list[Bus] = []
         if not report.check(f"broker{suffix}", fix, partial(_connect, closing, conf, url, opened)):
             continue
         probes: list[Call[Any, Any]] = [calls.list_reconcilers]
-        if region and address == place(region.transport_url or configured_url):
+        if region and address == parse_location(region.transport_url or configured_url):
             probes.append(calls.list_filters)
         for call in probes:
             start = f"Start `kilonova {call.topic}` with this broker and virtual host, or correct them: {fix}"
-            report.check(f"{call.topic}{suffix}", start, partial(_ask, opened[0], call))
+            report.check(f"{call.topic}{suffix}", start, partial(_ping, opened[0], call))
 
 
 def _connect(closing: ExitStack, conf: Any, url: str, opened: list[Bus]) -> str:
@@ -49,19 +51,19 @@ def _connect(closing: ExitStack, conf: Any, url: str, opened: list[Bus]) -> str:
         closing.callback(bus.close)
         bus.connect()
     except ModuleNotFoundError as error:
-        raise Problem(f"{error}.", "pip install 'kilonova[rabbitmq]'") from error
+        raise CheckFailed(f"{error}.", "pip install 'kilonova[rabbitmq]'") from error
     except ConfigError as error:
         group = "[oslo_messaging_rabbit]"
-        raise Problem(str(error), group if group in str(error) else None) from error
+        raise CheckFailed(str(error), group if group in str(error) else None) from error
     opened.append(bus)
-    return masked_transport(url)
+    return mask_transport_url(url)
 
 
-def _ask(bus: Bus, call: Call[Any, Any]) -> str:
+def _ping(bus: Bus, call: Call[Any, Any]) -> str:
     try:
         bus.call(call, call.request(), ctx=service_context(overwrite=False))
-    except (NoAnswer, NobodyServes) as error:
+    except (RpcTimeout, NoConsumer) as error:
         # The conductors of a cell with its own broker run no reconcilers, and respond with this error.
-        if not (isinstance(error, NobodyServes) and error.is_response):
-            raise Problem(f"No {call.topic} answers.") from error
+        if not (isinstance(error, NoConsumer) and error.is_response):
+            raise CheckFailed(f"No {call.topic} answers.") from error
     return "answers"

@@ -10,20 +10,20 @@ from typing import Any
 
 from kilonova.cells import registry
 from kilonova.cells.cell_databases import CELL0
-from kilonova.conf.databases import opener
+from kilonova.conf.databases import build_opener
 from kilonova.core import liveness
 from kilonova.db.queries import hosts, region, services
 from kilonova.db.schema_sync import API_REVISIONS, CELL_REVISIONS
 from kilonova.operate.doctor import databases
-from kilonova.operate.doctor.report import Caution, Problem, Report
+from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import read_database_time
 
-_MOST_NAMES = 10
+_MAX_NAMES = 10
 
 
 @dataclass
-class Region:
+class RegionInfo:
     """The cells and hosts that the cell checks discovered, for use by later checks.
 
     cells: rows of the cell registry. databases: the cells' databases. hosts: names of the hosts that are up.
@@ -35,64 +35,66 @@ class Region:
     hosts: list[str] = field(default_factory=list)
 
 
-def check(report: Report, closing: ExitStack, conf: Any) -> Region:
+def check(report: Report, closing: ExitStack, conf: Any) -> RegionInfo:
     """Check the API database, the cell registry and each cell; return the discovered cells and hosts."""
-    info, open_api = Region(), databases.of_group(conf, "api_database")
+    info, open_api = RegionInfo(), databases.build_opener(conf, "api_database")
     api = databases.check(report, closing, "api", "[api_database] connection", API_REVISIONS, open_api)
     if api is None:
         return info
-    report.check("cells", "kilonova cell create_cell", lambda: _registry(conf, api, info))
+    report.check("cells", "kilonova cell create_cell", lambda: _check_registry(conf, api, info))
     for cell in info.cells:
-        name, fix = name_of(cell), f"kilonova cell update_cell --cell_uuid {cell.uuid} --database_connection"
-        open_cell = partial(opener(conf), cell.database_connection)
+        name, fix = get_display_name(cell), f"kilonova cell update_cell --cell_uuid {cell.uuid} --database_connection"
+        open_cell = partial(build_opener(conf), cell.database_connection)
         database = databases.check(report, closing, name, fix, CELL_REVISIONS, open_cell)
         if database is not None and cell.uuid != CELL0:
             info.databases.append(database)
             fix = "Start `kilonova agent` there, with the cell's [DEFAULT] transport_url"
-            report.check(f"agents of {name}", fix, partial(_agents, conf, api, database, info))
+            report.check(f"agents of {name}", fix, partial(_check_agents, conf, api, database, info))
     return info
 
 
-def name_of(cell: Any) -> str:
+def get_display_name(cell: Any) -> str:
     """Return a cell's name, or its UUID if it has none."""
     return str(cell.name or cell.uuid)
 
 
-def listed(names: Sequence[str]) -> str:
+def format_names(names: Sequence[str]) -> str:
     """Join the first ten names with commas, and count the rest."""
-    rest = len(names) - _MOST_NAMES
-    return ", ".join(names[:_MOST_NAMES]) + (f" and {rest} more" if rest > 0 else "")
+    rest = len(names) - _MAX_NAMES
+    return ", ".join(names[:_MAX_NAMES]) + (f" and {rest} more" if rest > 0 else "")
 
 
-def _registry(conf: Any, api: Database, info: Region) -> str:
+def _check_registry(conf: Any, api: Database, info: RegionInfo) -> str:
     info.cells, info.transport_url = registry.list_cells(api), region.get_transport_url(api)
     real = [cell for cell in info.cells if cell.uuid != CELL0]
     if len(real) == len(info.cells):
-        raise Problem("cell0 is not registered.", "kilonova cell map_cell0")
+        raise CheckFailed("cell0 is not registered.", "kilonova cell map_cell0")
     if not real:
-        raise Problem("There is no cell for servers.")
+        raise CheckFailed("There is no cell for servers.")
     if conf.database.connection and conf.database.connection not in [cell.database_connection for cell in real]:
-        raise Problem("No cell is registered with exactly this database URL.", "[database] connection")
+        raise CheckFailed("No cell is registered with exactly this database URL.", "[database] connection")
     if all(cell.disabled for cell in real):
-        raise Problem("All cells are disabled.", f"kilonova cell update_cell --cell_uuid {real[0].uuid} --enable")
-    return listed([name_of(cell) for cell in info.cells])
+        raise CheckFailed("All cells are disabled.", f"kilonova cell update_cell --cell_uuid {real[0].uuid} --enable")
+    return format_names([get_display_name(cell) for cell in info.cells])
 
 
-def _agents(conf: Any, api: Database, cell: Database, info: Region) -> str:
-    now, down_after = read_database_time(cell), liveness.down_after(conf.report_interval, conf.service_down_time)
+def _check_agents(conf: Any, api: Database, cell: Database, info: RegionInfo) -> str:
+    now, down_after = read_database_time(cell), liveness.get_down_time(conf.report_interval, conf.service_down_time)
     with cell.read() as connection:
         compute_services = services.list_services(connection, binary=hosts.COMPUTE)
     if not compute_services:
-        raise Problem("No agent has reported a host.")
+        raise CheckFailed("No agent has reported a host.")
     enabled = [service for service in compute_services if not (service.disabled or service.forced_down)]
     if not enabled:
-        raise Problem("All hosts are disabled or forced down.", "openstack compute service set --enable --up")
+        raise CheckFailed("All hosts are disabled or forced down.", "openstack compute service set --enable --up")
     up = [service.host for service in enabled if service.is_up(now, down_after)]
     info.hosts += up
     mapped = {host for _, _, host in registry.list_hosts(api)}
     if unmapped := [host for host in up if host not in mapped]:
         fix = "kilonova cell discover_hosts, or [scheduler] discover_hosts_in_cells_interval"
-        raise (Problem if unmapped == up else Caution)(f"These hosts are in no cell yet: {listed(unmapped)}.", fix)
+        raise (CheckFailed if unmapped == up else CheckWarning)(
+            f"These hosts are in no cell yet: {format_names(unmapped)}.", fix
+        )
     if down := sorted({service.host for service in enabled} - set(up)):
-        raise (Caution if up else Problem)(f"These hosts are down: {listed(down)}.")
+        raise (CheckWarning if up else CheckFailed)(f"These hosts are down: {format_names(down)}.")
     return f"{len(up)} of {len(compute_services)} hosts are up and enabled"

@@ -9,7 +9,7 @@ from typing import Any
 
 from kilonova.conf import databases
 from kilonova.core import clock, clock_skew
-from kilonova.operate.doctor.report import Caution, Finding, Problem, Report
+from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Finding, Report
 from kilonova.operate.placement import status
 from kilonova.placement.store.db_sync import REVISIONS
 from kilonova.sql import connectivity, migrate, proxy_checks
@@ -38,20 +38,20 @@ def check(
     if not report.check(f"database {name}", setting, probe):
         return None
     if opened[0].dialect != "sqlite":
-        report.check(f"clock of {name}", "NTP on this host and on the database server", lambda: _clock(opened[0]))
+        report.check(f"clock of {name}", "NTP on this host and on the database server", lambda: _check_clock(opened[0]))
     return opened[0]
 
 
-def of_group(conf: Any, group: str) -> Callable[[], Database]:
+def build_opener(conf: Any, group: str) -> Callable[[], Database]:
     """Return a function that opens the database of an option group, without creating any directory."""
-    return lambda: databases.opener(conf, group)(databases.address(conf, group))
+    return lambda: databases.build_opener(conf, group)(databases.get_url(conf, group))
 
 
 def check_placement(report: Report, closing: ExitStack, conf: Any) -> None:
     """Check Placement's database, and report what `kilonova placement status` finds wrong in it."""
-    opener = of_group(conf, "placement_database")
+    opener = build_opener(conf, "placement_database")
     if database := check(report, closing, "placement", "[placement_database] connection", REVISIONS, opener):
-        for status_check in status.checks(database, conf.placement.incomplete_consumer_project_id):
+        for status_check in status.run_checks(database, conf.placement.incomplete_consumer_project_id):
             if status_check.result:
                 name = f"placement {status_check.name.lower()}"
                 report.add(Finding(name, status_check.result, status_check.details, "See `kilonova placement status`"))
@@ -59,27 +59,29 @@ def check_placement(report: Report, closing: ExitStack, conf: Any) -> None:
 
 def _connect(database: Database, revisions: str) -> None:
     if database.dialect == "sqlite" and not Path(database.url.database or "").is_file():
-        raise Problem(f"There is no file {database.url.database}.")
+        raise CheckFailed(f"There is no file {database.url.database}.")
     connectivity.wait(database)
     try:
         migrate.require(database, revisions)
     except (migrate.DatabaseEmpty, migrate.DatabaseOlder) as error:
-        raise Problem(error.text, "kilonova db sync") from error
+        raise CheckFailed(error.text, "kilonova db sync") from error
     except migrate.DatabaseNewer as error:
-        raise Problem(error.text, "Upgrade Kilonova on this host") from error
+        raise CheckFailed(error.text, "Upgrade Kilonova on this host") from error
 
 
 def _check_proxies(database: Database) -> None:
     if len(nodes := proxy_checks.list_galera_nodes(database.url)) > 1:
-        raise Caution(f"Connections reach several nodes of Galera ({', '.join(nodes)}). It must have one writer.")
+        raise CheckWarning(f"Connections reach several nodes of Galera ({', '.join(nodes)}). It must have one writer.")
     if proxy_checks.prepares_through_pooler(database):
-        raise Caution("A pooler such as PgBouncer answers. In transaction mode it may need ?prepare_threshold=none.")
+        raise CheckWarning(
+            "A pooler such as PgBouncer answers. In transaction mode it may need ?prepare_threshold=none."
+        )
 
 
-def _clock(database: Database) -> str:
+def _check_clock(database: Database) -> str:
     before = clock.utcnow()
     database_time = read_database_time(database)
     skew = max(before - database_time, database_time - clock.utcnow())
-    if skew > clock_skew.TOLERATED:
-        raise Caution(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")
+    if skew > clock_skew.MAX_SKEW:
+        raise CheckWarning(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")
     return "agrees with this host"

@@ -12,7 +12,7 @@ from kilonova.clients import baremetal, compute, placement, shares, volumes
 from kilonova.clients.auth import build_endpoint_lookup
 from kilonova.clients.rest import EndpointNotFound, Response, RestClient, TransportError
 from kilonova.operate.doctor import tls
-from kilonova.operate.doctor.report import Caution, Finding, Problem, Report
+from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Finding, Report
 from kilonova.operate.placement.status import Result
 from kilonova.wiring import embedded_process
 from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
@@ -53,7 +53,7 @@ SERVICES: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class _Access:
+class _ServiceClient:
     """The client for one service, and the option groups that configure it.
 
     group: the group with the TLS options. owner: the group with the credentials. address: the options that select the
@@ -75,14 +75,20 @@ def check(
     embedded: list[str] = []
     for service in (candidate for candidate in SERVICES if candidate.name in used):
         group = CREDENTIALS[0] if service is COMPUTE else service.name
-        owner = users.credentials_of(group) or ""
-        if {owner, users.credentials_of(CREDENTIALS[0]) or owner} - logged_in:
+        owner = users.find_credentials_group(group) or ""
+        if {owner, users.find_credentials_group(CREDENTIALS[0]) or owner} - logged_in:
             continue
-        access = _of_compute(conf, users, owner) if service is COMPUTE else _of_group(conf, users, service, owner)
+        access = (
+            _build_compute_client(conf, users, owner)
+            if service is COMPUTE
+            else _build_client(conf, users, service, owner)
+        )
         if (
-            _is_listed(report, access)
-            and report.check(f"endpoint {service.name}", access.address, partial(_look, conf, users, access, embedded))
-            and report.check(f"tokens at {service.name}", access.address, partial(_tokens, users, access))
+            _is_in_catalog(report, access)
+            and report.check(
+                f"endpoint {service.name}", access.address, partial(_check_endpoint, conf, users, access, embedded)
+            )
+            and report.check(f"tokens at {service.name}", access.address, partial(_check_tokens, users, access))
         ):
             working[service.name] = access.rest
     if embedded:
@@ -91,23 +97,23 @@ def check(
     return working
 
 
-def _of_group(conf: Any, users: ServiceUsers, service: Service, owner: str) -> _Access:
+def _build_client(conf: Any, users: ServiceUsers, service: Service, owner: str) -> _ServiceClient:
     name = service.name
     override = "endpoint_template" if name == "cinder" else "endpoint_override"
     choice = "catalog_info, os_region_name" if name == "cinder" else "service_type, valid_interfaces, region_name"
     address = f"[{name}] {override}" if conf[name][override] else f"The catalogue, or [{name}] {choice}, {override}"
-    return _Access(service, users.rest(name), name, owner, address)
+    return _ServiceClient(service, users.create_client(name), name, owner, address)
 
 
-def _of_compute(conf: Any, users: ServiceUsers, owner: str) -> _Access:
+def _build_compute_client(conf: Any, users: ServiceUsers, owner: str) -> _ServiceClient:
     """Build the client for Kilonova's own compute API, to which Neutron and Cinder send their events."""
-    tokens = users.tokens(owner)
+    tokens = users.get_tokens(owner)
     endpoint = build_endpoint_lookup(tokens, ("compute",), region=conf.placement.region_name)
-    rest = RestClient("compute", endpoint, users.transport(owner), tokens, service_tokens=tokens)
-    return _Access(COMPUTE, rest, owner, owner, "Start `kilonova api`, or: kilonova bootstrap --compute-url")
+    rest = RestClient("compute", endpoint, users.create_transport(owner), tokens, service_tokens=tokens)
+    return _ServiceClient(COMPUTE, rest, owner, owner, "Start `kilonova api`, or: kilonova bootstrap --compute-url")
 
 
-def _is_listed(report: Report, access: _Access) -> bool:
+def _is_in_catalog(report: Report, access: _ServiceClient) -> bool:
     try:
         access.rest.url("")
     except EndpointNotFound as error:
@@ -117,40 +123,44 @@ def _is_listed(report: Report, access: _Access) -> bool:
     return True
 
 
-def _look(conf: Any, users: ServiceUsers, access: _Access, embedded: list[str]) -> str:
+def _check_endpoint(conf: Any, users: ServiceUsers, access: _ServiceClient, embedded: list[str]) -> str:
     service, url = access.service, access.rest.url("")
     tls.check_files(conf, access.group)
     root = _VERSION_IN_PATH.sub("", url) + "/"
     try:
-        response = Response(*users.transport(access.group).send("GET", root, {"Accept": "application/json"}, None))
+        response = Response(
+            *users.create_transport(access.group).send("GET", root, {"Accept": "application/json"}, None)
+        )
     except TransportError as error:
-        raise tls.no_answer(url, str(error), access.group, access.address) from error
+        raise tls.build_connection_error(url, str(error), access.group, access.address) from error
     if embedded_process.HEADER.lower() in response.headers:
         embedded.append(service.name)
-    minimum = _parse(service.least)
-    newest = max((version for version in _versions(response.json()) if version[0] == minimum[0]), default=None)
+    minimum = _parse_version(service.least)
+    newest = max((version for version in _parse_versions(response.json()) if version[0] == minimum[0]), default=None)
     if newest is None:
-        raise Problem(f"{root} answers with status {response.status}, and offers no version {minimum[0]}.")
+        raise CheckFailed(f"{root} answers with status {response.status}, and offers no version {minimum[0]}.")
     version_text, upgrade = ".".join(map(str, newest)), f"Upgrade {service.name}"
     if newest < minimum:
-        raise Problem(f"{url} has version {version_text}, and Kilonova needs {service.least}.", upgrade)
-    if service.wanted and newest < _parse(service.wanted[0]):
-        raise Caution(f"{url} has version {version_text}, and {service.wanted[1]} needs {service.wanted[0]}.", upgrade)
+        raise CheckFailed(f"{url} has version {version_text}, and Kilonova needs {service.least}.", upgrade)
+    if service.wanted and newest < _parse_version(service.wanted[0]):
+        raise CheckWarning(
+            f"{url} has version {version_text}, and {service.wanted[1]} needs {service.wanted[0]}.", upgrade
+        )
     return f"{url} {tls.describe(conf, access.group, url)}, version {version_text}"
 
 
-def _versions(document: Any) -> list[Version]:
+def _parse_versions(document: Any) -> list[Version]:
     """Return the maximum version of each entry in a version discovery document. Keystone nests the entries."""
     entries = document.get("versions", ()) if isinstance(document, dict) else ()
     entries = entries.get("values", ()) if isinstance(entries, dict) else entries
-    return [_parse(entry.get("max_version") or entry.get("version") or entry["id"]) for entry in entries]
+    return [_parse_version(entry.get("max_version") or entry.get("version") or entry["id"]) for entry in entries]
 
 
-def _parse(text: str) -> Version:
+def _parse_version(text: str) -> Version:
     return (*map(int, text.removeprefix("v").split(".")), 0)[:2]
 
 
-def _tokens(users: ServiceUsers, access: _Access) -> str:
+def _check_tokens(users: ServiceUsers, access: _ServiceClient) -> str:
     """Check that a service accepts the user token and the service token.
 
     The first request is sent without the service token, to find out which of the two is rejected.
@@ -158,22 +168,22 @@ def _tokens(users: ServiceUsers, access: _Access) -> str:
     name, url, path = access.service.name, access.rest.url(""), access.service.probe
     path = path.removeprefix("/v3") if url.endswith("/v3") else path
     own_file = "Kilonova's configuration" if name == "compute" else f"the configuration of {name}"
-    user_only = RestClient(name, url, users.transport(access.group), users.tokens(access.owner))
+    user_only = RestClient(name, url, users.create_transport(access.group), users.get_tokens(access.owner))
     response = user_only.request("GET", path)
     if response.status == 401 or response.status >= 500:
         details = f"It answers a valid token with status {response.status}."
-        raise Problem(details, f"[keystone_authtoken] in {own_file}; see its log")
+        raise CheckFailed(details, f"[keystone_authtoken] in {own_file}; see its log")
     if response.status == 403:
-        raise Problem("It does not allow the user to read.", f"[{access.owner}] username, or that user's roles")
+        raise CheckFailed("It does not allow the user to read.", f"[{access.owner}] username, or that user's roles")
     user_only.expect(response)
     response = access.rest.request("GET", path)
     if response.status == 401:
-        user = f"the roles of the user in [{users.credentials_of(CREDENTIALS[0])}]"
-        raise Problem("It refuses the service token.", f"{service_token_roles(name)}, or {user}")
+        user = f"the roles of the user in [{users.find_credentials_group(CREDENTIALS[0])}]"
+        raise CheckFailed("It refuses the service token.", f"{format_token_roles_hint(name)}, or {user}")
     access.rest.expect(response)
     return "accepts the user's token and the service token"
 
 
-def service_token_roles(name: str) -> str:
+def format_token_roles_hint(name: str) -> str:
     """Return a hint that names the option by which a service recognizes service tokens."""
     return f"[keystone_authtoken] service_token_roles in the configuration of {name}"

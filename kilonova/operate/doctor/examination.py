@@ -15,12 +15,12 @@ from kilonova.wiring.service_users import ServiceUsers
 _USED_BY_AGENTS = ("placement", "glance")
 
 
-def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes | None) -> None:
+def run_checks(report: Report, conf: Any, placement: Any, boot: trial_server.BootOptions | None) -> None:
     """Run all checks that apply to the configuration of a controller or a compute host.
 
     placement: Placement's configuration, if any. boot: the options of `--boot`; None creates no server.
     """
-    controller = not _is_of_agent(conf)
+    controller = not _is_agent_config(conf)
     with ExitStack() as closing:
         options.check_files(report, conf)
         if controller:
@@ -28,7 +28,7 @@ def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes
         region = cells.check(report, closing, conf) if controller else None
         if placement is not None:
             databases.check_placement(report, closing, placement)
-            users.check_one(report, placement, ServiceUsers(placement), users.AUTHTOKEN, ("service",), " of placement")
+            users.check_user(report, placement, ServiceUsers(placement), users.AUTHTOKEN, ("service",), " of placement")
         brokers.check(report, closing, conf, region)
         service_users = ServiceUsers(conf)
         used = [service.name for service in endpoints.SERVICES] if controller else _USED_BY_AGENTS
@@ -43,19 +43,19 @@ def examine(report: Report, conf: Any, placement: Any, boot: trial_server.Wishes
         elif report.result == Result.FAILURE:
             report.add(Finding("boot", Result.FAILURE, "It was not tried.", "Correct the other failures first"))
         else:
-            trial_server.check(report, conf, _as_one_user(service_users, clients), region.databases, boot)
+            trial_server.check(report, conf, _use_same_user(service_users, clients), region.databases, boot)
 
 
-def _is_of_agent(conf: Any) -> bool:
+def _is_agent_config(conf: Any) -> bool:
     """Return whether this is a compute host's configuration: it has a driver and no API database."""
     simulates = any(conf.get_location(name, "simulated").location.is_user_controlled for name in conf.simulated)
     return bool(conf.compute_driver or simulates) and not conf.api_database.connection
 
 
-def _as_one_user(service_users: ServiceUsers, clients: dict[str, RestClient]) -> dict[str, RestClient]:
+def _use_same_user(service_users: ServiceUsers, clients: dict[str, RestClient]) -> dict[str, RestClient]:
     """Return copies of the clients that all use the Neutron user's token.
 
     The test server, its port and its volume must belong to one project, but the option groups may have different users.
     """
-    token = service_users.tokens("neutron").headers()["X-Auth-Token"]
+    token = service_users.get_tokens("neutron").headers()["X-Auth-Token"]
     return {name: rest.as_user(Context(auth_token=token, overwrite=False)) for name, rest in clients.items()}

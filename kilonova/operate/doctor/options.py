@@ -6,15 +6,15 @@ from typing import Any
 
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conf import load
-from kilonova.operate.doctor.report import Caution, Report
+from kilonova.operate.doctor.report import CheckWarning, Report
 
 
 def check_files(report: Report, conf: Any) -> None:
     """Warn about options in the configuration files that have no effect."""
 
     def probe() -> str:
-        if lines := load.without_effect(conf.config_file, load.COMPUTE):
-            raise Caution(" ".join(lines))
+        if lines := load.describe_ignored_options(conf.config_file, load.COMPUTE):
+            raise CheckWarning(" ".join(lines))
         return ", ".join(conf.config_file)
 
     report.check("configuration", "Correct or remove these options", probe)
@@ -22,14 +22,14 @@ def check_files(report: Report, conf: Any) -> None:
 
 def check_secrets(report: Report, conf: Any) -> None:
     """Check that a controller has a password encryption key and, if needed, a metadata proxy secret."""
-    report.check("sealing key", "[DEFAULT] password_keys", lambda: _sealing_key(conf))
+    report.check("sealing key", "[DEFAULT] password_keys", lambda: _check_password_keys(conf))
     if conf.neutron.service_metadata_proxy:
-        report.check("metadata secret", "[neutron] metadata_proxy_shared_secret", lambda: _metadata_secret(conf))
+        report.check("metadata secret", "[neutron] metadata_proxy_shared_secret", lambda: _check_metadata_secret(conf))
 
 
-def _sealing_key(conf: Any) -> str:
+def _check_password_keys(conf: Any) -> str:
     if not PasswordCipher(conf.password_keys):
-        raise Caution(
+        raise CheckWarning(
             "There is no key. Servers get no administrator password, and workflows cannot act as the user: new volumes"
             " are created during the request, the project's image quota does not apply to snapshots, and Designate does"
             " not publish the names of new servers."
@@ -37,7 +37,9 @@ def _sealing_key(conf: Any) -> str:
     return "set"
 
 
-def _metadata_secret(conf: Any) -> str:
+def _check_metadata_secret(conf: Any) -> str:
     if not conf.neutron.metadata_proxy_shared_secret:
-        raise Caution("It is empty, so whoever reaches the metadata service can read the metadata of every server.")
+        raise CheckWarning(
+            "It is empty, so whoever reaches the metadata service can read the metadata of every server."
+        )
     return "set"

@@ -23,7 +23,7 @@ class Finding:
     fix: str | None = None
 
 
-class Problem(Exception):
+class CheckFailed(Exception):
     """Raised by a check that fails. fix: overrides the check's default hint on how to fix the problem."""
 
     def __init__(self, details: str, fix: str | None = None) -> None:
@@ -31,7 +31,7 @@ class Problem(Exception):
         self.details, self.fix = details, fix
 
 
-class Caution(Problem):
+class CheckWarning(CheckFailed):
     """Raised by a check to report a warning: something is wrong, but servers can still be created."""
 
 
@@ -64,25 +64,25 @@ class Report:
         because some libraries block forever.
         """
         done: queue.SimpleQueue[Finding] = queue.SimpleQueue()
-        threads.start("doctor", lambda: done.put(finding_of(name, fix, probe)))
+        threads.start("doctor", lambda: done.put(run_check(name, fix, probe)))
         try:
             return self.add(done.get(timeout=self.seconds))
         except queue.Empty:
             return self.add(Finding(name, Result.FAILURE, f"No answer within {self.seconds:g} seconds.", fix))
 
 
-def finding_of(name: str, fix: str, probe: Callable[[], str]) -> Finding:
+def run_check(name: str, fix: str, probe: Callable[[], str]) -> Finding:
     """Run a check in the current thread, and convert its result or exception into a finding."""
     try:
         return Finding(name, Result.SUCCESS, probe())
-    except Problem as problem:
-        result = Result.WARNING if isinstance(problem, Caution) else Result.FAILURE
+    except CheckFailed as problem:
+        result = Result.WARNING if isinstance(problem, CheckWarning) else Result.FAILURE
         return Finding(name, result, problem.details, problem.fix or fix)
     except Exception as error:
-        return Finding(name, Result.FAILURE, describe(error), fix)
+        return Finding(name, Result.FAILURE, format_error(error), fix)
 
 
-def describe(error: Exception) -> str:
+def format_error(error: Exception) -> str:
     """Format an exception as the details of a finding."""
     if isinstance(error, KilonovaError):
         return error.text

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 from kilonova.clients import pagination
 from kilonova.clients.rest import Doc, RestClient
 from kilonova.core import clock
-from kilonova.operate.doctor.report import Problem
+from kilonova.operate.doctor.report import CheckFailed
 
 T = TypeVar("T")
 
@@ -27,7 +27,7 @@ _GIB: Final = 1 << 30
 
 
 @dataclass
-class Resources:
+class BootTestResources:
     """Creates and tracks the temporary cloud resources of `kilonova doctor --boot`.
 
     clients: REST clients by service name. seconds: the timeout of each wait. created: (kind, id) pairs, oldest first.
@@ -37,24 +37,24 @@ class Resources:
     seconds: float
     created: list[tuple[str, str]] = field(default_factory=list)
 
-    def at(self, kind: str, key: str | None = None) -> tuple[RestClient, str]:
+    def locate(self, kind: str, key: str | None = None) -> tuple[RestClient, str]:
         """Return the REST client and URL path for a kind of resource, or for the resource with the id `key`."""
         service, path = _COLLECTIONS[kind]
         return self.clients[service], path if key is None else f"{path}/{key}"
 
     def create(self, kind: str, **fields: object) -> str:
         """Create a server, volume, port, subnet or network, record it for cleanup, and return its id."""
-        rest, path = self.at(kind)
+        rest, path = self.locate(kind)
         key: str = rest.call("POST", path, json={kind: {"name": NAME, **fields}})[kind]["id"]
         self.created.append((kind, key))
         return key
 
     def show(self, kind: str, key: str) -> Doc:
         """Fetch a resource from its service by kind and id."""
-        rest, path = self.at(kind, key)
+        rest, path = self.locate(kind, key)
         return dict(rest.get(path)[kind])
 
-    def until(self, probe: Callable[[], T], seconds: float | None = None) -> T | None:
+    def wait_until(self, probe: Callable[[], T], seconds: float | None = None) -> T | None:
         """Poll `probe` until it returns a true value, and return that value; None on timeout."""
         deadline = clock.monotonic() + min(seconds or self.seconds, self.seconds)
         while not (value := probe()):
@@ -63,9 +63,9 @@ class Resources:
             clock.sleep(_POLL_SECONDS)
         return value
 
-    def settled(self, kind: str, key: str, *pending: str) -> Doc:
+    def wait_for_status_change(self, kind: str, key: str, *pending: str) -> Doc:
         """Wait until a resource is in none of the `pending` statuses, or the timeout expires; return the resource."""
-        self.until(lambda: self.show(kind, key)["status"] not in pending)
+        self.wait_until(lambda: self.show(kind, key)["status"] not in pending)
         return self.show(kind, key)
 
     def remove_all(self) -> str:
@@ -77,30 +77,32 @@ class Resources:
             except Exception as error:
                 failures.append(f"The {kind} {key} is left: {error}")
         if failures:
-            raise Problem(" ".join(failures))
+            raise CheckFailed(" ".join(failures))
         return ", ".join(kind for kind, _ in reversed(self.created)) or "nothing was created"
 
     def _remove(self, kind: str, key: str) -> None:
-        rest, path = self.at(kind, key)
+        rest, path = self.locate(kind, key)
         if kind == "volume":
-            self.settled(kind, key, "creating", "detaching")
+            self.wait_for_status_change(kind, key, "creating", "detaching")
         if (response := rest.request("DELETE", path)).status != 404:
             rest.expect(response)
-        if not self.until(lambda: rest.request("GET", path).status == 404):
-            raise Problem(f"it is still {self.show(kind, key)['status']}.")
+        if not self.wait_until(lambda: rest.request("GET", path).status == 404):
+            raise CheckFailed(f"it is still {self.show(kind, key)['status']}.")
 
-    def image(self, name_or_id: str | None) -> Doc:
+    def find_image(self, name_or_id: str | None) -> Doc:
         """Return the image with this name or id; by default, the smallest public image."""
         filters = {"status": "active", "visibility": None if name_or_id else "public"}
         images = pagination.read_all(self.clients["glance"].get, "/v2/images", "images", filters)
-        usable = [image for image in _named(images, name_or_id) if image["disk_format"] not in _NOT_BOOTABLE]
+        usable = [image for image in _filter_by_name(images, name_or_id) if image["disk_format"] not in _NOT_BOOTABLE]
         if not usable:
-            raise Problem(f"There is no active image {name_or_id or 'that is public'}.", "--image")
+            raise CheckFailed(f"There is no active image {name_or_id or 'that is public'}.", "--image")
         return min(usable, key=lambda image: image["size"] or 0)
 
-    def flavor(self, name_or_id: str | None, image: Doc) -> Doc:
+    def find_flavor(self, name_or_id: str | None, image: Doc) -> Doc:
         """Return the flavor with this name or id; by default, the smallest flavor that fits the image."""
-        flavors = _named(pagination.read_all(self.clients["compute"].get, "/flavors/detail", "flavors"), name_or_id)
+        flavors = _filter_by_name(
+            pagination.read_all(self.clients["compute"].get, "/flavors/detail", "flavors"), name_or_id
+        )
         disk = max((image.get("min_disk") or 0) * _GIB, image.get("virtual_size") or 0, image["size"] or 1)
         fitting = [
             flavor
@@ -108,23 +110,25 @@ class Resources:
             if flavor["ram"] >= (image.get("min_ram") or 0) and flavor["disk"] * _GIB >= disk
         ]
         if not (usable := flavors if name_or_id else fitting):
-            raise Problem(f"There is no flavor {name_or_id or 'that the image fits'}.", "--flavor")
+            raise CheckFailed(f"There is no flavor {name_or_id or 'that the image fits'}.", "--flavor")
         return min(usable, key=lambda flavor: (flavor["ram"], flavor["vcpus"], flavor["disk"]))
 
-    def network(self, name_or_id: str | None) -> str:
+    def find_or_create_network(self, name_or_id: str | None) -> str:
         """Return the id of the network with this name or id; by default, create an isolated network."""
         if name_or_id is None:
             network_id = self.create("network")
             self.create("subnet", network_id=network_id, cidr="192.0.2.0/24", ip_version=4)
             return network_id
-        rest, path = self.at("network")
-        networks = _named(pagination.read_all(rest.get, path, "networks", {"fields": ["id", "name"]}), name_or_id)
+        rest, path = self.locate("network")
+        networks = _filter_by_name(
+            pagination.read_all(rest.get, path, "networks", {"fields": ["id", "name"]}), name_or_id
+        )
         if len(networks) != 1:
-            raise Problem(f"There are {len(networks)} networks {name_or_id}.", "--network")
+            raise CheckFailed(f"There are {len(networks)} networks {name_or_id}.", "--network")
         return str(networks[0]["id"])
 
 
-def _named(resources: list[Doc], name_or_id: str | None) -> list[Doc]:
+def _filter_by_name(resources: list[Doc], name_or_id: str | None) -> list[Doc]:
     return [
         resource for resource in resources if name_or_id is None or name_or_id in (resource["id"], resource["name"])
     ]

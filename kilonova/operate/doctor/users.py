@@ -11,7 +11,7 @@ from kilonova.clients.auth import SERVICES, has_credentials, is_credentials_reje
 from kilonova.clients.rest import RemoteUnavailable, RestClient
 from kilonova.core import clock, clock_skew
 from kilonova.operate.doctor import tls
-from kilonova.operate.doctor.report import Caution, Problem, Report
+from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report
 from kilonova.wiring import service_roles
 from kilonova.wiring.service_users import CREDENTIALS, ServiceUsers
 
@@ -22,63 +22,68 @@ def check(report: Report, conf: Any, users: ServiceUsers, used: Collection[str])
     """Check the service users of the used services. Return the option groups whose user can log in."""
     clients = [group for group in SERVICES if group in used]
     groups = [group for group in (*CREDENTIALS, *clients) if has_credentials(conf, group)]
-    callers = {users.credentials_of(group) for group in clients}
+    callers = {users.find_credentials_group(group) for group in clients}
     if AUTHTOKEN not in groups and ("compute" in used or None in callers):
         groups.insert(0, AUTHTOKEN)
     working = set()
     for group in groups:
-        if check_one(report, conf, users, group, service_roles.OF_CALLERS if group in callers else ("service",)):
+        if check_user(report, conf, users, group, service_roles.REQUIRED_ROLES if group in callers else ("service",)):
             working.add(group)
     if working:
-        identity = _identity(conf, users, min(working))
-        report.check("clock of identity", "NTP on this host and on that of Keystone", partial(_clock, identity))
+        identity = _build_identity_client(conf, users, min(working))
+        report.check("clock of identity", "NTP on this host and on that of Keystone", partial(_check_clock, identity))
     return working
 
 
-def check_one(
+def check_user(
     report: Report, conf: Any, users: ServiceUsers, group: str, roles: Collection[str], suffix: str = ""
 ) -> bool:
     """Check that an option group's user can log in and has the given roles. Return whether the login works."""
-    if not report.check(f"login [{group}]{suffix}", f"[{group}] auth_type", partial(_login, conf, users, group)):
+    if not report.check(f"login [{group}]{suffix}", f"[{group}] auth_type", partial(_check_login, conf, users, group)):
         return False
-    report.check(f"roles [{group}]{suffix}", f"[{group}] username", partial(_roles, users, group, roles))
+    report.check(f"roles [{group}]{suffix}", f"[{group}] username", partial(_check_roles, users, group, roles))
     return True
 
 
-def _section(conf: Any, group: str) -> str:
+def _get_auth_section(conf: Any, group: str) -> str:
     return str(conf[group].auth_section or group)
 
 
-def _identity(conf: Any, users: ServiceUsers, group: str) -> RestClient:
-    return RestClient("identity", conf[_section(conf, group)].auth_url, users.transport(group), users.tokens(group))
+def _build_identity_client(conf: Any, users: ServiceUsers, group: str) -> RestClient:
+    return RestClient(
+        "identity",
+        conf[_get_auth_section(conf, group)].auth_url,
+        users.create_transport(group),
+        users.get_tokens(group),
+    )
 
 
-def _login(conf: Any, users: ServiceUsers, group: str) -> str:
+def _check_login(conf: Any, users: ServiceUsers, group: str) -> str:
     if not has_credentials(conf, group):
-        raise Problem("The group has no credentials.")
+        raise CheckFailed("The group has no credentials.")
     tls.check_files(conf, group)
-    tokens, section = users.tokens(group), _section(conf, group)
+    tokens, section = users.get_tokens(group), _get_auth_section(conf, group)
     url = conf[section].auth_url
     try:
         tokens.headers()
     except RemoteUnavailable as error:
         if is_credentials_rejected(error) and getattr(error.__cause__, "http_status", None) in (400, 401):
             fix = f"[{section}] username, password, project_name and their domains"
-            raise Problem(f"{url} refuses the credentials.", fix) from error
-        raise tls.no_answer(url, error.details["reason"], group, f"[{section}] auth_url") from error
+            raise CheckFailed(f"{url} refuses the credentials.", fix) from error
+        raise tls.build_connection_error(url, error.details["reason"], group, f"[{section}] auth_url") from error
     return f"{url} {tls.describe(conf, group, url)}"
 
 
-def _roles(users: ServiceUsers, group: str, needed: Collection[str]) -> str:
-    user, project, _ = users.tokens(group).get_role_assignment()
+def _check_roles(users: ServiceUsers, group: str, needed: Collection[str]) -> str:
+    user, project, _ = users.get_tokens(group).get_role_assignment()
     if project is None:
-        raise Problem("The token is not scoped to a project.", f"[{group}] project_name")
-    if missing := service_roles.lack(users.tokens(group), needed):
-        raise Problem(missing.details, f"[{group}] username, or: {missing.commands}")
+        raise CheckFailed("The token is not scoped to a project.", f"[{group}] project_name")
+    if missing := service_roles.find_missing_roles(users.get_tokens(group), needed):
+        raise CheckFailed(missing.details, f"[{group}] username, or: {missing.commands}")
     return f"{user} has {' and '.join(needed)} in the project {project}"
 
 
-def _clock(identity: RestClient) -> str:
+def _check_clock(identity: RestClient) -> str:
     """Check the clock skew to Keystone. It matters because tokens are renewed by Keystone's expiry times."""
     before = clock.utcnow().replace(microsecond=0)
     date_header = identity.request("GET", "/").headers.get("date")
@@ -86,6 +91,6 @@ def _clock(identity: RestClient) -> str:
         return "not known: its responses have no Date"
     keystone_time = parsedate_to_datetime(date_header).replace(tzinfo=None)
     skew = max(before - keystone_time, keystone_time - clock.utcnow())
-    if skew > clock_skew.TOLERATED:
-        raise Caution(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")
+    if skew > clock_skew.MAX_SKEW:
+        raise CheckWarning(f"It differs from that of this host by {skew.total_seconds():.0f} seconds.")
     return "agrees with this host"

@@ -21,7 +21,7 @@ from kilonova.placement.store.schema import (
 from kilonova.sql.engine import Database
 
 SHARING: Final = "MISC_SHARES_VIA_AGGREGATE"
-_PAGE: Final = 1000
+_PAGE_SIZE: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ _CONSUMERS = (
     .outerjoin(consumer_types, consumer_types.c.id == consumers.c.consumer_type_id)
     .where(consumers.c.id > sa.bindparam("after"))
     .order_by(consumers.c.id)
-    .limit(_PAGE)
+    .limit(_PAGE_SIZE)
 )
 _AMOUNTS = (
     sa.select(
@@ -93,9 +93,9 @@ _EPOCH: Final = datetime(1970, 1, 1)
 _ZERO: Final = timedelta()
 
 
-def pages(database: Database) -> Iterator[list[ConsumerAllocations]]:
+def iter_pages(database: Database) -> Iterator[list[ConsumerAllocations]]:
     """Yield all consumers that have allocations, in pages."""
-    after, now = 0, _now(database)
+    after, now = 0, _read_database_time(database)
     while True:
         with database.read() as connection:
             sharing = set(connection.execute(_SHARING_PROVIDERS).scalars())
@@ -108,16 +108,16 @@ def pages(database: Database) -> Iterator[list[ConsumerAllocations]]:
                 amount = Amount(row.uuid, row.root or "", row.id in sharing, row.resource_class, row.used)
                 by_consumer.setdefault(row.consumer_id, []).append(amount)
         yield [
-            _consumer_allocations(row, by_consumer[row.id], max(now - row.updated_at, _ZERO))
+            _to_consumer_allocations(row, by_consumer[row.id], max(now - row.updated_at, _ZERO))
             for row in rows
             if row.id in by_consumer
         ]
 
 
-def _now(database: Database) -> datetime:
+def _read_database_time(database: Database) -> datetime:
     with database.read() as connection:
         return _EPOCH + timedelta(milliseconds=float(connection.execute(sa.select(database.now())).scalar_one()))
 
 
-def _consumer_allocations(row: Any, amounts: list[Amount], age: timedelta) -> ConsumerAllocations:
+def _to_consumer_allocations(row: Any, amounts: list[Amount], age: timedelta) -> ConsumerAllocations:
     return ConsumerAllocations(row.uuid, row.type, row.generation, row.project_id, row.user_id, age, tuple(amounts))

@@ -9,7 +9,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.operate.placement import source as foreign
-from kilonova.operate.placement.source import UNRECORDED, Source, importable
+from kilonova.operate.placement.source import UNRECORDED, ImportSource, importable
 from kilonova.placement.store import schema
 from kilonova.sql.connection import Connection
 
@@ -24,9 +24,9 @@ class Comparison:
 
 
 _count = sa.func.count
-_provider_there = foreign.providers.c.id
+_source_provider_id = foreign.providers.c.id
 _importable_inventories = sa.and_(
-    foreign.inventories.c.resource_provider_id.in_(sa.select(_provider_there).correlate(None)),
+    foreign.inventories.c.resource_provider_id.in_(sa.select(_source_provider_id).correlate(None)),
     foreign.inventories.c.resource_class_id.in_(sa.select(foreign.classes.c.id).correlate(None)),
 )
 _key = (
@@ -73,47 +73,51 @@ _IDLE = (
 )
 _UNRECORDED = sa.select(_count(foreign.allocations.c.consumer_id.distinct())).where(UNRECORDED)
 
-_here = schema.resource_providers.c
-_known = _here.id.not_in(sa.bindparam("providers", expanding=True))
-_consumer = schema.allocations.c.consumer_id.not_in(sa.bindparam("consumers", expanding=True))
+_local_providers = schema.resource_providers.c
+_provider_included = _local_providers.id.not_in(sa.bindparam("providers", expanding=True))
+_consumer_included = schema.allocations.c.consumer_id.not_in(sa.bindparam("consumers", expanding=True))
 
 
-def _of_provider(table: sa.Table) -> sa.ColumnElement[bool]:
+def _exclude_local_providers(table: sa.Table) -> sa.ColumnElement[bool]:
     return table.c.provider_id.not_in(sa.bindparam("providers", expanding=True))
 
 
 _LOCAL_COUNTS = {
-    "providers": sa.select(_count()).select_from(schema.resource_providers).where(_known),
-    "roots": sa.select(_count()).where(_here.parent_id.is_(None), _here.root_id == _here.id, _known),
-    "generations": sa.select(sa.func.sum(_here.generation)).where(_known),
-    "inventories": sa.select(_count()).select_from(schema.inventories).where(_of_provider(schema.inventories)),
+    "providers": sa.select(_count()).select_from(schema.resource_providers).where(_provider_included),
+    "roots": sa.select(_count()).where(
+        _local_providers.parent_id.is_(None), _local_providers.root_id == _local_providers.id, _provider_included
+    ),
+    "generations": sa.select(sa.func.sum(_local_providers.generation)).where(_provider_included),
+    "inventories": sa.select(_count())
+    .select_from(schema.inventories)
+    .where(_exclude_local_providers(schema.inventories)),
     "provider traits": sa.select(_count())
     .select_from(schema.provider_traits)
-    .where(_of_provider(schema.provider_traits)),
+    .where(_exclude_local_providers(schema.provider_traits)),
     "provider aggregates": sa.select(_count())
     .select_from(schema.provider_aggregates)
-    .where(_of_provider(schema.provider_aggregates)),
+    .where(_exclude_local_providers(schema.provider_aggregates)),
     "consumers": sa.select(_count())
     .select_from(schema.consumers)
     .where(schema.consumers.c.id.not_in(sa.bindparam("consumers", expanding=True))),
-    "allocations": sa.select(_count()).select_from(schema.allocations).where(_consumer),
+    "allocations": sa.select(_count()).select_from(schema.allocations).where(_consumer_included),
 }
 _TOTALS = (
     sa.select(schema.resource_classes.c.name, sa.func.sum(schema.inventories.c.total))
     .join(schema.resource_classes, schema.resource_classes.c.id == schema.inventories.c.class_id)
-    .where(_of_provider(schema.inventories))
+    .where(_exclude_local_providers(schema.inventories))
     .group_by(schema.resource_classes.c.name)
 )
 _USED = (
     sa.select(schema.resource_classes.c.name, sa.func.sum(schema.allocations.c.used))
     .join(schema.resource_classes, schema.resource_classes.c.id == schema.allocations.c.class_id)
-    .where(_consumer)
+    .where(_consumer_included)
     .group_by(schema.resource_classes.c.name)
 )
 
 
 def compare(
-    source: Source, connection: Connection, providers: Collection[int], consumers: Collection[int]
+    source: ImportSource, connection: Connection, providers: Collection[int], consumers: Collection[int]
 ) -> list[Comparison]:
     """Compare all row counts and sums between the source and the local database.
 
@@ -123,21 +127,21 @@ def compare(
     rows = [
         Comparison(
             label,
-            _one(source.all(statement)),
-            _one(connection.execute(_LOCAL_COUNTS[label], _parameters(label, excluded)).all()),
+            _to_scalar(source.all(statement)),
+            _to_scalar(connection.execute(_LOCAL_COUNTS[label], _get_parameters(label, excluded)).all()),
         )
         for label, statement in _SOURCE_COUNTS.items()
     ]
     totals = {"providers": excluded["providers"]}
-    rows += _by_class("total", source.all(_SOURCE_TOTALS), connection.execute(_TOTALS, totals).all())
+    rows += _compare_by_class("total", source.all(_SOURCE_TOTALS), connection.execute(_TOTALS, totals).all())
     used = {"consumers": excluded["consumers"]}
-    return rows + _by_class("allocated", source.all(_SOURCE_USED), connection.execute(_USED, used).all())
+    return rows + _compare_by_class("allocated", source.all(_SOURCE_USED), connection.execute(_USED, used).all())
 
 
-def left_out(source: Source) -> list[str]:
+def describe_skipped(source: ImportSource) -> list[str]:
     """Describe the source rows that the import skips or alters, one sentence per kind."""
-    broken = _one(source.all(_ALL_ALLOCATIONS)) - _one(source.all(_IMPORTABLE_ALLOCATIONS))
-    idle, unrecorded = _one(source.all(_IDLE)), _one(source.all(_UNRECORDED))
+    broken = _to_scalar(source.all(_ALL_ALLOCATIONS)) - _to_scalar(source.all(_IMPORTABLE_ALLOCATIONS))
+    idle, unrecorded = _to_scalar(source.all(_IDLE)), _to_scalar(source.all(_UNRECORDED))
     sentences = (
         (broken, "allocations of missing providers or resource classes are skipped"),
         (idle, "consumers without allocations are skipped"),
@@ -146,21 +150,21 @@ def left_out(source: Source) -> list[str]:
     return [f"{count} {words}" for count, words in sentences if count]
 
 
-def allocations(source: Source) -> int:
+def count_allocations(source: ImportSource) -> int:
     """Return the number of allocations to import."""
-    return _one(source.all(_SOURCE_COUNTS["allocations"]))
+    return _to_scalar(source.all(_SOURCE_COUNTS["allocations"]))
 
 
-def _parameters(label: str, excluded: dict[str, Any]) -> dict[str, Any]:
+def _get_parameters(label: str, excluded: dict[str, Any]) -> dict[str, Any]:
     name = "consumers" if label in ("consumers", "allocations") else "providers"
     return {name: excluded[name]}
 
 
-def _one(rows: Any) -> int:
+def _to_scalar(rows: Any) -> int:
     return int(rows[0][0] or 0)
 
 
-def _by_class(label: str, source_rows: Any, local_rows: Any) -> list[Comparison]:
+def _compare_by_class(label: str, source_rows: Any, local_rows: Any) -> list[Comparison]:
     source_sums = {name: int(amount) for name, amount in source_rows}
     local_sums = {name: int(amount) for name, amount in local_rows}
     return [

@@ -25,8 +25,8 @@ from kilonova.operate.placement import (
 )
 from kilonova.operate.placement.comparison import Comparison
 from kilonova.operate.placement.import_record import ImportRecord
-from kilonova.operate.placement.source import Provider, Source
-from kilonova.operate.placement.target import ImportTarget, mirror_names, remove_names
+from kilonova.operate.placement.source import ImportSource, Provider
+from kilonova.operate.placement.target import ImportTarget, remove_names, sync_names
 from kilonova.placement.store import change_log
 from kilonova.placement.store.claims import IncompleteConsumer
 from kilonova.placement.store.db_sync import REVISIONS
@@ -41,7 +41,7 @@ Progress = Callable[[str, int, int], None]
 """Called with the kind of the imported objects, the number that is done, and the total."""
 
 
-class MadeHere(Conflict):
+class LocalProvidersExist(Conflict):
     """The local database has resource providers that did not come from the source."""
 
     code = "providers_made_here"
@@ -51,7 +51,7 @@ class MadeHere(Conflict):
     )
 
 
-class ChangedHere(Conflict):
+class LocalChangesExist(Conflict):
     """The local database has changed since the last import."""
 
     code = "changed_since_import"
@@ -76,7 +76,7 @@ class ImportOptions:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class ImportResult:
     """The result of a Placement import.
 
     compared: counts and sums in both databases. done: number of rows by (table, action). notes: sentences about rows
@@ -94,14 +94,14 @@ class Outcome:
         return all(row.source == row.here for row in self.compared)
 
 
-class _RolledBack(Exception):
+class _Rollback(Exception):
     """Raised to roll back the transaction."""
 
-    def __init__(self, outcome: Outcome) -> None:
+    def __init__(self, outcome: ImportResult) -> None:
         self.outcome = outcome
 
 
-def run(database: Database, address: str, options: ImportOptions, progress: Progress) -> Outcome:
+def run(database: Database, address: str, options: ImportOptions, progress: Progress) -> ImportResult:
     """Import the OpenStack Placement database at `address`. Nothing changes unless the result is `written`.
 
     Raises LocalProvidersExist, LocalChangesExist, SourceUnusable or ProviderNameConflict if the data cannot be
@@ -113,7 +113,7 @@ def run(database: Database, address: str, options: ImportOptions, progress: Prog
     with external_database.open_snapshot(address) as connection:
         origin = source.open_source(connection)
 
-        def work(transaction: Transaction) -> Outcome:
+        def work(transaction: Transaction) -> ImportResult:
             record = import_record.load(transaction.connection) if recorded else ImportRecord({}, None)
             return _import(transaction, origin, record, options, progress)
 
@@ -123,34 +123,34 @@ def run(database: Database, address: str, options: ImportOptions, progress: Prog
             recorded = import_record.exists(database)
             try:
                 return Writer(database, retries=_ATTEMPTS).run(work)
-            except _RolledBack as rolled_back:
+            except _Rollback as rolled_back:
                 return rolled_back.outcome
 
 
 def _import(
-    transaction: Transaction, origin: Source, record: ImportRecord, options: ImportOptions, progress: Progress
-) -> Outcome:
+    transaction: Transaction, origin: ImportSource, record: ImportRecord, options: ImportOptions, progress: Progress
+) -> ImportResult:
     target = ImportTarget(transaction)
     total = change_log.read_total(transaction.connection)
     source_providers = source.read_providers(origin)
-    local_only = _providers_to_keep(target, source_providers, record, total, options)
-    mirror_names(target, origin)
-    local_only_ids = [row.id for uuid, row in mirror_providers.local_providers(target).items() if uuid in local_only]
+    local_only = _find_providers_to_keep(target, source_providers, record, total, options)
+    sync_names(target, origin)
+    local_only_ids = [row.id for uuid, row in mirror_providers.load_local(target).items() if uuid in local_only]
     local_consumers = mirror_consumers.find_local_only(target, origin, local_only_ids)
-    ids = mirror_providers.mirror(target, source_providers, local_only)
+    ids = mirror_providers.sync(target, source_providers, local_only)
     _import_provider_details(target, origin, ids, progress)
     _import_consumers(target, origin, ids, options, progress)
     mirror_consumers.remove_missing(target, origin, local_consumers)
     remove_names(target, origin, record.names)
     integrity_check.recompute_used(transaction)
-    outcome = Outcome(
+    outcome = ImportResult(
         comparison.compare(origin, transaction.connection, local_only_ids, local_consumers),
         Counter({key: count for key, count in target.done.items() if count}),
-        comparison.left_out(origin),
+        comparison.describe_skipped(origin),
         not options.dry_run,
     )
     if options.dry_run or not outcome.equal:
-        raise _RolledBack(Outcome(outcome.compared, outcome.done, outcome.notes, written=False))
+        raise _Rollback(ImportResult(outcome.compared, outcome.done, outcome.notes, written=False))
     names: dict[str, Any] = {
         "provider": [provider.uuid for provider in source_providers],
         **{kind: [name for name, _ in source.read_names(origin, kind)] for kind in ("class", "trait")},
@@ -159,7 +159,7 @@ def _import(
     return outcome
 
 
-def _providers_to_keep(
+def _find_providers_to_keep(
     target: ImportTarget, source_providers: list[Provider], record: ImportRecord, total: int, options: ImportOptions
 ) -> set[str]:
     """Return the UUIDs of the local providers to keep although the source lacks them.
@@ -169,30 +169,32 @@ def _providers_to_keep(
     if options.overwrite:
         return set()
     known = {provider.uuid for provider in source_providers} | record.names.get("provider", set())
-    local_only = {uuid: row.name for uuid, row in mirror_providers.local_providers(target).items() if uuid not in known}
+    local_only = {uuid: row.name for uuid, row in mirror_providers.load_local(target).items() if uuid not in known}
     if options.merge:
         return set(local_only)
     if local_only:
         names = sorted(local_only.values())
         listed = ", ".join(names[:_MAX_NAMES]) + (", …" if len(names) > _MAX_NAMES else "")
-        raise MadeHere(count=len(names), names=listed)
+        raise LocalProvidersExist(count=len(names), names=listed)
     if record.transactions is not None and record.transactions != total:
-        raise ChangedHere(count=total - record.transactions)
+        raise LocalChangesExist(count=total - record.transactions)
     return set()
 
 
-def _import_provider_details(target: ImportTarget, origin: Source, ids: Mapping[int, int], progress: Progress) -> None:
+def _import_provider_details(
+    target: ImportTarget, origin: ImportSource, ids: Mapping[int, int], progress: Progress
+) -> None:
     order, size = list(ids), mirror_inventories.BATCH
     for start in range(0, len(order), size):
-        mirror_inventories.mirror(target, origin, ids, order[start : start + size])
+        mirror_inventories.sync(target, origin, ids, order[start : start + size])
         progress("providers", min(start + size, len(order)), len(order))
 
 
 def _import_consumers(
-    target: ImportTarget, origin: Source, ids: Mapping[int, int], options: ImportOptions, progress: Progress
+    target: ImportTarget, origin: ImportSource, ids: Mapping[int, int], options: ImportOptions, progress: Progress
 ) -> None:
     default_owner = (options.incomplete.project_id, options.incomplete.user_id)
-    total, done = comparison.allocations(origin), 0
-    for page in source.consumer_pages(origin, default_owner):
-        done += mirror_consumers.mirror(target, origin, ids, page)
+    total, done = comparison.count_allocations(origin), 0
+    for page in source.iter_consumer_pages(origin, default_owner):
+        done += mirror_consumers.sync(target, origin, ids, page)
         progress("allocations", done, total)

@@ -13,7 +13,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.operate.placement.trees import roots
+from kilonova.operate.placement.trees import find_roots
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.inventories import MAX_INT, Inventory
@@ -41,17 +41,17 @@ class Finding:
 USED, CAPACITY, NO_INVENTORY, OVER, IDLE, TREE = "used", "capacity", "no-inventory", "over-capacity", "idle", "tree"
 PROJECT = "project-usage"
 
-_same = sa.and_(
+_same_inventory = sa.and_(
     allocations.c.provider_id == inventories.c.provider_id, allocations.c.class_id == inventories.c.class_id
 )
 # A correlated subquery, which uses the index. In a join with all sums, MariaDB would compute these for each row.
-_total = sa.func.coalesce(sa.select(sa.func.sum(allocations.c.used)).where(_same).scalar_subquery(), 0)
+_total = sa.func.coalesce(sa.select(sa.func.sum(allocations.c.used)).where(_same_inventory).scalar_subquery(), 0)
 _DRIFTED = sa.select(
     inventories.c.provider_id, inventories.c.class_id, inventories.c.used, _total.label("total")
 ).where(inventories.c.used != _total)
 _MISSING = (
     sa.select(allocations.c.provider_id, allocations.c.class_id, sa.func.sum(allocations.c.used).label("total"))
-    .where(~sa.exists().where(_same).correlate(allocations))
+    .where(~sa.exists().where(_same_inventory).correlate(allocations))
     .group_by(allocations.c.provider_id, allocations.c.class_id)
 )
 _INVENTORIES = sa.select(inventories)
@@ -69,12 +69,12 @@ _PROVIDERS = sa.select(
     resource_providers.c.root_id,
 )
 _CLASSES = sa.select(resource_classes.c.id, resource_classes.c.name)
-_OF: Final[sa.BindParameter[Any]] = sa.bindparam("p")
-_DRIFTED_OF = _DRIFTED.where(inventories.c.provider_id == _OF)
-_INVENTORIES_OF = _INVENTORIES.where(inventories.c.provider_id == _OF)
-_MISSING_OF = _MISSING.where(allocations.c.provider_id == _OF)
-_LOCK = sa.select(resource_providers.c.id).where(resource_providers.c.id == _OF).with_for_update()
-_ONE = sa.and_(inventories.c.provider_id == _OF, inventories.c.class_id == sa.bindparam("c"))
+_PROVIDER_ID: Final[sa.BindParameter[Any]] = sa.bindparam("p")
+_DRIFTED_OF = _DRIFTED.where(inventories.c.provider_id == _PROVIDER_ID)
+_INVENTORIES_OF = _INVENTORIES.where(inventories.c.provider_id == _PROVIDER_ID)
+_MISSING_OF = _MISSING.where(allocations.c.provider_id == _PROVIDER_ID)
+_LOCK = sa.select(resource_providers.c.id).where(resource_providers.c.id == _PROVIDER_ID).with_for_update()
+_ONE = sa.and_(inventories.c.provider_id == _PROVIDER_ID, inventories.c.class_id == sa.bindparam("c"))
 _SET_USED = sa.update(inventories).where(_ONE).values(used=sa.bindparam("n"), updated_at=inventories.c.updated_at)
 _SET_CAPACITY = (
     sa.update(inventories).where(_ONE).values(capacity=sa.bindparam("n"), updated_at=inventories.c.updated_at)
@@ -82,12 +82,12 @@ _SET_CAPACITY = (
 _INSERT_INVENTORY = sa.insert(inventories)
 _INCREMENT_GENERATION = (
     sa.update(resource_providers)
-    .where(resource_providers.c.id == _OF)
+    .where(resource_providers.c.id == _PROVIDER_ID)
     .values(generation=resource_providers.c.generation + 1)
 )
 _SET_ROOT = (
     sa.update(resource_providers)
-    .where(resource_providers.c.id == _OF)
+    .where(resource_providers.c.id == _PROVIDER_ID)
     .values(root_id=sa.bindparam("r"), updated_at=resource_providers.c.updated_at)
 )
 _LOCK_CONSUMER = sa.select(consumers.c.id).where(consumers.c.id == sa.bindparam("i")).with_for_update()
@@ -114,8 +114,8 @@ def audit(database: Database) -> Iterator[Finding]:
             text = f"{int(row.total)} allocated and no inventory, so they cannot be given back"
             yield Finding(NO_INVENTORY, subject(row), text, key=row.provider_id)
         for row in connection.execute(_INVENTORIES):
-            if row.capacity != _capacity(row):
-                text = f"capacity is {row.capacity}, total, reserved and ratio make {_capacity(row)}"
+            if row.capacity != _compute_capacity(row):
+                text = f"capacity is {row.capacity}, total, reserved and ratio make {_compute_capacity(row)}"
                 yield Finding(CAPACITY, subject(row), text, key=row.provider_id)
         for row in connection.execute(_OVER):
             yield Finding(OVER, subject(row), f"used is {row.used} of {row.capacity}", warning=True)
@@ -125,7 +125,7 @@ def audit(database: Database) -> Iterator[Finding]:
             what = classes.get(row.class_id, "consumers")
             text = f"the stored sum differs from the allocations by {-int(row.missing)}"
             yield Finding(PROJECT, f"{what} of project {row.project_id}, user {row.user_id}", text, key=1)
-        yield from _trees(providers)
+        yield from _check_trees(providers)
 
 
 def repair(writer: Writer, finding: Finding) -> bool:
@@ -158,12 +158,12 @@ def _recompute_project_usages(transaction: Transaction, _: int) -> None:
     project_usages.recompute(transaction.connection)
 
 
-def _capacity(row: Any) -> int:
+def _compute_capacity(row: Any) -> int:
     return Inventory(row.total, row.reserved, allocation_ratio=row.allocation_ratio).capacity
 
 
-def _trees(providers: dict[int, Any]) -> Iterator[Finding]:
-    tops = roots({row.id: row.parent_id for row in providers.values()})
+def _check_trees(providers: dict[int, Any]) -> Iterator[Finding]:
+    tops = find_roots({row.id: row.parent_id for row in providers.values()})
     for row in providers.values():
         subject = f"{row.name} ({row.uuid})"
         if row.id not in tops:
@@ -180,12 +180,12 @@ def _repair_provider(transaction: Transaction, provider_id: int) -> None:
     if connection.execute(_LOCK, parameters).first() is None:
         return
     for row in connection.execute(_INVENTORIES_OF, parameters).all():
-        if row.capacity != _capacity(row):
-            connection.execute(_SET_CAPACITY, {**parameters, "c": row.class_id, "n": _capacity(row)})
+        if row.capacity != _compute_capacity(row):
+            connection.execute(_SET_CAPACITY, {**parameters, "c": row.class_id, "n": _compute_capacity(row)})
             transaction.touch(provider_id)
     missing = connection.execute(_MISSING_OF, parameters).all()
     if missing:
-        connection.execute(_INSERT_INVENTORY, [_inventory_without_capacity(row) for row in missing])
+        connection.execute(_INSERT_INVENTORY, [_build_reserved_inventory(row) for row in missing])
         execute_and_count(_INCREMENT_GENERATION, connection, parameters)
         transaction.touch(provider_id)
     for row in connection.execute(_DRIFTED_OF, parameters).all():
@@ -193,7 +193,7 @@ def _repair_provider(transaction: Transaction, provider_id: int) -> None:
         transaction.touch(provider_id)
 
 
-def _inventory_without_capacity(row: Any) -> dict[str, Any]:
+def _build_reserved_inventory(row: Any) -> dict[str, Any]:
     """Build a fully reserved inventory row for allocations that have none, so that they can be deleted."""
     now, total = clock.utcnow(), min(int(row.total), MAX_INT)
     return {
@@ -224,16 +224,16 @@ def _delete_idle_consumer(transaction: Transaction, consumer_id: int) -> None:
 def _repair_root(transaction: Transaction, provider_id: int) -> None:
     """Set a provider's root to its topmost ancestor, under a lock on the tree's shape."""
     connection = transaction.connection
-    root_id = _top(connection, provider_id)
+    root_id = _find_root(connection, provider_id)
     if root_id is None:
         return
     for lock_id in sorted({root_id, provider_id}):
         connection.execute(_LOCK, {"p": lock_id})
-    if _top(connection, provider_id) == root_id:
+    if _find_root(connection, provider_id) == root_id:
         connection.execute(_SET_ROOT, {"p": provider_id, "r": root_id})
         transaction.touch(provider_id)
         transaction.touch(root_id)
 
 
-def _top(connection: Connection, provider_id: int) -> int | None:
-    return roots({row.id: row.parent_id for row in connection.execute(_PROVIDERS)}).get(provider_id)
+def _find_root(connection: Connection, provider_id: int) -> int | None:
+    return find_roots({row.id: row.parent_id for row in connection.execute(_PROVIDERS)}).get(provider_id)

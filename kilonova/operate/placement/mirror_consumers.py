@@ -8,7 +8,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.operate.placement import source as foreign
-from kilonova.operate.placement.source import PAGE, Consumer, Source
+from kilonova.operate.placement.source import PAGE_SIZE, Consumer, ImportSource
 from kilonova.operate.placement.target import ImportTarget
 from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.schema import allocations, consumers
@@ -27,7 +27,7 @@ _PAGE = (
     sa.select(consumers.c.id, consumers.c.uuid)
     .where(consumers.c.id > sa.bindparam("after"))
     .order_by(consumers.c.id)
-    .limit(PAGE)
+    .limit(PAGE_SIZE)
 )
 _ALLOCATIONS = sa.select(allocations).where(allocations.c.consumer_id.in_(_IDS))
 _INSERT_ALLOCATION = sa.insert(allocations)
@@ -43,13 +43,13 @@ Key = tuple[int, int, int]
 """Local ids of consumer, provider and class."""
 
 
-def mirror(target: ImportTarget, source: Source, ids: Mapping[int, int], page: Sequence[Consumer]) -> int:
+def sync(target: ImportTarget, source: ImportSource, ids: Mapping[int, int], page: Sequence[Consumer]) -> int:
     """Import a page of consumers with their allocations, and return the number of allocations.
 
     ids: maps the source's provider ids to local ids.
     """
-    local = _mirror_consumers(target, page)
-    desired = _source_allocations(target, source, ids, local)
+    local = _sync_consumers(target, page)
+    desired = _read_source_allocations(target, source, ids, local)
     current = {
         (row.consumer_id, row.provider_id, row.class_id): row
         for row in target.connection.execute(_ALLOCATIONS, {"ids": [row.id for row in local.values()]})
@@ -75,10 +75,10 @@ def mirror(target: ImportTarget, source: Source, ids: Mapping[int, int], page: S
     return len(desired)
 
 
-def remove_missing(target: ImportTarget, source: Source, keep: Collection[int]) -> None:
+def remove_missing(target: ImportTarget, source: ImportSource, keep: Collection[int]) -> None:
     """Delete the local consumers that have no allocations in the source, except those whose id is in `keep`."""
-    for page in _pages(target):
-        allocating = foreign.with_allocations(source, [row.uuid for row in page])
+    for page in _iter_pages(target):
+        allocating = foreign.filter_with_allocations(source, [row.uuid for row in page])
         removed = [row.id for row in page if row.uuid not in allocating and row.id not in keep]
         if not removed:
             continue
@@ -89,30 +89,30 @@ def remove_missing(target: ImportTarget, source: Source, keep: Collection[int]) 
         target.touch({row.provider_id for row in rows}, ChangeKind.USAGE)
 
 
-def find_local_only(target: ImportTarget, source: Source, providers: Collection[int]) -> set[int]:
+def find_local_only(target: ImportTarget, source: ImportSource, providers: Collection[int]) -> set[int]:
     """Return the ids of consumers that have allocations from these local providers, but none at the source."""
     if not providers:
         return set()
     allocated = set(target.connection.execute(_CONSUMERS_OF, {"ids": list(providers)}).scalars())
     local_only: set[int] = set()
-    for page in _pages(target):
+    for page in _iter_pages(target):
         candidates = {row.uuid: row.id for row in page if row.id in allocated}
         local_only |= (
-            {candidates[uuid] for uuid in candidates.keys() - foreign.with_allocations(source, list(candidates))}
+            {candidates[uuid] for uuid in candidates.keys() - foreign.filter_with_allocations(source, list(candidates))}
             if candidates
             else set()
         )
     return local_only
 
 
-def _pages(target: ImportTarget) -> Iterator[Sequence[Any]]:
+def _iter_pages(target: ImportTarget) -> Iterator[Sequence[Any]]:
     after = 0
     while page := target.connection.execute(_PAGE, {"after": after}).all():
         after = page[-1].id
         yield page
 
 
-def _mirror_consumers(target: ImportTarget, page: Sequence[Consumer]) -> dict[str, Any]:
+def _sync_consumers(target: ImportTarget, page: Sequence[Consumer]) -> dict[str, Any]:
     """Create or update the local rows of consumers, and return the rows by UUID."""
     uuids = {"ids": [consumer.uuid for consumer in page]}
     local = {row.uuid: row for row in target.connection.execute(_LOCAL_CONSUMERS, uuids)}
@@ -130,8 +130,8 @@ def _mirror_consumers(target: ImportTarget, page: Sequence[Consumer]) -> dict[st
     return {row.uuid: row for row in target.connection.execute(_LOCAL_CONSUMERS, uuids)} if added else local
 
 
-def _source_allocations(
-    target: ImportTarget, source: Source, ids: Mapping[int, int], local: Mapping[str, Any]
+def _read_source_allocations(
+    target: ImportTarget, source: ImportSource, ids: Mapping[int, int], local: Mapping[str, Any]
 ) -> dict[Key, tuple[Any, ...]]:
     """Read the source's allocations as (amount, created_at, updated_at) by local key; duplicates are summed."""
     desired: dict[Key, tuple[Any, ...]] = {}

@@ -11,7 +11,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.operate.placement import source as foreign
-from kilonova.operate.placement.source import Source
+from kilonova.operate.placement.source import ImportSource
 from kilonova.operate.placement.target import ImportTarget
 from kilonova.placement.store.inventories import Inventory
 from kilonova.placement.store.schema import inventories, provider_aggregates, provider_traits
@@ -45,19 +45,19 @@ _DROP_AGGREGATE = sa.delete(provider_aggregates).where(
 Ids = Mapping[int, int]
 
 
-def mirror(target: ImportTarget, source: Source, ids: Ids, batch: Sequence[int]) -> None:
+def sync(target: ImportTarget, source: ImportSource, ids: Ids, batch: Sequence[int]) -> None:
     """Import the inventories, traits and aggregates of a batch of providers.
 
     ids: maps the source's provider ids to local ids.
     """
     local_ids = [ids[source_id] for source_id in batch]
-    _mirror_inventories(target, source, ids, batch, local_ids)
+    _sync_inventories(target, source, ids, batch, local_ids)
     desired = {(ids[source_id], target.ids["trait"][name]) for source_id, name in foreign.read_traits(source, batch)}
     current = {(row[0], row[1]) for row in target.connection.execute(_TRAITS, {"ids": local_ids})}
-    _mirror_pairs(target, current, desired, (_ADD_TRAIT, _DROP_TRAIT), "provider traits", "trait_id")
+    _sync_pairs(target, current, desired, (_ADD_TRAIT, _DROP_TRAIT), "provider traits", "trait_id")
     desired_aggregates = {(ids[source_id], uuid) for source_id, uuid in foreign.read_aggregates(source, batch)}
     current_aggregates = {(row[0], row[1]) for row in target.connection.execute(_AGGREGATES, {"ids": local_ids})}
-    _mirror_pairs(
+    _sync_pairs(
         target,
         current_aggregates,
         desired_aggregates,
@@ -67,12 +67,12 @@ def mirror(target: ImportTarget, source: Source, ids: Ids, batch: Sequence[int])
     )
 
 
-def _mirror_inventories(
-    target: ImportTarget, source: Source, ids: Ids, batch: Sequence[int], local_ids: Sequence[int]
+def _sync_inventories(
+    target: ImportTarget, source: ImportSource, ids: Ids, batch: Sequence[int], local_ids: Sequence[int]
 ) -> None:
     classes = target.ids["class"]
     desired = {
-        (ids[source_id], classes[name]): _values(row, timestamps)
+        (ids[source_id], classes[name]): _to_values(row, timestamps)
         for source_id, name, row, timestamps in foreign.read_inventories(source, batch)
     }
     current = {
@@ -100,14 +100,14 @@ def _mirror_inventories(
     target.touch(p for p, _ in created + changed + removed)
 
 
-def _values(row: Any, timestamps: foreign.Timestamps) -> tuple[Any, ...]:
+def _to_values(row: Any, timestamps: foreign.Timestamps) -> tuple[Any, ...]:
     inventory = Inventory(
         row.total, row.reserved, row.min_unit, row.max_unit, row.step_size, float(row.allocation_ratio)
     )
     return tuple(getattr(inventory, name) for name in _VALUES[:-2]) + tuple(timestamps)
 
 
-def _mirror_pairs(
+def _sync_pairs(
     target: ImportTarget,
     current: set[tuple[int, Any]],
     desired: set[tuple[int, Any]],

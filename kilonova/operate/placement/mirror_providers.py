@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from kilonova.core.errors import Conflict
 from kilonova.operate.placement.source import Provider, SourceUnusable
 from kilonova.operate.placement.target import ImportTarget
-from kilonova.operate.placement.trees import roots
+from kilonova.operate.placement.trees import find_roots
 from kilonova.placement.store.schema import (
     allocations,
     inventories,
@@ -20,7 +20,7 @@ from kilonova.placement.store.schema import (
 )
 
 
-class NameTakenHere(Conflict):
+class ProviderNameConflict(Conflict):
     """A provider that exists only locally has the same name as a provider of the source."""
 
     code = "provider_name_taken"
@@ -49,12 +49,12 @@ _UPDATE = (
 _BATCH = 500
 
 
-def local_providers(target: ImportTarget) -> dict[str, Any]:
+def load_local(target: ImportTarget) -> dict[str, Any]:
     """Return the rows of all local resource providers by UUID."""
     return {row.uuid: row for row in target.connection.execute(_LOCAL_PROVIDERS)}
 
 
-def mirror(target: ImportTarget, source_providers: Sequence[Provider], keep: Iterable[str]) -> dict[int, int]:
+def sync(target: ImportTarget, source_providers: Sequence[Provider], keep: Iterable[str]) -> dict[int, int]:
     """Create, update and delete local providers to match the source. Return a map of source ids to local ids.
 
     Providers that the source lacks are deleted with all their data, unless their UUID is in `keep`. Raises
@@ -62,11 +62,11 @@ def mirror(target: ImportTarget, source_providers: Sequence[Provider], keep: Ite
     cycle.
     """
     keep = set(keep)
-    local = local_providers(target)
+    local = load_local(target)
     source_uuids = {provider.uuid for provider in source_providers}
     _remove(target, [row.id for uuid, row in local.items() if uuid not in source_uuids and uuid not in keep])
     _check_names(source_providers, [row.name for uuid, row in local.items() if uuid in keep])
-    _free_names(target, source_providers, local)
+    _set_temporary_names(target, source_providers, local)
     added = [
         {
             "uuid": provider.uuid,
@@ -78,7 +78,7 @@ def mirror(target: ImportTarget, source_providers: Sequence[Provider], keep: Ite
         if provider.uuid not in local
     ]
     target.write(_INSERT, added, "providers", "made")
-    local = local_providers(target)
+    local = load_local(target)
     ids = {provider.id: local[provider.uuid].id for provider in source_providers}
     _update(target, source_providers, local, ids)
     _update_roots(target, [row for uuid, row in local.items() if uuid in keep], local)
@@ -99,10 +99,10 @@ def _check_names(source_providers: Sequence[Provider], keep: Iterable[str]) -> N
     names = {provider.name for provider in source_providers}
     for name in keep:
         if name in names:
-            raise NameTakenHere(name=name)
+            raise ProviderNameConflict(name=name)
 
 
-def _free_names(target: ImportTarget, source_providers: Sequence[Provider], local: Mapping[str, Any]) -> None:
+def _set_temporary_names(target: ImportTarget, source_providers: Sequence[Provider], local: Mapping[str, Any]) -> None:
     """Give temporary names to providers that will be renamed, because names are unique and may have been swapped."""
     rows = [
         {"i": local[provider.uuid].id, "n": f"~{provider.uuid}"}
@@ -117,7 +117,7 @@ def _update(
     target: ImportTarget, source_providers: Sequence[Provider], local: Mapping[str, Any], ids: Mapping[int, int]
 ) -> None:
     """Update parents, roots and all other columns that differ."""
-    root_ids = roots({provider.id: provider.parent_id for provider in source_providers})
+    root_ids = find_roots({provider.id: provider.parent_id for provider in source_providers})
     looped = [provider.name for provider in source_providers if provider.id not in root_ids]
     if looped:
         reason = f"provider {looped[0]} is its own ancestor"
@@ -139,7 +139,7 @@ def _update(
 
 def _update_roots(target: ImportTarget, keep: Sequence[Any], local: Mapping[str, Any]) -> None:
     """Correct the roots of kept providers, whose parent may have been deleted or moved to another tree."""
-    root_ids = roots({row.id: row.parent_id for row in local.values()})
+    root_ids = find_roots({row.id: row.parent_id for row in local.values()})
     rows = [
         {"i": row.id, **{f"v_{name}": getattr(row, name) for name in _COMPARED}, "v_root_id": root_ids[row.id]}
         for row in keep

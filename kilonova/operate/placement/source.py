@@ -18,7 +18,7 @@ from kilonova.core.errors import Invalid
 from kilonova.sql.external_database import translate_errors
 from kilonova.sql.urls import mask_password
 
-PAGE: Final = 1000
+PAGE_SIZE: Final = 1000
 
 
 class SourceUnusable(Invalid):
@@ -55,7 +55,7 @@ class Consumer(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Source:
+class ImportSource:
     """A connection to a snapshot of the source Placement database.
 
     has_types: its schema has consumer types (since microversion 1.38).
@@ -92,13 +92,13 @@ _COLUMNS: Final = {
 _SINCE_TYPES: Final = {"consumer_types": ("id", "name"), "consumers": ("consumer_type_id",)}
 
 
-def _table(name: str) -> sa.TableClause:
+def _build_table(name: str) -> sa.TableClause:
     types = {"created_at": sa.DateTime(), "updated_at": sa.DateTime()}
     return sa.table(name, *(sa.column(column, types.get(column)) for column in (*_COLUMNS[name], *_TIMESTAMP_COLUMNS)))
 
 
 providers, inventories, allocations, consumers, consumer_types, projects, users, classes, traits = map(
-    _table,
+    _build_table,
     (
         "resource_providers",
         "inventories",
@@ -112,7 +112,7 @@ providers, inventories, allocations, consumers, consumer_types, projects, users,
     ),
 )
 provider_traits, provider_aggregates, aggregates = map(
-    _table, ("resource_provider_traits", "resource_provider_aggregates", "placement_aggregates")
+    _build_table, ("resource_provider_traits", "resource_provider_aggregates", "placement_aggregates")
 )
 NAMED: Final = {"class": classes, "trait": traits, "type": consumer_types}
 
@@ -153,7 +153,7 @@ _CONSUMERS = (
     .outerjoin(users, users.c.id == consumers.c.user_id)
     .where(consumers.c.id > sa.bindparam("after"))
     .order_by(consumers.c.id)
-    .limit(PAGE)
+    .limit(PAGE_SIZE)
 )
 _CONSUMERS_WITH_TYPE = _CONSUMERS.add_columns(consumer_types.c.name.label("type")).outerjoin(
     consumer_types, consumer_types.c.id == consumers.c.consumer_type_id
@@ -169,7 +169,7 @@ _UNRECORDED_CONSUMERS = (
     .where(UNRECORDED, allocations.c.consumer_id > sa.bindparam("after"))
     .group_by(allocations.c.consumer_id)
     .order_by(allocations.c.consumer_id)
-    .limit(PAGE)
+    .limit(PAGE_SIZE)
 )
 _ALLOCATIONS = (
     sa.select(allocations, classes.c.name)
@@ -182,7 +182,7 @@ _WITH_ALLOCATIONS = (
 )
 
 
-def open_source(connection: Connection) -> Source:
+def open_source(connection: Connection) -> ImportSource:
     """Wrap a connection as an import source. Raises SourceUnusable unless it has OpenStack Placement's schema."""
     inspector = sa.inspect(connection)
     existing = {
@@ -196,42 +196,44 @@ def open_source(connection: Connection) -> Source:
             if column not in existing[table] and not old:
                 reason = f"it has no column {column} in a table {table}, so it is not OpenStack Placement's"
                 raise SourceUnusable(database=mask_password(connection.engine.url), reason=reason)
-    return Source(connection, has_types)
+    return ImportSource(connection, has_types)
 
 
-def read_names(source: Source, kind: str) -> list[tuple[str, Timestamps]]:
+def read_names(source: ImportSource, kind: str) -> list[tuple[str, Timestamps]]:
     """Read the resource classes, traits or consumer types, in the order of their ids."""
     if kind == "type" and not source.has_types:
         return []
     table = NAMED[kind]
-    return [(row.name, _timestamps(row)) for row in source.all(sa.select(table).order_by(table.c.id))]
+    return [(row.name, _get_timestamps(row)) for row in source.all(sa.select(table).order_by(table.c.id))]
 
 
-def read_providers(source: Source) -> list[Provider]:
+def read_providers(source: ImportSource) -> list[Provider]:
     """Read all providers. They are not paged, because even large clouds have only some ten thousand."""
     return [
-        Provider(row.id, row.uuid, row.name or row.uuid, row.generation or 0, row.parent_provider_id, _timestamps(row))
+        Provider(
+            row.id, row.uuid, row.name or row.uuid, row.generation or 0, row.parent_provider_id, _get_timestamps(row)
+        )
         for row in source.all(_PROVIDERS)
     ]
 
 
-def read_inventories(source: Source, ids: Sequence[int]) -> list[tuple[int, str, Any, Timestamps]]:
+def read_inventories(source: ImportSource, ids: Sequence[int]) -> list[tuple[int, str, Any, Timestamps]]:
     """Read the inventories of the given providers as (provider id, resource class, row, timestamps)."""
     rows = source.all(_INVENTORIES, ids=ids)
-    return [(row.resource_provider_id, row.name, row, _timestamps(row)) for row in rows]
+    return [(row.resource_provider_id, row.name, row, _get_timestamps(row)) for row in rows]
 
 
-def read_traits(source: Source, ids: Sequence[int]) -> set[tuple[int, str]]:
+def read_traits(source: ImportSource, ids: Sequence[int]) -> set[tuple[int, str]]:
     """Read the traits of providers as (provider id, trait)."""
     return {(row[0], row[1]) for row in source.all(_TRAITS, ids=ids)}
 
 
-def read_aggregates(source: Source, ids: Sequence[int]) -> set[tuple[int, str]]:
+def read_aggregates(source: ImportSource, ids: Sequence[int]) -> set[tuple[int, str]]:
     """Read the aggregates of providers as (provider id, aggregate)."""
     return {(row[0], row[1]) for row in source.all(_AGGREGATES, ids=ids)}
 
 
-def consumer_pages(source: Source, default_owner: tuple[str, str]) -> Iterator[list[Consumer]]:
+def iter_consumer_pages(source: ImportSource, default_owner: tuple[str, str]) -> Iterator[list[Consumer]]:
     """Yield the source's consumers that have allocations, in pages.
 
     default_owner: (project, user) for consumers without a record.
@@ -241,7 +243,7 @@ def consumer_pages(source: Source, default_owner: tuple[str, str]) -> Iterator[l
     """
     statement, after = (_CONSUMERS_WITH_TYPE if source.has_types else _CONSUMERS), 0
     while page := source.all(statement, after=after):
-        after, allocating = page[-1].id, with_allocations(source, [row.uuid for row in page])
+        after, allocating = page[-1].id, filter_with_allocations(source, [row.uuid for row in page])
         yield [
             Consumer(
                 row.uuid,
@@ -249,7 +251,7 @@ def consumer_pages(source: Source, default_owner: tuple[str, str]) -> Iterator[l
                 row.user or default_owner[1],
                 row.generation,
                 row.type if source.has_types else None,
-                _timestamps(row),
+                _get_timestamps(row),
             )
             for row in page
             if row.uuid in allocating
@@ -257,20 +259,20 @@ def consumer_pages(source: Source, default_owner: tuple[str, str]) -> Iterator[l
     last = ""
     while page := source.all(_UNRECORDED_CONSUMERS, after=last):
         last = page[-1].consumer_id
-        yield [Consumer(row.consumer_id, *default_owner, 1, None, _timestamps(row)) for row in page]
+        yield [Consumer(row.consumer_id, *default_owner, 1, None, _get_timestamps(row)) for row in page]
 
 
-def read_allocations(source: Source, consumers_: Sequence[str]) -> list[tuple[str, int, str, int, Timestamps]]:
+def read_allocations(source: ImportSource, consumers_: Sequence[str]) -> list[tuple[str, int, str, int, Timestamps]]:
     """Read the allocations of consumers as (consumer, provider id, resource class, amount, timestamps)."""
     rows = source.all(_ALLOCATIONS, ids=consumers_)
-    return [(row.consumer_id, row.resource_provider_id, row.name, row.used, _timestamps(row)) for row in rows]
+    return [(row.consumer_id, row.resource_provider_id, row.name, row.used, _get_timestamps(row)) for row in rows]
 
 
-def with_allocations(source: Source, consumers_: Sequence[str]) -> set[str]:
+def filter_with_allocations(source: ImportSource, consumers_: Sequence[str]) -> set[str]:
     """Return the subset of the given consumer UUIDs that have allocations in the source."""
     return {row[0] for row in source.all(_WITH_ALLOCATIONS, ids=consumers_)}
 
 
-def _timestamps(row: Any) -> Timestamps:
+def _get_timestamps(row: Any) -> Timestamps:
     created, updated = row.created_at, row.updated_at
     return Timestamps(created or updated or _EPOCH, updated or created or _EPOCH)

@@ -57,19 +57,25 @@ _LOG = sa.select(_count()).select_from(change_rows)
 _SLOTS = sa.select(_count(), sa.func.sum(change_heads.c.revision)).select_from(change_heads)
 
 
-def checks(database: Database, incomplete_project: str) -> list[Check]:
+def run_checks(database: Database, incomplete_project: str) -> list[Check]:
     """Run the status checks on the Placement database, stopping if it is unusable, and return their results.
 
     incomplete_project: the project id of incomplete consumers.
     """
     results: list[Check] = []
-    for name, check in (("Database", _database), ("Revision", _revision)):
+    for name, check in (("Database", _check_connection), ("Revision", _check_revision)):
         try:
             with connectivity.translate_errors(database):
                 results.append(Check(name, Result.SUCCESS, check(database)))
         except KilonovaError as error:
             return [*results, Check(name, Result.FAILURE, error.text)]
-    steps: Sequence[Callable[[Connection, str], list[Check]]] = (_names, _counts, _trees, _incomplete, _log)
+    steps: Sequence[Callable[[Connection, str], list[Check]]] = (
+        _check_standard_names,
+        _count_rows,
+        _check_roots,
+        _check_incomplete_consumers,
+        _check_change_log,
+    )
     try:
         with connectivity.translate_errors(database), database.read() as connection:
             for step in steps:
@@ -79,17 +85,17 @@ def checks(database: Database, incomplete_project: str) -> list[Check]:
     return results
 
 
-def _database(database: Database) -> str:
+def _check_connection(database: Database) -> str:
     connectivity.wait(database)
     return mask_password(database.url)
 
 
-def _revision(database: Database) -> str:
+def _check_revision(database: Database) -> str:
     migrate.require(database, REVISIONS)
     return f"{migrate.get_revision(database)}, the newest"
 
 
-def _names(connection: Connection, _project: str) -> list[Check]:
+def _check_standard_names(connection: Connection, _project: str) -> list[Check]:
     missing = []
     for table, standard in (
         (resource_classes, name_tables.list_standard_classes()),
@@ -103,7 +109,7 @@ def _names(connection: Connection, _project: str) -> list[Check]:
     return [Check("Standard names", Result.WARNING, text)]
 
 
-def _counts(connection: Connection, _project: str) -> list[Check]:
+def _count_rows(connection: Connection, _project: str) -> list[Check]:
     providers, roots = connection.execute(_PROVIDERS).one()
     results = [Check("Providers", Result.SUCCESS, f"{providers} in {roots} trees")]
     for name, statement in _ROWS.items():
@@ -111,13 +117,13 @@ def _counts(connection: Connection, _project: str) -> list[Check]:
     return results
 
 
-def _trees(connection: Connection, _project: str) -> list[Check]:
+def _check_roots(connection: Connection, _project: str) -> list[Check]:
     count = connection.execute(_WITHOUT_ROOT).scalar_one()
     text = f"{count} providers have none: run `kilonova placement heal`" if count else "every provider has one"
     return [Check("Roots", Result.FAILURE if count else Result.SUCCESS, text)]
 
 
-def _incomplete(connection: Connection, incomplete_project: str) -> list[Check]:
+def _check_incomplete_consumers(connection: Connection, incomplete_project: str) -> list[Check]:
     count = connection.execute(_INCOMPLETE, {"project": incomplete_project}).scalar_one()
     text = (
         f"{count} have no project but {incomplete_project}: usage of projects does not count them" if count else "none"
@@ -125,7 +131,7 @@ def _incomplete(connection: Connection, incomplete_project: str) -> list[Check]:
     return [Check("Incomplete consumers", Result.WARNING if count else Result.SUCCESS, text)]
 
 
-def _log(connection: Connection, _project: str) -> list[Check]:
+def _check_change_log(connection: Connection, _project: str) -> list[Check]:
     rows = connection.execute(_LOG).scalar_one()
     slots, transactions = connection.execute(_SLOTS).one()
     text = f"{int(transactions or 0)} transactions so far, {rows} changes kept, {slots} heads"

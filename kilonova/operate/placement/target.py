@@ -10,7 +10,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.operate.placement import source as foreign
-from kilonova.operate.placement.source import Source
+from kilonova.operate.placement.source import ImportSource
 from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.name_tables import is_custom
 from kilonova.placement.store.schema import allocations as allocation_rows
@@ -67,7 +67,7 @@ class ImportTarget:
             self.transaction.touch(provider_id, kind)
 
 
-def mirror_names(target: ImportTarget, source: Source) -> None:
+def sync_names(target: ImportTarget, source: ImportSource) -> None:
     """Create all resource classes, traits and consumer types of the source, with its timestamps, and load their ids."""
     for kind, table in TABLES.items():
         current = {row.name: (row.created_at, row.updated_at) for row in target.connection.execute(sa.select(table))}
@@ -81,7 +81,7 @@ def mirror_names(target: ImportTarget, source: Source) -> None:
         target.ids[kind] = {row.name: row.id for row in target.connection.execute(sa.select(table.c.name, table.c.id))}
 
 
-def remove_names(target: ImportTarget, source: Source, imported: Mapping[str, set[str]]) -> None:
+def remove_names(target: ImportTarget, source: ImportSource, imported: Mapping[str, set[str]]) -> None:
     """Delete unused custom names that a previous import created and that the source no longer has."""
     for kind, statement in _UNUSED.items():
         source_names = {name for name, _ in foreign.read_names(source, kind)}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 
-def roots(parents: Mapping[int, int | None]) -> dict[int, int]:
+def find_roots(parents: Mapping[int, int | None]) -> dict[int, int]:
     """Map each provider id to the id of its tree's root, given each provider's parent. Cycles are left out."""
     root_ids: dict[int, int] = {}
     for start in parents:

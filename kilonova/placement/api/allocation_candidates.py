@@ -97,7 +97,7 @@ def _list_from_view(req: PlacementRequest, view: PlacementView) -> DatedResponse
             traits=req.flag("traits"),
             all_classes=req.flag("all_classes"),
         )
-    req.say(candidates=len(candidates.rows), cut=candidates.truncated, revision=view.total)
+    req.add_log_fields(candidates=len(candidates.rows), cut=candidates.truncated, revision=view.total)
     return DatedResponse(body)
 
 

@@ -67,7 +67,7 @@ def _group_by_suffix(req: PlacementRequest) -> Parameters:
         if key in req.query:
             value = req.query[key]
             by_suffix.setdefault("", {})[key] = value if isinstance(value, list) else [value]
-    known = req.op.query.known(req.version) if req.op.query else {}
+    known = req.op.query.get_params(req.version) if req.op.query else {}
     pattern = _NAMED if req.flag("word_suffixes") else _NUMBERED
     for key, values in req.query.items():
         if key in known:

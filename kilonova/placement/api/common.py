@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 from kilonova.http.fields import Int, Raw
-from kilonova.http.op import Answer, Headers
+from kilonova.http.op import Headers, Response
 from kilonova.http.versions import Since
 from kilonova.placement.api.requests import PlacementOp, PlacementRequest
 from kilonova.placement.error_format import accepts_json
@@ -70,13 +70,13 @@ def add_standard_headers(op: PlacementOp) -> PlacementOp:
     handler = op.handler
     checks_accept = op.method == "GET" and op.ok == 200
 
-    def handle(req: PlacementRequest) -> Answer:
+    def handle(req: PlacementRequest) -> Response:
         if checks_accept:
             accept = req.header("Accept")
             if accept and not accepts_json(accept):
                 raise NotAcceptable
         result = handler(req)
-        if isinstance(result, Answer):
+        if isinstance(result, Response):
             return result
         dated = result if isinstance(result, DatedResponse) else DatedResponse(result, clock.utcnow())
         headers = dated.headers
@@ -86,7 +86,7 @@ def add_standard_headers(op: PlacementOp) -> PlacementOp:
                 ("Last-Modified", format_http_date(dated.last_modified or clock.utcnow())),
                 ("Cache-Control", "no-cache"),
             )
-        return Answer(dated.body, dated.status, headers, None if dated.body is not None else "")
+        return Response(dated.body, dated.status, headers, None if dated.body is not None else "")
 
     return replace(op, handler=handle)
 

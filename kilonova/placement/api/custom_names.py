@@ -23,7 +23,7 @@ def _get_validator() -> Validator:
 def parse_custom_trait(req: PlacementRequest) -> str:
     """Return the custom trait name from the URL path. Raises BadRequest if it is invalid."""
     name = req.path["name"]
-    if not _get_validator().fits(name):
+    if not _get_validator().is_valid(name):
         raise BadRequest(TRAIT_RULE)
     return name
 
@@ -31,6 +31,6 @@ def parse_custom_trait(req: PlacementRequest) -> str:
 def parse_custom_class(req: PlacementRequest) -> str:
     """Return the custom resource class name from the URL path. Raises BadRequest if it is invalid."""
     name = req.path["name"]
-    if not _get_validator().fits(name):
-        raise BadRequest(f"JSON does not validate: {_get_validator().why_not(name)[3]}")
+    if not _get_validator().is_valid(name):
+        raise BadRequest(f"JSON does not validate: {_get_validator().find_best_error(name)[3]}")
     return name

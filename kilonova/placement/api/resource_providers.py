@@ -62,7 +62,7 @@ def list_providers(req: PlacementRequest) -> DatedResponse:
     """List the resource providers that match all filters."""
     matches = provider_filters.find_providers(req)
     return DatedResponse(
-        {"resource_providers": VIEW.many(matches, req)}, find_latest(provider.updated_at for provider in matches)
+        {"resource_providers": VIEW.render_list(matches, req)}, find_latest(provider.updated_at for provider in matches)
     )
 
 
@@ -72,7 +72,7 @@ def create_provider(req: PlacementRequest) -> DatedResponse:
     parent = _canonicalise_uuid(req.body.get("parent_provider_uuid"))
     provider = req.api.writer.run(lambda tx: providers.create(tx, uuid, req.body["name"], parent))
     headers = (("Location", f"{req.base_url}/resource_providers/{uuid}"),)
-    body = VIEW.one(provider, req) if req.flag("answers_provider") else None
+    body = VIEW.render(provider, req) if req.flag("answers_provider") else None
     return DatedResponse(body, provider.updated_at, headers=headers)
 
 
@@ -80,7 +80,7 @@ def show_provider(req: PlacementRequest) -> DatedResponse:
     """Show a resource provider."""
     with req.api.database.read() as connection:
         provider = providers.get_by_uuid(connection, get_provider_uuid(req))
-    return DatedResponse(VIEW.one(provider, req), provider.updated_at)
+    return DatedResponse(VIEW.render(provider, req), provider.updated_at)
 
 
 def update_provider(req: PlacementRequest) -> DatedResponse:
@@ -91,7 +91,7 @@ def update_provider(req: PlacementRequest) -> DatedResponse:
             tx, get_provider_uuid(req), req.body["name"], parent=parent, reparenting=req.flag("reparenting")
         )
     )
-    return DatedResponse(VIEW.one(changed, req), changed.updated_at)
+    return DatedResponse(VIEW.render(changed, req), changed.updated_at)
 
 
 def delete_provider(req: PlacementRequest) -> None:

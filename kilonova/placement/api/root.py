@@ -17,8 +17,8 @@ def show_versions(req: PlacementRequest) -> dict[str, Any]:
             {
                 "id": "v1.0",
                 "status": "CURRENT",
-                "min_version": versions.show(VERSIONS.minimum),
-                "max_version": versions.show(VERSIONS.maximum),
+                "min_version": versions.format_version(VERSIONS.minimum),
+                "max_version": versions.format_version(VERSIONS.maximum),
                 "links": [{"rel": "self", "href": ""}],
             }
         ]

@@ -90,8 +90,8 @@ def append(connection: Connection, touched: Mapping[int, ChangeKind], *, keep: i
     info = connection.info
     slot = info.get("slot")
     if slot is None:
-        slot = info["slot"] = ids.spread(SLOTS)
-        info["until_prune"] = ids.spread(_PRUNE_EVERY)
+        slot = info["slot"] = ids.random_index(SLOTS)
+        info["until_prune"] = ids.random_index(_PRUNE_EVERY)
     connection.execute(_ADVANCE, {"s": slot})
     rows = [
         {"s": slot, "n": n, "p": provider_id, "w": int(kind)} for n, (provider_id, kind) in enumerate(touched.items())

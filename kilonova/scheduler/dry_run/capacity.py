@@ -16,10 +16,10 @@ from typing import Any, Final
 from msgspec.structs import replace as changed
 
 from kilonova.core import json
-from kilonova.core.scheduling.capacity import Capacity, Limit, Share
+from kilonova.core.scheduling.capacity import Capacity, HostGroupCapacity, LimitingFactor
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import AFFINITY, ANTI_AFFINITY
-from kilonova.core.wording import counted
+from kilonova.core.wording import format_count
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts
 from kilonova.scheduler.dry_run.simulation import DryRunPlacement, get_amounts
 from kilonova.scheduler.host_state import HostActivity, HostState, consume
@@ -133,21 +133,23 @@ def _sum_capacity(hosts: Sequence[_HostCapacity], default_zone: str) -> Capacity
             aggregates.setdefault(aggregate.name, []).append(row)
     limits = Counter(row.limit for row in hosts)
     fits, with_room = sum(row.fits for row in hosts), sum(row.fits > 0 for row in hosts)
-    room = f"There is room for {counted(fits, 'more server')} on {counted(with_room, 'host')}."
+    room = f"There is room for {format_count(fits, 'more server')} on {format_count(with_room, 'host')}."
     return Capacity(
         fits=fits,
         hosts=with_room,
         answer=room if fits else f"None fits: the limit is {', '.join(limits)}.",
         zones=_build_shares(zones),
         aggregates=_build_shares(aggregates),
-        limits=tuple(Limit(name, count) for name, count in limits.most_common()),
+        limits=tuple(LimitingFactor(name, count) for name, count in limits.most_common()),
     )
 
 
-def _build_shares(parts: Mapping[str, Iterable[_HostCapacity]]) -> tuple[Share, ...]:
+def _build_shares(parts: Mapping[str, Iterable[_HostCapacity]]) -> tuple[HostGroupCapacity, ...]:
     shares = []
     for name, rows in sorted(parts.items()):
         rows = list(rows)
         commonest = Counter(row.limit for row in rows).most_common(1)[0][0]
-        shares.append(Share(name, sum(row.fits > 0 for row in rows), sum(row.fits for row in rows), commonest))
+        shares.append(
+            HostGroupCapacity(name, sum(row.fits > 0 for row in rows), sum(row.fits for row in rows), commonest)
+        )
     return tuple(shares)

@@ -15,10 +15,10 @@ from typing import Final
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
 from kilonova.core.errors import Invalid
-from kilonova.core.scheduling.eligibility import MOST_COLUMNS, Cell, Column, Rejection, Row, Subject
-from kilonova.core.scheduling.errors import BoardBusy, NoValidHost, UnknownAggregate
+from kilonova.core.scheduling.eligibility import MAX_COLUMNS, Cell, Column, Rejection, Row, Subject
+from kilonova.core.scheduling.errors import EligibilityBusy, NoValidHost, UnknownAggregate
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.core.wording import counted, listed
+from kilonova.core.wording import format_count, format_list
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts
 from kilonova.scheduler.dry_run.capacity import remove_candidate_limit
 from kilonova.scheduler.explain import no_candidates
@@ -50,7 +50,7 @@ def build_columns(snapshot: HostSnapshot, names: Sequence[str] | None) -> tuple[
     aggregates = {row.name: row for row in snapshot.aggregates.rows}
     selected = list(aggregates) if names is None else names
     columns = []
-    for name in selected[:MOST_COLUMNS]:
+    for name in selected[:MAX_COLUMNS]:
         if name not in aggregates:
             raise UnknownAggregate(name=name)
         members = sorted(hosts & aggregates[name].hosts)
@@ -73,14 +73,14 @@ class RowCalculator:
         Raises BoardBusy if another computation is running.
         """
         if not self._busy.acquire(blocking=False):
-            raise BoardBusy
+            raise EligibilityBusy
         try:
             deadline, rows = clock.monotonic() + TIME_LIMIT, []
             for subject in subjects:
                 rows.append(Row(subject.kind, subject.id, subject.name, _build_cells(subject, columns, check)))
                 if clock.monotonic() >= deadline:
                     break
-                run_token.let_others()
+                run_token.yield_to_waiters()
             return tuple(rows)
         finally:
             self._busy.release()
@@ -121,7 +121,7 @@ def _find_excluded_hosts(added: Additions, states: Sequence[HostState], snapshot
     verdicts: dict[str, Verdict] = {}
     for uuids in added.aggregates:
         allowed = [row for row in aggregates if row.uuid in uuids]
-        verdict = fail("the request is confined to the aggregates {}", listed([row.name for row in allowed]))
+        verdict = fail("the request is confined to the aggregates {}", format_list([row.name for row in allowed]))
         verdicts |= {state.host: verdict for state in states if not any(state.host in row.hosts for row in allowed)}
     if added.forbidden_aggregates:
         for state in states:
@@ -164,5 +164,5 @@ def _build_cell(hosts: Sequence[str], rejected: Mapping[str, tuple[str, Verdict]
     reasons = tuple(sorted(rejections, key=lambda row: -row.hosts)[:_MAX_REASONS])
     passing = len(hosts) - sum(row.hosts for row in rejections)
     full = any(map(no_candidates.lacks_room, verdicts.get(no_candidates.NAME, ())))
-    text = " ".join(f"{row.by} rejects {counted(row.hosts, 'host')}: {row.text}." for row in reasons[:2])
+    text = " ".join(f"{row.by} rejects {format_count(row.hosts, 'host')}: {row.text}." for row in reasons[:2])
     return Cell("partly" if passing else "full" if full else "blocked", passing, text, reasons)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.core.wording import counted
+from kilonova.core.wording import format_count
 from kilonova.scheduler.explain import no_candidates
 from kilonova.scheduler.explain.verdict_grouping import format_sentence
 from kilonova.scheduler.trace import FilterResult, Trace
@@ -78,7 +78,7 @@ def _find_server_cause(trace: Trace) -> Cause:
     if trace.winners and last.name in _GROUP_FILTERS:  # its counts omit hosts ruled out by earlier servers
         return Cause(_GROUP_FILTERS[last.name], _GROUP_FILTERS[last.name])
     reasons = "; ".join(_format_group(group) for group in _group_by_reason(last))
-    rejected = f"{last.name} rejected {counted(last.before, 'remaining host')} ({reasons})"
+    rejected = f"{last.name} rejected {format_count(last.before, 'remaining host')} ({reasons})"
     for_owner = _OWNER_TEXTS.get(last.name, f"no host with room passes the scheduler's check {last.name}")
     return Cause(f"{for_owner}. {rejected}" if last.name in _GROUP_FILTERS else rejected, for_owner)
 
@@ -99,7 +99,7 @@ def _explain_shortage(result: FilterResult) -> Cause:
 
 
 def _format_shortage(group: Sequence[Verdict]) -> str:
-    hosts = counted(len(group), "host")
+    hosts = format_count(len(group), "host")
     if group[0].reason not in no_candidates.AMOUNTS:
         return f"Placement does not offer {hosts} ({_format_group(group)})"
     largest = f"the largest of {hosts}" if len(group) > 1 else hosts

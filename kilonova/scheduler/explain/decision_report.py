@@ -9,7 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from kilonova.core.scheduling.decision import Added, Decision, Filtered, Reason, Refusal, Round, Score, Try
+from kilonova.core.scheduling.decision import (
+    ClaimSummary,
+    Decision,
+    FilterRound,
+    FilterSummary,
+    HostRejection,
+    QueryAddition,
+    Reason,
+    Score,
+)
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.claim import ClaimAttempt
 from kilonova.scheduler.explain.verdict_grouping import find_nearest_miss, group_verdicts, truncate
@@ -34,7 +43,7 @@ def build_decision(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
         servers=trace.servers,
         server_count=len(trace.servers),
         spec=spec,
-        additions=tuple(Added(name, truncate(str(added), _MAX_TEXT)) for name, added in trace.additions),
+        additions=tuple(QueryAddition(name, truncate(str(added), _MAX_TEXT)) for name, added in trace.additions),
         query=truncate(trace.query, _MAX_QUERY),
         candidates=trace.candidates,
         shortage=summarise_filter(trace.shortage) if trace.shortage is not None else None,
@@ -62,10 +71,10 @@ def build_decision(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
     )
 
 
-def summarise_filter(result: FilterResult) -> Filtered:
+def summarise_filter(result: FilterResult) -> FilterSummary:
     """Return a filter's host counts before and after it ran, with its reasons for rejecting hosts."""
-    first = tuple(Refusal(host, truncate(str(verdict))) for host, verdict in result.reasons)
-    return Filtered(result.name, result.before, result.after, group_reasons(result), first)
+    first = tuple(HostRejection(host, truncate(str(verdict))) for host, verdict in result.reasons)
+    return FilterSummary(result.name, result.before, result.after, group_reasons(result), first)
 
 
 def group_reasons(result: FilterResult) -> tuple[Reason, ...]:
@@ -73,17 +82,19 @@ def group_reasons(result: FilterResult) -> tuple[Reason, ...]:
     return group_verdicts(verdict for _, verdict in result.verdicts)
 
 
-def _build_rounds(trace: Trace) -> tuple[Round, ...]:
+def _build_rounds(trace: Trace) -> tuple[FilterRound, ...]:
     """Return the filter results for the first server and, if the decision failed, for the last one."""
-    last = Round(trace.server, tuple(map(summarise_filter, trace.filters)), bytes(trace.dropped_by))
+    last = FilterRound(trace.server, tuple(map(summarise_filter, trace.filters)), bytes(trace.dropped_by))
     if trace.first is None:
         return (last,)
-    first = Round(trace.first.server, tuple(map(summarise_filter, trace.first.filters)), bytes(trace.first.dropped_by))
+    first = FilterRound(
+        trace.first.server, tuple(map(summarise_filter, trace.first.filters)), bytes(trace.first.dropped_by)
+    )
     return (first, last) if trace.failure else (first,)
 
 
-def _build_attempts(attempts: Sequence[ClaimAttempt]) -> tuple[Try, ...]:
-    return tuple(Try(row.server, row.host, row.taken) for row in attempts[-MAX_ATTEMPTS_STORED:])
+def _build_attempts(attempts: Sequence[ClaimAttempt]) -> tuple[ClaimSummary, ...]:
+    return tuple(ClaimSummary(row.server, row.host, row.taken) for row in attempts[-MAX_ATTEMPTS_STORED:])
 
 
 def explain_failure(trace: Trace, requested: int, placed: int) -> str:

@@ -461,7 +461,7 @@ class SimulatedDriver:
     def _begin(self, command: str, host: str, delay: float) -> None:
         self._check_host(host)
         if delay:
-            with run_token.interrupted():
+            with run_token.release():
                 clock.sleep_unless(self._closing, delay)
         self._faults.check(command, host)
 
@@ -482,4 +482,4 @@ def _to_guest_state(guest: Guest) -> GuestState:
 
 
 def _now() -> str:
-    return str(clock.raw(clock.utcnow()))
+    return str(clock.iso_micro(clock.utcnow()))

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from kilonova.core.errors import Invalid
-from kilonova.core.numa.cpus import of
+from kilonova.core.numa.cpus import to_mask
 from kilonova.core.pci.devices import PciDevice
 from kilonova.virt.host import CellFacts
 
@@ -101,8 +101,8 @@ def build_cells(hardware: Hardware, cpus: int, memory_mb: int) -> tuple[CellFact
     return tuple(
         CellFacts(
             number,
-            of(cpu for core in _list_cores(number, cores, count, hardware.threads) for cpu in core),
-            tuple(of(core) for core in _list_cores(number, cores, count, hardware.threads)),
+            to_mask(cpu for core in _list_cores(number, cores, count, hardware.threads) for cpu in core),
+            tuple(to_mask(core) for core in _list_cores(number, cores, count, hardware.threads)),
             memory,
             ((SMALL_KB, small), *sorted(hardware.pages)),
             number * sockets // count,

@@ -34,11 +34,11 @@ from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsagePoller
 from kilonova.conf import databases
-from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOne
+from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOneSettings
 from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.core import clock, liveness
-from kilonova.core.concurrency.pool import Borrowed, Pool
+from kilonova.core.concurrency.pool import Pool, SharedExecutor
 from kilonova.core.metrics import Meters
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.hosts import AgentDirectory
@@ -46,7 +46,7 @@ from kilonova.http import middleware
 from kilonova.http.noauth import NOAUTH
 from kilonova.http.policy import Policy
 from kilonova.http.transport import RoutedTransport, WsgiTransport
-from kilonova.lab.controls import Controls
+from kilonova.lab.controls import CloudControls
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
@@ -60,23 +60,23 @@ from kilonova.sql import connectivity, derived_table_checks
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
 from kilonova.virt.simulated.driver import SimulatedDriver
-from kilonova.wiring.consoleproxy import console_proxy
+from kilonova.wiring.consoleproxy import create_console_proxy
 from kilonova.wiring.drivers import open_driver
-from kilonova.wiring.embedded import Embedded, EmbeddedSettings
-from kilonova.wiring.metrics import meters
-from kilonova.wiring.parts import Clients, Cloud, LateApp, Part, WsgiApp, below, mounted
-from kilonova.wiring.scheduler_core import make_scheduler
+from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
+from kilonova.wiring.metrics import create_meters
+from kilonova.wiring.parts import Clients, Cloud, DeferredApp, Part, WsgiApp, mount_apps, strip_path_prefix
+from kilonova.wiring.scheduler_core import create_scheduler
 from kilonova.wiring.standalone.databases import Databases
-from kilonova.wiring.standalone.lab import instrumented, lab_apps, laboratory
-from kilonova.wiring.standalone.shared_resources import Shared
-from kilonova.wiring.webui import with_page
+from kilonova.wiring.standalone.lab import create_lab, create_lab_apps, instrument_apis
+from kilonova.wiring.standalone.shared_resources import SharedResources
+from kilonova.wiring.webui import add_web_ui
 from kilonova.workflows.action_notifications import ActionNotifications
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.recorder import ServerRecorder
 
 if TYPE_CHECKING:
-    from kilonova.wiring.standalone.qemu_guests import RealHosts
+    from kilonova.wiring.standalone.qemu_guests import QemuHosts
 
 LOG = logging.getLogger(__name__)
 
@@ -84,9 +84,9 @@ _STEP_THREADS = 3
 """Threads for workflow steps. Steps wait for nothing outside this process, so more threads would only slow down API
 requests: with eight clients that create servers, by a third.
 """
-_QUIET_ENGINE = EngineSettings(threads=_STEP_THREADS, lease_s=180.0, renew_s=60.0, poll_s=20.0)
+_SLOW_POLL_ENGINE = EngineSettings(threads=_STEP_THREADS, lease_s=180.0, renew_s=60.0, poll_s=20.0)
 """Polls rarely: there may be hundreds of lab clouds, and with a seed a poll could start new workflows out of order."""
-_LAB_INCIDENTS_EACH = 10.0  # seconds between a lab cloud's polls for `kilonova guest` incidents
+_LAB_INCIDENT_POLL_INTERVAL = 10.0  # seconds between a lab cloud's polls for `kilonova guest` incidents
 _READY_TIMEOUT = 30.0  # seconds that the start waits for the hosts to be registered
 
 
@@ -101,57 +101,63 @@ class Assembly:
     app: WsgiApp
     consoles: ConsoleProxy
     api: ApiContext
-    embedded: Embedded
+    embedded: EmbeddedServices
     databases: Databases
-    real_hosts: RealHosts | None
+    real_hosts: QemuHosts | None
 
 
-def assemble(settings: AllInOne, conf: Any, dbs: Databases, shared: Shared, controls: Controls) -> Assembly:
+def assemble(
+    settings: AllInOneSettings, conf: Any, dbs: Databases, shared: SharedResources, controls: CloudControls
+) -> Assembly:
     """Assemble a cloud without starting it. Raises ConfigError for an invalid configuration.
 
     This runs at each reset and for each lab cloud, so anything expensive to build belongs in `SharedResources`.
     """
-    root = LateApp()
-    route = partial(RoutedTransport, {settings.base_url: WsgiTransport(below(settings.prefix, root))})
+    root = DeferredApp()
+    route = partial(RoutedTransport, {settings.base_url: WsgiTransport(strip_path_prefix(settings.prefix, root))})
     policy = shared.compute_policy
-    process_meters = meters(conf)
-    embedded = Embedded(_embedded_settings(settings, dbs, process_meters), conf, route, policy)
-    clients = embedded.clients()
+    process_meters = create_meters(conf)
+    embedded = EmbeddedServices(_build_embedded_settings(settings, dbs, process_meters), conf, route, policy)
+    clients = embedded.create_clients()
     cipher = PasswordCipher((*conf.password_keys, settings.secrets.password_key))
     # With a seed, one thread handles all messages and workflow steps, so that none can overtake another.
     in_order = None if settings.seed is None else Pool("in-order", 1, service="conductor")
-    api, cell1, directory = _api_context(conf, dbs, clients, cipher, LocalBus(in_order))
+    api, cell1, directory = _create_api_context(conf, dbs, clients, cipher, LocalBus(in_order))
     apps, embedded_parts = embedded.build(clients, f"{settings.base_url}/compute/v2.1")
     auth_uri = embedded.settings.identity_url
-    apps["placement"] = _placement(dbs, embedded, auth_uri, shared.placement_policy)
+    apps["placement"] = _create_placement_app(dbs, embedded, auth_uri, shared.placement_policy)
     apps["compute"] = compute_app(
-        api, policy, auth_uri=auth_uri, behind=embedded.behind("compute"), link_prefix=conf.api.compute_link_prefix
+        api,
+        policy,
+        auth_uri=auth_uri,
+        behind=embedded.build_middleware("compute"),
+        link_prefix=conf.api.compute_link_prefix,
     )
-    apps["scheduler"] = _scheduler_api(shared.scheduler_policy, api, embedded)
-    apps["metadata"] = _metadata(conf, api, _metadata_secret(conf, settings), process_meters)
-    real_hosts = _real_hosts(conf, settings, api, embedded) if settings.real_guests else None
+    apps["scheduler"] = _create_scheduler_app(shared.scheduler_policy, api, embedded)
+    apps["metadata"] = _create_metadata_app(conf, api, _get_metadata_secret(conf, settings), process_meters)
+    real_hosts = _create_real_hosts(conf, settings, api, embedded) if settings.real_guests else None
     if real_hosts:
-        embedded_parts += real_hosts.parts(embedded, apps["metadata"], _metadata_secret(conf, settings))
-    agent, hypervisors = _hypervisors(conf, settings, api, real_hosts)
-    lab = laboratory(settings, api, agent, directory, controls)
-    apps |= lab_apps(lab, embedded)
-    consoles = console_proxy(conf, api)
-    conductor = _conductor(conf, api, settings, in_order)
+        embedded_parts += real_hosts.create_parts(embedded, apps["metadata"], _get_metadata_secret(conf, settings))
+    agent, hypervisors = _create_agent(conf, settings, api, real_hosts)
+    lab = create_lab(settings, api, agent, directory, controls)
+    apps |= create_lab_apps(lab, embedded)
+    consoles = create_console_proxy(conf, api)
+    conductor = _create_conductor(conf, api, settings, in_order)
     parts = [
-        *_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], conductor, process_meters),
+        *_create_control_plane(conf, api, cell1, directory, [*embedded_parts, hypervisors], conductor, process_meters),
         Part(lambda: None, consoles.close),
         *([Part(lambda: None, lab.faults.active.clear)] if lab else []),  # releases delayed responses
         dbs,
     ]
     for database in dbs.opened:
-        database.on_announced = shared.waits.task_ended if shared.waits else None
+        database.on_announced = shared.waits.notify_task_ended if shared.waits else None
     cloud = Cloud(settings.base_url, parts, dbs.opened, None)
-    root.app = mounted(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
-    root.app = with_page(instrumented(root.app, lab), apps, conf, settings)
+    root.app = mount_apps(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
+    root.app = add_web_ui(instrument_apis(root.app, lab), apps, conf, settings)
     return Assembly(cloud, root.app, consoles, api, embedded, dbs, real_hosts)
 
 
-def _conductor(conf: Any, api: ApiContext, settings: AllInOne, in_order: Pool | None) -> Conductor:
+def _create_conductor(conf: Any, api: ApiContext, settings: AllInOneSettings, in_order: Pool | None) -> Conductor:
     return Conductor(
         api,
         WORKFLOWS,
@@ -159,12 +165,12 @@ def _conductor(conf: Any, api: ApiContext, settings: AllInOne, in_order: Pool | 
         me=conf.host,
         host=conf.host,
         on_events=NetworkCache(api).handle_events,
-        settings=_QUIET_ENGINE if settings.temporary or in_order else EngineSettings(threads=_STEP_THREADS),
-        pool=Borrowed(in_order) if in_order else None,
+        settings=_SLOW_POLL_ENGINE if settings.temporary or in_order else EngineSettings(threads=_STEP_THREADS),
+        pool=SharedExecutor(in_order) if in_order else None,
     )
 
 
-def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
+def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process_meters: Meters) -> EmbeddedSettings:
     return EmbeddedSettings(
         base_url=settings.base_url,
         image_dir=settings.image_dir,
@@ -182,11 +188,11 @@ def _embedded_settings(settings: AllInOne, dbs: Databases, process_meters: Meter
     )
 
 
-def _api_context(
+def _create_api_context(
     conf: Any, dbs: Databases, clients: Clients, passwords: PasswordCipher, bus: LocalBus
 ) -> tuple[ApiContext, str, AgentDirectory]:
-    cells, cell1 = _cells(dbs)
-    directory = AgentDirectory(lambda: [cell.database for cell in cells], _down_after(conf))
+    cells, cell1 = _prepare_cells(dbs)
+    directory = AgentDirectory(lambda: [cell.database for cell in cells], _get_service_down_time(conf))
     settings = replace(compute_settings.from_conf(conf), only_compute_service=True)
     api = ApiContext(
         cells=cells,
@@ -208,7 +214,7 @@ def _api_context(
     return api, cell1, directory
 
 
-def _placement(dbs: Databases, embedded: Embedded, auth_uri: str, policy: Policy) -> WsgiApp:
+def _create_placement_app(dbs: Databases, embedded: EmbeddedServices, auth_uri: str, policy: Policy) -> WsgiApp:
     database, conf = dbs.open_placement()
     if conf.api.auth_strategy == NOAUTH:
         raise ConfigError(f"[api] auth_strategy = {NOAUTH} is for a Placement of its own: compute's calls have tokens.")
@@ -217,29 +223,31 @@ def _placement(dbs: Databases, embedded: Embedded, auth_uri: str, policy: Policy
     app = placement.make_app(
         database, placement_settings(conf.placement), policy=policy, auth_uri=auth_uri, meters=embedded.settings.meters
     )
-    return embedded.behind("placement", policy)(app)
+    return embedded.build_middleware("placement", policy)(app)
 
 
-def _scheduler_api(policy: Policy, api: ApiContext, embedded: Embedded) -> WsgiApp:
-    behind = embedded.behind("scheduler", policy)
+def _create_scheduler_app(policy: Policy, api: ApiContext, embedded: EmbeddedServices) -> WsgiApp:
+    behind = embedded.build_middleware("scheduler", policy)
     return scheduler_api.make_app(api, policy, auth_uri=embedded.settings.identity_url, behind=behind)
 
 
-def _metadata_secret(conf: Any, settings: AllInOne) -> str:
+def _get_metadata_secret(conf: Any, settings: AllInOneSettings) -> str:
     return metadata_settings.from_conf(conf).secret or settings.secrets.metadata_secret
 
 
-def _metadata(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -> WsgiApp:
+def _create_metadata_app(conf: Any, api: ApiContext, secret: str, process_meters: Meters) -> WsgiApp:
     """Create the metadata application, which requires requests to be signed with `secret`.
 
     All guests have the same source address here, so the address cannot identify them.
     """
     configured = metadata_settings.from_conf(conf)
     app = MetadataApp(api, replace(configured, proxy=True, secret=secret))
-    return middleware.pipeline(app, service="metadata", settings=middleware.settings(conf, meters=process_meters))
+    return middleware.build_pipeline(
+        app, service="metadata", settings=middleware.load_settings(conf, meters=process_meters)
+    )
 
 
-def _control_plane(
+def _create_control_plane(
     conf: Any,
     api: ApiContext,
     cell1: str,
@@ -254,7 +262,7 @@ def _control_plane(
     """
     cells, bus = api.cells, api.bus
     external_services = ExternalServices(api.identity, api.network, api.placement)
-    scheduling = make_scheduler(conf, cells, api.placement, external_services, conf.host)
+    scheduling = create_scheduler(conf, cells, api.placement, external_services, conf.host)
     notifier = api.notifications
     reports = AgentReports(
         cells.database(cell1),
@@ -285,20 +293,20 @@ def _control_plane(
     ]
 
 
-def _real_hosts(conf: Any, settings: AllInOne, api: ApiContext, embedded: Embedded) -> RealHosts:
+def _create_real_hosts(conf: Any, settings: AllInOneSettings, api: ApiContext, embedded: EmbeddedServices) -> QemuHosts:
     from kilonova.wiring.standalone import ssh_key
-    from kilonova.wiring.standalone.qemu_guests import RealHosts
+    from kilonova.wiring.standalone.qemu_guests import QemuHosts
 
     ssh_key.register(settings.state_dir, embedded.databases["identity"], api.cells.api)
-    return RealHosts(settings, conf, AgentSources(api.bus, api.images))
+    return QemuHosts(settings, conf, AgentSources(api.bus, api.images))
 
 
-def _hypervisors(conf: Any, settings: AllInOne, api: ApiContext, real: RealHosts | None) -> tuple[Agent, Part]:
+def _create_agent(conf: Any, settings: AllInOneSettings, api: ApiContext, real: QemuHosts | None) -> tuple[Agent, Part]:
     """Create the agent of all hypervisors, and the component that starts and stops it."""
     directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary or real is not None
     driver = real.driver if real else open_driver(conf, directory, AgentSources(api.bus, api.images))
     if settings.temporary and isinstance(driver, SimulatedDriver):
-        driver.look_each = _LAB_INCIDENTS_EACH
+        driver.look_each = _LAB_INCIDENT_POLL_INTERVAL
     identity = load_agent_id(directory, "all-in-one", conf.sqlite_synchronous)
     agent = Agent(identity, api.bus, driver, api.placement, AgentSettings.from_conf(conf), directory)
     return agent, Part(lambda: _start_agent(agent, all_hosts), lambda: _stop_agent(agent, driver))
@@ -321,17 +329,17 @@ def _stop_agent(agent: Agent, driver: Driver) -> None:
     driver.close()
 
 
-def _down_after(conf: Any) -> float:
-    return liveness.down_after(conf.report_interval, conf.service_down_time)
+def _get_service_down_time(conf: Any) -> float:
+    return liveness.get_down_time(conf.report_interval, conf.service_down_time)
 
 
-def _cells(dbs: Databases) -> tuple[Cells, str]:
+def _prepare_cells(dbs: Databases) -> tuple[Cells, str]:
     api = dbs.open_api()
     prepare(api, api_schema.metadata, "kilonova.db.migrations.api")
-    cell1_url = databases.address(dbs.conf, "database")
-    cell1 = bootstrap_cells(api, databases.cell0_address(dbs.conf), cell1_url, "local:///")
+    cell1_url = databases.get_url(dbs.conf, "database")
+    cell1 = bootstrap_cells(api, databases.get_cell0_url(dbs.conf), cell1_url, "local:///")
     bootstrap_flavors(api)
-    cells = Cells(api, dbs.of_cell)
+    cells = Cells(api, dbs.open_cell)
     for cell in cells.list_all():
         connectivity.wait(cell.database)
         prepare(cell.database, cell_schema.metadata, "kilonova.db.migrations.cell")

@@ -36,7 +36,7 @@ def create_missing(path: Path, schema: str, *, durable: bool) -> None:
         return
     draft = path.with_name(f".{path.name}.new")
     with draft.open("wb") as file:
-        file.write(_content(schema))
+        file.write(_build_template(schema))
         if durable:
             file.flush()
             os.fsync(file.fileno())
@@ -44,5 +44,5 @@ def create_missing(path: Path, schema: str, *, durable: bool) -> None:
 
 
 @cache
-def _content(schema: str) -> bytes:
+def _build_template(schema: str) -> bytes:
     return migrate.build_template(*_SCHEMAS[schema])

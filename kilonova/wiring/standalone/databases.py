@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova.conf import databases
-from kilonova.conf.all_in_one import AllInOne
+from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.embedded import SERVICES
 from kilonova.core import ids
 from kilonova.core.concurrency import threads
@@ -24,7 +24,7 @@ from kilonova.wiring.standalone import database_templates
 
 LOG = logging.getLogger(__name__)
 
-_FREE_BYTES: Final = 8 * 1024**2  # bytes that a start may write
+_MIN_FREE_BYTES: Final = 8 * 1024**2  # bytes that a start may write
 
 
 class DiskFull(Unavailable):
@@ -40,7 +40,7 @@ class DirectoryUnusable(Conflict):
 class Databases:
     """The databases of an all-in-one cloud: at their configured URLs, or else SQLite files in the state directory."""
 
-    def __init__(self, settings: AllInOne, conf: Any, placement_conf: Any) -> None:
+    def __init__(self, settings: AllInOneSettings, conf: Any, placement_conf: Any) -> None:
         self.conf, self._settings, self._placement_conf = conf, settings, placement_conf
         self.opened: list[Database] = []
         self._cloud_id = 0
@@ -55,7 +55,7 @@ class Databases:
         is missing or belongs to another cloud.
         """
         self._check_directories()
-        files = self._files()
+        files = self._list_files()
         existing = [path for path in files if path.is_file() and path.stat().st_size]
         cloud_ids = {path: file_integrity.read_cloud_id(path) for path in existing}
         if files[-1].exists() or any(cloud_ids.values()):  # the first start was completed, so all files must exist
@@ -71,7 +71,7 @@ class Databases:
 
     def start(self) -> None:
         """Mark new files with the id of this cloud, and check large ones in a thread, which logs damage."""
-        files = [] if self._settings.temporary else self._files()
+        files = [] if self._settings.temporary else self._list_files()
         file_integrity.set_cloud_id(files, self._cloud_id)
         large = [path for path in files if path.stat().st_size > file_integrity.SMALL_FILE]
         if large:
@@ -85,20 +85,20 @@ class Databases:
         for database in self.opened:
             database.retire()
 
-    def elsewhere(self) -> list[str]:
+    def list_external(self) -> list[str]:
         """Return the masked URLs of the open databases that are not files in the cloud's database directory."""
         own = set(self._settings.database_dir.absolute().glob("*.db"))
         return [mask_password(database.url) for database in self.opened if Path(database.url.database or "") not in own]
 
-    def _files(self) -> list[Path]:
+    def _list_files(self) -> list[Path]:
         """Return all SQLite files of the cloud. The list ends with the file that a first start creates last."""
         conf, directory = self.conf, self._settings.state_dir
         urls = [
-            databases.address(conf, "api_database"),
-            databases.cell0_address(conf),
-            databases.address(conf, "database"),
-            databases.address(self._placement_conf, "placement_database"),
-            *(databases.embedded_address(conf, service) for service in SERVICES),
+            databases.get_url(conf, "api_database"),
+            databases.get_cell0_url(conf),
+            databases.get_url(conf, "database"),
+            databases.get_url(self._placement_conf, "placement_database"),
+            *(databases.get_embedded_url(conf, service) for service in SERVICES),
         ]
         parsed = [parse(url) for url in urls]
         named = [Path(url.database or "") for url in parsed if url.get_backend_name() == "sqlite"]
@@ -115,25 +115,25 @@ class Databases:
             if not os.access(path, os.W_OK | os.X_OK):
                 raise DirectoryUnusable(path=str(path), reason="permission denied")
             free = shutil.disk_usage(path).free
-            if free < _FREE_BYTES:
-                raise DiskFull(path=str(path), free=free >> 20, wanted=_FREE_BYTES >> 20)
+            if free < _MIN_FREE_BYTES:
+                raise DiskFull(path=str(path), free=free >> 20, wanted=_MIN_FREE_BYTES >> 20)
 
     # -- opening
 
     def open_embedded(self, service: str) -> Database:
         """Open the database of an embedded service."""
-        return self._open(databases.embedded_address(self.conf, service), service, self.conf, "database")
+        return self._open(databases.get_embedded_url(self.conf, service), service, self.conf, "database")
 
     def open_placement(self) -> tuple[Database, Any]:
         """Open Placement's database, and return it with Placement's separate configuration."""
         conf = self._placement_conf
-        return self._open(databases.address(conf, "placement_database"), "placement", conf, "placement_database"), conf
+        return self._open(databases.get_url(conf, "placement_database"), "placement", conf, "placement_database"), conf
 
     def open_api(self) -> Database:
         """Open the API database."""
-        return self._open(databases.address(self.conf, "api_database"), "api", self.conf, "api_database")
+        return self._open(databases.get_url(self.conf, "api_database"), "api", self.conf, "api_database")
 
-    def of_cell(self, url: str) -> Database:
+    def open_cell(self, url: str) -> Database:
         """Open the database of a cell, which may be down."""
         return self._open(url, "cell", self.conf, "database")
 
@@ -145,7 +145,7 @@ class Databases:
         if url.startswith("sqlite"):
             self.opened.append(self._open_file(url, schema))
         else:
-            self.opened.append(databases.opener(conf, group)(url))
+            self.opened.append(databases.build_opener(conf, group)(url))
             if schema != "cell":
                 connectivity.wait(self.opened[-1])
         return self.opened[-1]

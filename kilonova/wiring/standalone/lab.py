@@ -9,7 +9,7 @@ from kilonova.agent.service import Agent
 from kilonova.api.compute import rows as compute
 from kilonova.api.scheduler import app as scheduler
 from kilonova.compute.api_context import ApiContext
-from kilonova.conf.all_in_one import AllInOne
+from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.embedded.identity import app as identity
 from kilonova.embedded.images import app as images
@@ -22,12 +22,12 @@ from kilonova.lab.app import make_app
 from kilonova.lab.calls.recorder import Recorder
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.replay import Replay
-from kilonova.lab.controls import Controls
+from kilonova.lab.controls import CloudControls
 from kilonova.lab.faults.injector import FaultInjector
-from kilonova.lab.faults.operations import Operations, with_faults
+from kilonova.lab.faults.operations import Operations, add_fault_injection
 from kilonova.lab.lab_context import LabContext
 from kilonova.placement import app as placement
-from kilonova.wiring.embedded import Embedded
+from kilonova.wiring.embedded import EmbeddedServices
 from kilonova.wiring.parts import WsgiApp
 
 _OPERATIONS: Final[Operations] = {
@@ -41,8 +41,8 @@ _OPERATIONS: Final[Operations] = {
 }
 
 
-def laboratory(
-    settings: AllInOne, api: ApiContext, agent: Agent, directory: AgentDirectory, controls: Controls
+def create_lab(
+    settings: AllInOneSettings, api: ApiContext, agent: Agent, directory: AgentDirectory, controls: CloudControls
 ) -> LabContext | None:
     """Create the lab of a cloud that has not started yet; return None if other machines can reach the cloud."""
     if not is_loopback(settings.host):
@@ -51,11 +51,11 @@ def laboratory(
         FaultInjector(api, agent, directory, _OPERATIONS),
         Recorder(api, settings.base_url),
         controls,
-        partial(_replay, settings),
+        partial(_create_replay, settings),
     )
 
 
-def _replay(settings: AllInOne, recording: Recording) -> Replay:
+def _create_replay(settings: AllInOneSettings, recording: Recording) -> Replay:
     """Create a replay that calls the cloud through its socket, so faults and seeds apply as to any client."""
     authority, secrets = settings.certificate.authority if settings.certificate else None, settings.secrets
     passwords = {"admin": secrets.admin_password, "demo": secrets.demo_password, "alt_demo": secrets.alt_demo_password}
@@ -63,15 +63,15 @@ def _replay(settings: AllInOne, recording: Recording) -> Replay:
     return Replay(recording, settings.base_url, transport, passwords, timeout=30)
 
 
-def lab_apps(lab: LabContext | None, embedded: Embedded) -> dict[str, WsgiApp]:
+def create_lab_apps(lab: LabContext | None, embedded: EmbeddedServices) -> dict[str, WsgiApp]:
     """Return the lab's WSGI application by its URL prefix, or an empty dict if the cloud has no lab."""
     if lab is None:
         return {}
-    return {"lab": make_app(lab, auth_uri=embedded.settings.identity_url, behind=embedded.behind("lab"))}
+    return {"lab": make_app(lab, auth_uri=embedded.settings.identity_url, behind=embedded.build_middleware("lab"))}
 
 
-def instrumented(apis: WsgiApp, lab: LabContext | None) -> WsgiApp:
+def instrument_apis(apis: WsgiApp, lab: LabContext | None) -> WsgiApp:
     """Wrap a cloud's APIs with the request log and, if it has a lab, with fault injection and call recording."""
     if lab is None:
         return with_request_log(apis)
-    return with_request_log(with_faults(apis, lab.faults.active), lab.recorder.add)
+    return with_request_log(add_fault_injection(apis, lab.faults.active), lab.recorder.add)

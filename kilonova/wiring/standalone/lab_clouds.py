@@ -16,24 +16,24 @@ from contextvars import copy_context
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from kilonova.conf.all_in_one import DEFAULT_HOSTS, AllInOne, Secrets
+from kilonova.conf.all_in_one import DEFAULT_HOSTS, AllInOneSettings, Secrets
 from kilonova.core import clock, ids
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.lab.controls import LabCloud
-from kilonova.wiring.consoleproxy import own_proxy_options
-from kilonova.wiring.standalone.replaceable_cloud import CloudNotRunning, ReplaceableCloud, not_running
-from kilonova.wiring.standalone.shared_resources import Shared
+from kilonova.wiring.consoleproxy import build_console_url_options
+from kilonova.wiring.standalone.replaceable_cloud import CloudNotRunning, ReplaceableCloud, to_not_running_error
+from kilonova.wiring.standalone.shared_resources import SharedResources
 
 LOG = logging.getLogger(__name__)
 
 PREFIX: Final = "/clouds"
 MAX_CLOUDS: Final = 250
-_FILES_OF_CLOUD: Final = 50  # open files of a busy cloud
-_FILES_OF_PROCESS: Final = 400  # for the main cloud, the spare one, and the connections of clients
+_FILES_PER_CLOUD: Final = 50  # open files of a busy cloud
+_RESERVED_FILES: Final = 400  # for the main cloud, the spare one, and the connections of clients
 
-_OWN_SERVICES: Final[dict[str, Any]] = {
+_ISOLATION_OVERRIDES: Final[dict[str, Any]] = {
     "compute_driver": "simulated",
     "api.compute_link_prefix": None,
     "cinder.endpoint_template": None,
@@ -50,15 +50,15 @@ _NO_QUOTAS: Final = {
 }
 
 
-class NoSuchCloud(NotFound):
+class LabCloudNotFound(NotFound):
     code, message = "no_such_cloud", "There is no lab cloud {id}. Lab clouds end with the process that serves them."
 
 
-class TooManyClouds(Conflict):
+class LabCloudLimitExceeded(Conflict):
     code, message = "too_many_clouds", "This process cannot serve more than {limit} lab clouds: {remedy}."
 
 
-class _Running(NamedTuple):
+class _RunningCloud(NamedTuple):
     cloud: LabCloud
     app: ReplaceableCloud
 
@@ -69,14 +69,14 @@ class LabClouds:
     main: the settings of the main cloud.
     """
 
-    def __init__(self, main: AllInOne, shared: Shared) -> None:
+    def __init__(self, main: AllInOneSettings, shared: SharedResources) -> None:
         self._main, self._shared, self._directory = main, shared, main.state_dir / "clouds"
         self._context = copy_context()  # for the clouds' threads, which must not inherit a request's context
         self._lock = threading.Lock()
-        self._running: dict[str, _Running] = {}
-        self._places_taken = 0  # includes clouds that are starting
+        self._running: dict[str, _RunningCloud] = {}
+        self._slots_used = 0  # includes clouds that are starting
         self._spare_lock = threading.Lock()  # held while the spare cloud starts
-        self._spare: _Running | None = None
+        self._spare: _RunningCloud | None = None
         self._stopped = False
 
     def start(self) -> None:
@@ -87,29 +87,29 @@ class LabClouds:
         """Delete all lab clouds."""
         self._stopped = True
         if spare := self._take_spare():
-            _end(spare)
-        for cloud in self.all():
-            with suppress(NoSuchCloud):
+            _destroy(spare)
+        for cloud in self.list_all():
+            with suppress(LabCloudNotFound):
                 self.delete(cloud.id)
 
     def create(self, hosts: int, seed: int | None) -> LabCloud:
         """Create and start a lab cloud. Raises LabCloudLimitExceeded or CloudNotRunning."""
         has_defaults = (hosts, seed) == (DEFAULT_HOSTS, None)
-        self._take_place()
+        self._reserve_slot()
         try:
-            with run_token.interrupted():
-                cloud, app = (self._take_spare() if has_defaults else None) or self._new(hosts, seed)
+            with run_token.release():
+                cloud, app = (self._take_spare() if has_defaults else None) or self._launch(hosts, seed)
         except BaseException:
-            self._free_place()
+            self._release_slot()
             raise
         cloud = replace(cloud, created_at=clock.utcnow())
-        self._running[cloud.id] = _Running(cloud, app)
+        self._running[cloud.id] = _RunningCloud(cloud, app)
         if has_defaults:
             with suppress(RuntimeError):  # the system cannot start another thread
                 threads.start("spare-cloud", self._start_spare)
         return cloud
 
-    def all(self) -> list[LabCloud]:
+    def list_all(self) -> list[LabCloud]:
         """Return the running lab clouds, oldest first."""
         return [running.cloud for running in list(self._running.values())]
 
@@ -117,7 +117,7 @@ class LabClouds:
         """Return a lab cloud by its id. Raises LabCloudNotFound."""
         return self._find(cloud_id).cloud
 
-    def serving(self, cloud_id: str) -> ReplaceableCloud:
+    def get_app(self, cloud_id: str) -> ReplaceableCloud:
         """Return the WSGI application of a lab cloud. Raises LabCloudNotFound."""
         return self._find(cloud_id).app
 
@@ -126,39 +126,39 @@ class LabClouds:
         with self._lock:
             running = self._find(cloud_id)
             del self._running[cloud_id]
-        self._free_place()
-        with run_token.interrupted():
-            _end(running)
+        self._release_slot()
+        with run_token.release():
+            _destroy(running)
 
-    def _find(self, cloud_id: str) -> _Running:
+    def _find(self, cloud_id: str) -> _RunningCloud:
         running = self._running.get(cloud_id)
         if running is None:
-            raise NoSuchCloud(id=cloud_id[:64])
+            raise LabCloudNotFound(id=cloud_id[:64])
         return running
 
     def _start_spare(self) -> None:
         with self._spare_lock, suppress(CloudNotRunning):  # the next create call reports the error
             if self._spare is None and not self._stopped:
-                self._spare = self._new(DEFAULT_HOSTS, None)
+                self._spare = self._launch(DEFAULT_HOSTS, None)
 
-    def _take_spare(self) -> _Running | None:
+    def _take_spare(self) -> _RunningCloud | None:
         with self._spare_lock:
             spare, self._spare = self._spare, None
         return spare
 
-    def _new(self, hosts: int, seed: int | None) -> _Running:
+    def _launch(self, hosts: int, seed: int | None) -> _RunningCloud:
         cloud_id = ids.secret_bytes(6).hex()
-        settings = self._settings(cloud_id, hosts, seed)
+        settings = self._build_settings(cloud_id, hosts, seed)
         try:
             with preserved():
-                app = self._context.copy().run(self._started, settings)
+                app = self._context.copy().run(self._start_cloud, settings)
         except Exception as error:
             LOG.exception("A lab cloud could not start")
             shutil.rmtree(settings.state_dir, ignore_errors=True)
-            raise not_running(error) from error
-        return _Running(LabCloud(cloud_id, clock.utcnow(), settings), app)
+            raise to_not_running_error(error) from error
+        return _RunningCloud(LabCloud(cloud_id, clock.utcnow(), settings), app)
 
-    def _settings(self, cloud_id: str, hosts: int, seed: int | None) -> AllInOne:
+    def _build_settings(self, cloud_id: str, hosts: int, seed: int | None) -> AllInOneSettings:
         return replace(
             self._main,
             state_dir=self._directory / cloud_id,
@@ -170,10 +170,10 @@ class LabClouds:
             real_guests=False,
         )
 
-    def _started(self, settings: AllInOne) -> ReplaceableCloud:
+    def _start_cloud(self, settings: AllInOneSettings) -> ReplaceableCloud:
         settings.state_dir.mkdir(mode=0o700, parents=True)
         own = {"state_path": str(settings.database_dir), "simulated.hosts": settings.hosts, "sqlite_synchronous": "off"}
-        options = _OWN_SERVICES | _NO_QUOTAS | own_proxy_options(settings.base_url) | own
+        options = _ISOLATION_OVERRIDES | _NO_QUOTAS | build_console_url_options(settings.base_url) | own
         cloud = ReplaceableCloud(settings, self._shared, options=options)
         with ExitStack() as on_failure:
             on_failure.callback(cloud.stop)
@@ -181,21 +181,21 @@ class LabClouds:
             on_failure.pop_all()
         return cloud
 
-    def _take_place(self) -> None:
+    def _reserve_slot(self) -> None:
         with self._lock:
             files = _raise_file_limit()
-            limit = min(MAX_CLOUDS, max(0, files - _FILES_OF_PROCESS) // _FILES_OF_CLOUD)
-            if self._places_taken >= limit:
+            limit = min(MAX_CLOUDS, max(0, files - _RESERVED_FILES) // _FILES_PER_CLOUD)
+            if self._slots_used >= limit:
                 more_files = f", or let it open more than {files} files (ulimit -n)" if limit < MAX_CLOUDS else ""
-                raise TooManyClouds(limit=limit, remedy=f"delete one{more_files}")
-            self._places_taken += 1
+                raise LabCloudLimitExceeded(limit=limit, remedy=f"delete one{more_files}")
+            self._slots_used += 1
 
-    def _free_place(self) -> None:
+    def _release_slot(self) -> None:
         with self._lock:
-            self._places_taken -= 1
+            self._slots_used -= 1
 
 
-def _end(running: _Running) -> None:
+def _destroy(running: _RunningCloud) -> None:
     try:
         running.app.stop()
     finally:
@@ -204,7 +204,7 @@ def _end(running: _Running) -> None:
 
 def _raise_file_limit() -> int:
     """Raise the soft limit of open files to fit MAX_CLOUDS clouds, up to the hard limit, and return it."""
-    needed = _FILES_OF_PROCESS + MAX_CLOUDS * _FILES_OF_CLOUD
+    needed = _RESERVED_FILES + MAX_CLOUDS * _FILES_PER_CLOUD
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     soft, hard = (needed if limit == resource.RLIM_INFINITY else min(limit, needed) for limit in limits)
     if soft < hard:

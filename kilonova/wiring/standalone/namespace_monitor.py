@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
-from kilonova.conf.all_in_one import YARD_DIR, AllInOne
+from kilonova.conf.all_in_one import NAMESPACE_DIR, AllInOneSettings
 from kilonova.core.concurrency import threads
 from kilonova.http.server.server import HttpServer
 from kilonova.rootless.client import RootlessNamespace
@@ -23,7 +23,7 @@ LOG = logging.getLogger(__name__)
 _INTERVAL: Final = 1.0  # seconds
 
 
-class YardWatch:
+class NamespaceMonitor:
     """A process component that repairs the rootless namespace every second and serves the APIs inside it.
 
     serve: creates an HTTP server of the cloud for a listening socket. renewed: starts the daemons after the namespace
@@ -31,13 +31,17 @@ class YardWatch:
     """
 
     def __init__(
-        self, settings: AllInOne, serve: Callable[[socket.socket], HttpServer], renewed: Callable[[], None]
+        self, settings: AllInOneSettings, serve: Callable[[socket.socket], HttpServer], renewed: Callable[[], None]
     ) -> None:
-        self._yard, self._settings, self._serve = RootlessNamespace(settings.state_dir / YARD_DIR), settings, serve
-        self._renewed, self._stopped = renewed, threading.Event()
+        self._namespace, self._settings, self._serve = (
+            RootlessNamespace(settings.state_dir / NAMESPACE_DIR),
+            settings,
+            serve,
+        )
+        self._on_recreated, self._stopped = renewed, threading.Event()
         self._thread: threading.Thread | None = None
         self._server: HttpServer | None = None
-        self._served_in = ""  # the identity of the namespace in which the server listens
+        self._namespace_id = ""  # the identity of the namespace in which the server listens
 
     def start(self) -> None:
         """Repair the namespace once and start the monitoring thread. Raises an OSError if the repair fails."""
@@ -64,19 +68,19 @@ class YardWatch:
                 failing = True
 
     def _repair(self) -> None:
-        self._yard.repair()
-        if (identity := self._yard.get_identity()) != self._served_in:
+        self._namespace.repair()
+        if (identity := self._namespace.get_identity()) != self._namespace_id:
             if self._server:
                 LOG.warning("All processes in the namespace of the guests had died; it was made again")
                 self._server.stop()
-                self._renewed()
+                self._on_recreated()
             self._server = self._serve(self._listen())
             self._server.start()
-            self._served_in = identity
+            self._namespace_id = identity
 
     def _listen(self) -> socket.socket:
         host, port = urlsplit(self._settings.base_url).hostname, self._settings.port
         address = ip_address(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][4][0])
         flags = ["nodad"] if address.version == 6 else []
-        self._yard.run(["ip", "address", "replace", str(address), "dev", "lo", *flags])
-        return self._yard.listen((str(address), port))
+        self._namespace.run(["ip", "address", "replace", str(address), "dev", "lo", *flags])
+        return self._namespace.listen((str(address), port))

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from kilonova.conf.all_in_one import HOSTS_DIR, MAX_REAL_HOSTS, YARD_DIR, AllInOne
+from kilonova.conf.all_in_one import HOSTS_DIR, MAX_REAL_HOSTS, NAMESPACE_DIR, AllInOneSettings
 from kilonova.conf.load import ConfigError
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.service import DataPlane
@@ -27,23 +27,25 @@ from kilonova.virt.libvirt.host import all_guests
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
-from kilonova.wiring.embedded import Embedded
+from kilonova.wiring.embedded import EmbeddedServices
 from kilonova.wiring.parts import Part, WsgiApp
 
 
-class RealHosts:
+class QemuHosts:
     """The QEMU hosts of an all-in-one cloud, with their libvirt driver.
 
     Construction starts the rootless namespace and the libvirt daemons, or adopts running ones. It raises an OSError if
     the namespace cannot be set up.
     """
 
-    def __init__(self, settings: AllInOne, conf: Any, sources: Sources) -> None:
-        self.yard = RootlessNamespace(settings.state_dir / YARD_DIR).open()
+    def __init__(self, settings: AllInOneSettings, conf: Any, sources: Sources) -> None:
+        self.yard = RootlessNamespace(settings.state_dir / NAMESPACE_DIR).open()
         options = LibvirtSettings.from_conf(conf)
         kvm = options.virt_type == "kvm" and machine_probe.has_kvm(self.yard) and machine_probe.is_kvm_usable()
         options = replace(options, virt_type="kvm" if kvm else "qemu")
-        self._hosts = [self._host(number + 1, settings.hosts, options, sources) for number in range(settings.hosts)]
+        self._hosts = [
+            self._create_host(number + 1, settings.hosts, options, sources) for number in range(settings.hosts)
+        ]
         self.start_daemons()
         self.driver = LibvirtDriver(self._hosts)
 
@@ -54,7 +56,7 @@ class RealHosts:
             home = host.instances_path.parent
             libvirtd.start(self.yard, host.name, number, home, kvm=host.settings.virt_type == "kvm")
 
-    def parts(self, embedded: Embedded, metadata: WsgiApp, secret: str) -> list[Any]:
+    def create_parts(self, embedded: EmbeddedServices, metadata: WsgiApp, secret: str) -> list[Any]:
         """Return the components to start between the embedded services and the agent: data plane, guest resume.
 
         secret: signs metadata requests.
@@ -67,14 +69,14 @@ class RealHosts:
         """Return whether a live migration is in progress."""
         return any(map(all_guests.is_migrating, self._hosts))
 
-    def memory_in_use(self) -> int:
+    def get_memory_in_use(self) -> int:
         """Return the guests' memory use in bytes, which is the most that `save_guests` writes."""
         return sum(map(all_guests.get_used_memory, self._hosts))
 
     def save_guests(self) -> None:
         """Save the full state of all guests to files. Call it after the agent has stopped."""
         for host in self._hosts:
-            all_guests.save(host, _to_resume(host))
+            all_guests.save(host, _get_resume_path(host))
 
     def resume_guests(self) -> None:
         """Resume the guests that `save_guests` saved, also in another process or a snapshot.
@@ -82,10 +84,10 @@ class RealHosts:
         Call it before the agent starts.
         """
         for host in self._hosts:
-            all_guests.resume(host, _to_resume(host))
+            all_guests.resume(host, _get_resume_path(host))
 
-    def _host(self, number: int, count: int, options: LibvirtSettings, sources: Sources) -> Hypervisor:
-        home = _home(self.yard.directory.parent, number)
+    def _create_host(self, number: int, count: int, options: LibvirtSettings, sources: Sources) -> Hypervisor:
+        home = _get_host_dir(self.yard.directory.parent, number)
         daemon = libvirtd.get_daemon(self.yard, number)
         (home / "instances").mkdir(parents=True, exist_ok=True)
         return Hypervisor(
@@ -113,24 +115,24 @@ class RealHosts:
             raise HypervisorUnreachable from error
 
 
-def check(settings: AllInOne, conf: Any) -> None:
+def check_config(settings: AllInOneSettings, conf: Any) -> None:
     """Raise ConfigError if the driver does not suit real guests, or --hosts would drop a host with servers."""
     if conf.compute_driver not in (None, "", "simulated", "libvirt.LibvirtDriver"):
         raise ConfigError(f"[DEFAULT] compute_driver = {conf.compute_driver} cannot be used with --guests qemu.")
     for number in range(MAX_REAL_HOSTS, settings.hosts, -1):
-        home = _home(settings.state_dir, number)
+        home = _get_host_dir(settings.state_dir, number)
         if any(home.glob("libvirt/qemu/*.xml")):
             raise ConfigError(
                 f"The host {home.name} has servers: start with --hosts {number}, and move or delete them."
             )
 
 
-def discard(state_dir: Path) -> None:
+def destroy_guests(state_dir: Path) -> None:
     """Destroy all guests immediately, because their files are about to be replaced.
 
     Programs started by `kilonova inside` keep running.
     """
-    libvirtd.stop_all(RootlessNamespace(state_dir / YARD_DIR).open())
+    libvirtd.stop_all(RootlessNamespace(state_dir / NAMESPACE_DIR).open())
 
 
 def shut_down(namespace: RootlessNamespace, hosts: int, timeout: float) -> None:
@@ -142,9 +144,9 @@ def shut_down(namespace: RootlessNamespace, hosts: int, timeout: float) -> None:
     )
 
 
-def _home(state_dir: Path, number: int) -> Path:
+def _get_host_dir(state_dir: Path, number: int) -> Path:
     return state_dir / HOSTS_DIR / f"qemu-{number}"
 
 
-def _to_resume(host: Hypervisor) -> Path:
+def _get_resume_path(host: Hypervisor) -> Path:
     return host.instances_path.with_name("to-resume")

@@ -15,7 +15,7 @@ from contextvars import copy_context
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.conf.all_in_one import AllInOne
+from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.overlay import Overlay
 from kilonova.core import seeds
 from kilonova.core.concurrency import run_token
@@ -24,24 +24,24 @@ from kilonova.core.errors import Conflict, KilonovaError, TryAgain
 from kilonova.embedded.identity import tokens
 from kilonova.embedded.store import Row
 from kilonova.http.gate import Gate
-from kilonova.lab.controls import Clouds, Controls
-from kilonova.lab.repeatable import Repeatable
-from kilonova.lab.state_files import Snapshot, StateFiles
+from kilonova.lab.controls import CloudControls, CloudManager
+from kilonova.lab.repeatable import SeededRequestMiddleware
+from kilonova.lab.state_files import CloudSnapshot, StateFiles
 from kilonova.sql.connectivity import format_error
-from kilonova.wiring.parts import WsgiApp, refuse
+from kilonova.wiring.parts import WsgiApp, send_error
 from kilonova.wiring.standalone.all_in_one import assemble
 from kilonova.wiring.standalone.databases import Databases
-from kilonova.wiring.standalone.shared_resources import Shared
+from kilonova.wiring.standalone.shared_resources import SharedResources
 
 if TYPE_CHECKING:
-    from kilonova.wiring.standalone.qemu_guests import RealHosts
+    from kilonova.wiring.standalone.qemu_guests import QemuHosts
 
 LOG = logging.getLogger(__name__)
 
-_PATIENCE: Final = 0.5  # seconds to let running requests finish; their results are discarded anyway
+_DRAIN_TIMEOUT: Final = 0.5  # seconds to let running requests finish; their results are discarded anyway
 
 
-class StateElsewhere(Conflict):
+class SnapshotUnsupported(Conflict):
     code = "state_elsewhere"
     message = "Reset and snapshots need the whole state of the cloud in its state directory, but {reason}."
 
@@ -72,14 +72,14 @@ class ReplaceableCloud:
 
     def __init__(
         self,
-        settings: AllInOne,
-        shared: Shared,
+        settings: AllInOneSettings,
+        shared: SharedResources,
         *,
-        clouds: Clouds | None = None,
+        clouds: CloudManager | None = None,
         options: Mapping[str, Any] | None = None,
         checked: Callable[[], None] = lambda: None,
     ) -> None:
-        self._settings, self._shared, self._controls = settings, shared, Controls(self, clouds)
+        self._settings, self._shared, self._controls = settings, shared, CloudControls(self, clouds)
         self._conf, self._placement_conf = shared.conf, shared.placement_conf
         if options is not None:
             own_file = {"state_path": options["state_path"], "placement_database.connection": None}
@@ -93,12 +93,12 @@ class ReplaceableCloud:
 
     def start(self) -> None:
         """Start the cloud's components."""
-        with seeds.use(self._seed.source("start") if self._seed else None):
+        with seeds.use(self._seed.derive_source("start") if self._seed else None):
             self.current.cloud.start()
 
     def stop(self) -> None:
         """Stop the cloud's components permanently."""
-        with self._lock, self._gate.closed(_PATIENCE):
+        with self._lock, self._gate.closed(_DRAIN_TIMEOUT):
             self._stopped = True
             self.current.cloud.stop()
             if self._settings.temporary:
@@ -114,10 +114,10 @@ class ReplaceableCloud:
         self._gate.enter()
         try:
             if self._unfinished is not None or self._stopped:
-                self._try_again()
+                self._retry_start()
             return self._app(environ, start_response)
         except CloudNotRunning as error:
-            return refuse(start_response, error)
+            return send_error(start_response, error)
         finally:
             self._gate.leave()
 
@@ -136,62 +136,62 @@ class ReplaceableCloud:
         self._replace_state(name)
         LOG.info("The cloud at %s was restored from the snapshot %s", self._settings.base_url, name)
 
-    def snapshots(self) -> list[Snapshot]:
+    def list_snapshots(self) -> list[CloudSnapshot]:
         """Return the snapshots, oldest first."""
-        return self._files.snapshots()
+        return self._files.list_snapshots()
 
-    def save(self, name: str, *, replace: bool) -> Snapshot:
+    def save(self, name: str, *, replace: bool) -> CloudSnapshot:
         """Save a snapshot while new requests are held back.
 
         Running workflows continue; after a restore they resume from their journal.
         """
-        with self._alone():
+        with self._lock_for_change():
             self._require_own_state()
-            with self._gate.closed(_PATIENCE):
+            with self._gate.closed(_DRAIN_TIMEOUT):
                 if self.current.real_hosts:
                     return self._save_with_guests(self.current.real_hosts, name, replace)
                 return self._files.save(name, replace=replace)
 
     def delete_snapshot(self, name: str) -> None:
         """Delete a snapshot. Raises SnapshotNotFound."""
-        with self._alone():
+        with self._lock_for_change():
             self._files.delete(name)
 
     # -- replacing the components
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _lock_for_change(self) -> Iterator[None]:
         """Hold the lock that serializes resets and snapshot operations, finishing an interrupted one first.
 
         Raises CloudNotRunning if the cloud is stopped or cannot start.
         """
         self._gate.leave()
-        with run_token.interrupted(), self._lock, preserved():
+        with run_token.release(), self._lock, preserved():
             if self._stopped:
                 raise CloudNotRunning(reason="it was stopped")
             if self._unfinished is not None:
                 self._finish(self._unfinished, again=True)
             yield
 
-    def _try_again(self) -> None:
+    def _retry_start(self) -> None:
         """Retry starting a cloud whose last start failed, for example on a full disk. Raises CloudNotRunning."""
-        with self._alone():
+        with self._lock_for_change():
             self._gate.enter()
 
-    def _save_with_guests(self, hosts: RealHosts, name: str, replace: bool) -> Snapshot:
+    def _save_with_guests(self, hosts: QemuHosts, name: str, replace: bool) -> CloudSnapshot:
         """Stop the cloud, save its QEMU guests and a snapshot, and start it again.
 
         Every start resumes saved guests: after this save, after a crash during it, and after a restore.
         """
         self._files.check_name(name, replace=replace)
         self._require_ready()
-        _refuse_migration(hosts)
-        self._files.require_room(hosts.memory_in_use())
+        _reject_if_migrating(hosts)
+        self._files.require_free_space(hosts.get_memory_in_use())
         issued = tokens.export(self.current.embedded.databases["identity"])
         self._unfinished = _Replacement(None, issued, same_files=True)
         self._discard()
         try:
-            _refuse_migration(hosts)  # one may have begun while the agent stopped
+            _reject_if_migrating(hosts)  # one may have begun while the agent stopped
             hosts.save_guests()
             return self._files.save(name, replace=replace)
         finally:
@@ -201,8 +201,8 @@ class ReplaceableCloud:
         if self._settings.real_guests and self._files.prepared:
             from kilonova.wiring.standalone import qemu_guests
 
-            qemu_guests.discard(self._settings.state_dir)
-        self._files.exchange()
+            qemu_guests.destroy_guests(self._settings.state_dir)
+        self._files.apply_prepared()
 
     def _require_ready(self) -> None:
         if not self.current.cloud.ready:
@@ -210,15 +210,15 @@ class ReplaceableCloud:
 
     def _require_own_state(self) -> None:
         if (driver := self._conf.compute_driver or "simulated") != "simulated" and not self._settings.real_guests:
-            raise StateElsewhere(reason=f"its guests belong to the driver {driver}")
-        for address in self.current.databases.elsewhere():
-            raise StateElsewhere(reason=f"the database {address} is not an SQLite file there")
+            raise SnapshotUnsupported(reason=f"its guests belong to the driver {driver}")
+        for address in self.current.databases.list_external():
+            raise SnapshotUnsupported(reason=f"the database {address} is not an SQLite file there")
 
     def _replace_state(self, snapshot: str | None) -> None:
-        with self._alone():
+        with self._lock_for_change():
             self._require_own_state()
             self._require_ready()
-            with self._gate.closed(_PATIENCE):
+            with self._gate.closed(_DRAIN_TIMEOUT):
                 issued = tokens.export(self.current.embedded.databases["identity"])
                 self._files.prepare(snapshot)
                 self._unfinished = _Replacement(snapshot, issued)
@@ -229,7 +229,7 @@ class ReplaceableCloud:
     def _discard(self) -> None:
         self.current.cloud.stop()
         self.current.databases.retire()
-        self._shared.cloud_discarded()
+        self._shared.record_discarded()
 
     def _finish(self, replacement: _Replacement, *, again: bool = False) -> None:
         """Assemble and start the cloud's new components, completing a reset, restore or save.
@@ -246,7 +246,7 @@ class ReplaceableCloud:
         except Exception as error:
             LOG.exception("The cloud at %s could not start; its next request tries again", self._settings.base_url)
             self._discard()
-            raise not_running(error) from error
+            raise to_not_running_error(error) from error
         self._unfinished = None
 
     def _assemble(self, checked: Callable[[], None]) -> None:
@@ -255,29 +255,31 @@ class ReplaceableCloud:
         databases = Databases(settings, self._conf, self._placement_conf)
         databases.check()
         checked()
-        starts = self._files.starts()
+        starts = self._files.read_start_history()
         self._seed = None if settings.seed is None else seeds.Seed(f"{settings.seed} {starts.count}")
         content_seed = self._seed or (None if starts.count else seeds.Seed(starts.origin))
         if content_seed is not None:
-            self._files.count_start(starts)
+            self._files.record_start(starts)
         try:
-            with seeds.use(content_seed.source("start") if content_seed else None):
+            with seeds.use(content_seed.derive_source("start") if content_seed else None):
                 assembly = assemble(settings, self._conf, databases, self._shared, self._controls)
             if settings.temporary and not starts.count:
-                assembly.embedded.lift_quotas()
+                assembly.embedded.remove_quotas()
         except BaseException:
             databases.retire()
             raise
         self.current = assembly
-        self._shared.cloud_assembled()
-        self._app: WsgiApp = Repeatable(assembly.app, self._seed, assembly.api) if self._seed else assembly.app
+        self._shared.record_assembled()
+        self._app: WsgiApp = (
+            SeededRequestMiddleware(assembly.app, self._seed, assembly.api) if self._seed else assembly.app
+        )
 
 
-def _refuse_migration(hosts: RealHosts) -> None:
+def _reject_if_migrating(hosts: QemuHosts) -> None:
     if hosts.is_migrating():
-        raise StateElsewhere(reason="a guest is in a live migration: try again when that has ended")
+        raise SnapshotUnsupported(reason="a guest is in a live migration: try again when that has ended")
 
 
-def not_running(error: Exception) -> CloudNotRunning:
+def to_not_running_error(error: Exception) -> CloudNotRunning:
     """Convert a start-up failure into the CloudNotRunning error that clients receive."""
     return CloudNotRunning(reason=(error.text if isinstance(error, KilonovaError) else format_error(error)).rstrip("."))

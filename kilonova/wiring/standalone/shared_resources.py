@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.api.scheduler import policy as scheduler_policy
-from kilonova.http.policy import Policy, compute_rules
+from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.http.task_waits import TaskWaits
 from kilonova.placement import app as placement
 from kilonova.placement import policy as placement_policy
@@ -17,7 +17,7 @@ from kilonova.placement import policy as placement_policy
 _COLLECT_AFTER: Final = 8  # clouds
 
 
-class Shared:
+class SharedResources:
     """The configuration and policies that all clouds of a process share.
 
     waits: the HTTP server's registry of requests that wait for a task to end.
@@ -30,7 +30,7 @@ class Shared:
 
     @cached_property
     def compute_policy(self) -> Policy:
-        return Policy(compute_rules(), self.conf)
+        return Policy(load_compute_rules(), self.conf)
 
     @cached_property
     def placement_policy(self) -> Policy:
@@ -40,12 +40,12 @@ class Shared:
     def scheduler_policy(self) -> Policy:
         return scheduler_policy.make_policy(scheduler_api.OPS, self.conf)
 
-    def cloud_assembled(self) -> None:
+    def record_assembled(self) -> None:
         """Count a newly assembled cloud, to decide when to collect garbage."""
         with self._lock:
             self._in_memory += 1
 
-    def cloud_discarded(self) -> None:
+    def record_discarded(self) -> None:
         """Count a discarded cloud, and collect garbage once discarded clouds are half of those in memory.
 
         Collection pauses the running clouds, so it is batched. It is needed because discarded clouds are old reference

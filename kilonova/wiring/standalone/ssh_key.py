@@ -18,7 +18,7 @@ from kilonova.sql.engine import Database
 
 def register(state_dir: Path, identity: Database, api: Database) -> None:
     """Create the SSH key and the key pairs of demo and admin if missing. Raises ConfigError for a damaged key."""
-    public = _public_key(state_dir / SSH_KEY)
+    public = _ensure_public_key(state_dir / SSH_KEY)
     pair = {"name": KEY_PAIR, "type": "ssh", "public_key": public, "fingerprint": compute_fingerprint("ssh", public)}
     with identity.read() as connection:
         users = [row["id"] for name in ("demo", "admin") for row in USERS.find(connection, {"name": name})]
@@ -28,7 +28,7 @@ def register(state_dir: Path, identity: Database, api: Database) -> None:
                 keypairs.insert(connection, pair | {"user_id": user})
 
 
-def _public_key(file: Path) -> str:
+def _ensure_public_key(file: Path) -> str:
     if not file.exists():
         file.parent.mkdir(mode=0o700, exist_ok=True)
         draft = file.with_suffix(".new")

@@ -10,12 +10,12 @@ from typing import Any
 
 import msgspec
 
-from kilonova.bus.guest_commands import Destroy, Power, Spawn, Ticket, guest_destroy, guest_power, guest_spawn
+from kilonova.bus.guest_commands import CommandId, Destroy, Power, Spawn, guest_destroy, guest_power, guest_spawn
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
 from kilonova.core import clock, json, states
 from kilonova.core.errors import KilonovaError
-from kilonova.core.pci.placement import providers_of
+from kilonova.core.pci.placement import get_providers
 from kilonova.core.scheduling.port_resources import with_allocation
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import ServerExtra
@@ -217,7 +217,7 @@ def undo_networking(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 # -- spawn -----------------------------------------------------------------------------------------------------------
 
 
-def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spawn:
+def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: CommandId) -> Spawn:
     database = api.cells.database(run.database)
     server = get_server(api, run)
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
@@ -228,7 +228,7 @@ def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spaw
         guest = msgspec.structs.replace(guest, accelerators=run.state.arqs)
     device_providers: dict[str, list[str]] = {}
     if guest.pci_requests:
-        device_providers = providers_of(
+        device_providers = get_providers(
             guest.pci_requests, json.loads(selection.allocation_request).get("mappings") or {}
         )
     return Spawn(
@@ -240,7 +240,7 @@ def _build_spawn_request(api: ApiContext, run: BuildRun, ticket: Ticket) -> Spaw
     )
 
 
-def _build_destroy_request(_api: ApiContext, run: BuildRun, ticket: Ticket) -> Destroy:
+def _build_destroy_request(_api: ApiContext, run: BuildRun, ticket: CommandId) -> Destroy:
     return Destroy(ticket, run.state.disks)
 
 

@@ -14,7 +14,7 @@ from kilonova.cells import group_hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
-from kilonova.core.scheduling.decision import Decision, Filtered, Outcome, Reason, Refusal, Round
+from kilonova.core.scheduling.decision import Decision, FilterRound, FilterSummary, HostRejection, Outcome, Reason
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import decisions, requests
@@ -91,7 +91,7 @@ def _build_decision(run: AnyRun, failure: Failure, spec: RequestSpec, policy: st
         spec=spec,
         known_hosts=len(hosts),
         hosts=hosts,
-        rounds=(Round(run.subject, filters, dropped_by),),
+        rounds=(FilterRound(run.subject, filters, dropped_by),),
         failure=failure.text,
         explanation=_format_explanation(run, policy),
     )
@@ -104,7 +104,7 @@ def _format_explanation(run: AnyRun, policy: str) -> str:
     return f"{text} The build failed on {'; '.join(failed)}" if failed else text
 
 
-def _build_filter_result(name: str, before: int, dropped: Mapping[str, Any]) -> Filtered:
+def _build_filter_result(name: str, before: int, dropped: Mapping[str, Any]) -> FilterSummary:
     reasons = tuple(Reason(hosts, text) for text, hosts in Counter(dropped.values()).most_common())
-    first = tuple(Refusal(host, text) for host, text in dropped.items())
-    return Filtered(name, before, before - len(dropped), reasons, first)
+    first = tuple(HostRejection(host, text) for host, text in dropped.items())
+    return FilterSummary(name, before, before - len(dropped), reasons, first)

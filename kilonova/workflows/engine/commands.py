@@ -7,7 +7,7 @@ from typing import Any
 
 from kilonova.bus.call import Call
 from kilonova.bus.calls import COMMANDS, WORKFLOW_OVERRIDDEN, CommandReport
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 from kilonova.workflows.engine.step import (
     COMMAND,
     AnyRun,
@@ -19,7 +19,7 @@ from kilonova.workflows.engine.step import (
     StepFunction,
 )
 
-RequestBuilder = Callable[[Any, AnyRun, Ticket], Any]
+RequestBuilder = Callable[[Any, AnyRun, CommandId], Any]
 
 
 def command(

@@ -16,8 +16,8 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from kilonova.bus.call import Call
-from kilonova.bus.calls import CommandReport, Event, Wake, wake_workflow
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.calls import CommandReport, Event, WakeWorkflow, wake_workflow
+from kilonova.bus.guest_commands import CommandId
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
 from kilonova.core.concurrency.fair_queue import FairQueue
@@ -341,7 +341,7 @@ class Engine:
                 run.expired = False
                 if not runnable or self._stopped:
                     return
-                run_token.let_others()
+                run_token.yield_to_waiters()
 
     def _load_run(self, entry: Entry) -> ActiveRun | None:
         journal = self.journal(entry.database)
@@ -448,7 +448,7 @@ class Engine:
 
     def _notify_conductor(self, owner: str, database: str, workflow: str) -> None:
         try:
-            self._api.bus.cast(wake_workflow, Wake(database, workflow), to=owner)
+            self._api.bus.cast(wake_workflow, WakeWorkflow(database, workflow), to=owner)
         except KilonovaError as error:
             LOG.info("conductor %s could not be notified of workflow %s: %s", owner, workflow, error)
 
@@ -462,7 +462,7 @@ class Engine:
     def _commit_note(self, run: ActiveRun, checkpoint: Checkpoint) -> None:
         commit(self.journal(run.database), run, checkpoint)
 
-    def _open_command(self, run: ActiveRun, row: Call[Any, Any], request: Any, ticket: Ticket) -> None:
+    def _open_command(self, run: ActiveRun, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
         if not self.outbox.open(run.entry.key, ticket.host, ticket.id, row, request, run.ctx):
             raise CommandFailed("no_agent", "No agent serves the host of the server.", retriable=True)
 

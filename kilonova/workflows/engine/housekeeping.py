@@ -38,7 +38,7 @@ class Housekeeper:
     def _run(self) -> None:
         due = [clock.monotonic() + _add_jitter(seconds) for _, seconds in self._jobs]
         while not self._stop.wait(max(0.0, min(due) - clock.monotonic())):
-            clock.alive()
+            clock.mark_alive()
             for index, (job, seconds) in enumerate(self._jobs):
                 if due[index] <= clock.monotonic():
                     self._run_job(job)

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from kilonova.bus.call import Call
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 from kilonova.core import clock, json, seeds
 from kilonova.core.context import Context, from_message
 from kilonova.db.queries import journal as sql
@@ -56,7 +56,7 @@ class Entry:
     failures: int = 0
     lapses: int = 0
     project: str = ""
-    source: seeds.Source | None = None
+    source: seeds.RandomSource | None = None
 
     @property
     def key(self) -> tuple[str, str]:
@@ -80,7 +80,7 @@ class EngineCallbacks:
 
     read_events: Callable[[ActiveRun], list[sql.StoredEvent]]
     commit_note: Callable[[ActiveRun, Checkpoint], None]
-    open_command: Callable[[ActiveRun, Call[Any, Any], Any, Ticket], None]
+    open_command: Callable[[ActiveRun, Call[Any, Any], Any, CommandId], None]
 
 
 class ActiveRun:
@@ -206,12 +206,12 @@ class ActiveRun:
     def note(self, key: str, value: Any) -> None:
         self._callbacks.commit_note(self, state_machine.set_note(self.checkpoint, key, value))
 
-    def ticket(self, host: str) -> Ticket:
+    def ticket(self, host: str) -> CommandId:
         step = self.step + (".undo" if self.undoing else "") + (f".{self.tries}" if self.tries else "")
         overrides = self.order.overrides or ()
-        return Ticket(self.database, self.id, step, self.attempt, self.epoch, self.subject, host, overrides)
+        return CommandId(self.database, self.id, step, self.attempt, self.epoch, self.subject, host, overrides)
 
-    def open_command(self, row: Call[Any, Any], request: Any, ticket: Ticket) -> None:
+    def open_command(self, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
         self.checkpoint = state_machine.update_activity(self.checkpoint, host=ticket.host)
         self._callbacks.open_command(self, row, request, ticket)
 

@@ -26,7 +26,7 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 import msgspec
 
 from kilonova.bus.call import Call
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries.journal import CANCEL as CANCEL
@@ -53,7 +53,7 @@ TRIES: Final = 6
 """How often most steps are tried when another service is unavailable: for half a minute, in which it can restart."""
 
 COMMAND = "verb"  # the value that journals have had since 0.1.0
-"""Name of the event, key = `Ticket.id`, that carries an agent's report."""
+"""Name of the event, key = `CommandId.id`, that carries an agent's report."""
 
 
 class NoState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -229,11 +229,11 @@ class Run(Protocol[Params_co, State_co]):
         """
         ...
 
-    def ticket(self, host: str) -> Ticket:
+    def ticket(self, host: str) -> CommandId:
         """Return the id of this step's agent command. It stays the same until the step or its undo is retried."""
         ...
 
-    def open_command(self, row: Call[Any, Any], request: Any, ticket: Ticket) -> None:
+    def open_command(self, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
         """Send a command to the agent of `ticket.host`, and resend it until the agent reports.
 
         Used by `commands.command`.

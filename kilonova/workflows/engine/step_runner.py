@@ -58,7 +58,7 @@ class EngineServices:
 
 def run_step(services: EngineServices, run: ActiveRun) -> bool:
     """Advance a run by one step, undo, or closing hook."""
-    run.entry.source = run.entry.source or seeds.source_for("workflow", run.id)
+    run.entry.source = run.entry.source or seeds.derive_source("workflow", run.id)
     with seeds.use(run.entry.source):
         return _run_step(services, run)
 

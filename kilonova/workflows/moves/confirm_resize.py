@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any, Final
 
-from kilonova.bus.guest_commands import Discard, guest_discard
+from kilonova.bus.guest_commands import DiscardGuestVersion, guest_discard
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError
@@ -48,7 +48,7 @@ def _find_unconfirmed(api: ApiContext, run: AnyRun) -> Migration | None:
 
 
 def _make_discard_builder(migration: Migration) -> RequestBuilder:
-    return lambda _api, _run, ticket: Discard(ticket, migration.uuid, "original")
+    return lambda _api, _run, ticket: DiscardGuestVersion(ticket, migration.uuid, "original")
 
 
 def drop_original(api: ApiContext, run: AnyRun) -> Outcome[Any]:

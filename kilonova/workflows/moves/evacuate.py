@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from kilonova.bus.guest_commands import Power, Ticket, guest_power
+from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.moves import Move
@@ -94,7 +94,7 @@ def check_host(api: ApiContext, run: MoveRun) -> None:
         raise AlreadyMigrated
 
 
-def _build_power_off_request(_api: ApiContext, _run: MoveRun, ticket: Ticket) -> Power:
+def _build_power_off_request(_api: ApiContext, _run: MoveRun, ticket: CommandId) -> Power:
     return Power(ticket, "shutdown", timeout=0, if_there=True)
 
 

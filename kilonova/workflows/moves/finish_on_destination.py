@@ -12,13 +12,13 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.bus.guest import Disk, GuestSpec, Image
-from kilonova.bus.guest_commands import Destroy, Power, Spawn, Ticket, guest_destroy, guest_power, guest_spawn
+from kilonova.bus.guest_commands import CommandId, Destroy, Power, Spawn, guest_destroy, guest_power, guest_spawn
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import device_volumes
 from kilonova.core import json, states
 from kilonova.core.errors import KilonovaError
-from kilonova.core.pci.placement import providers_of
+from kilonova.core.pci.placement import get_providers
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import block_devices, console_tokens, servers, shares
 from kilonova.sql.connection import Connection
@@ -65,7 +65,7 @@ def build_destination_guest(api: ApiContext, run: MoveRun) -> GuestSpec:
 def get_device_providers(run: MoveRun, guest: GuestSpec) -> dict[str, list[str]]:
     """Return the providers that were claimed for each of the guest's requests for PCI devices."""
     mappings = json.loads(get_selection(run).allocation_request).get("mappings") or {}
-    return providers_of(guest.pci_requests, mappings) if guest.pci_requests else {}
+    return get_providers(guest.pci_requests, mappings) if guest.pci_requests else {}
 
 
 def store_topology(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
@@ -73,18 +73,18 @@ def store_topology(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> D
     return Done(MoveState(numa_topology=result.get("numa_topology")))
 
 
-def _build_spawn_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Spawn:
+def _build_spawn_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> Spawn:
     guest = build_destination_guest(api, run)
     if run.params.root_image:
         guest = with_root_image(guest, Image(run.params.root_image, guest.image.properties))
     return Spawn(ticket, guest, True, get_selection(run).limits, get_device_providers(run, guest), replace=True)
 
 
-def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
+def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Destroy:
     return Destroy(ticket, get_destination_disks(run))
 
 
-def _build_power_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
+def _build_power_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Power:
     return Power(ticket, "shutdown", timeout=0) if run.params.stopped else Power(ticket, "running")
 
 

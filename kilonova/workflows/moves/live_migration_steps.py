@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.bus import live_migration as live
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.live_migration import Plan, Progress, Steering
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import states
@@ -76,14 +76,14 @@ class _RunProxy:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._run, name)
 
-    def ticket(self, host: str) -> Ticket:
+    def ticket(self, host: str) -> CommandId:
         return msgspec.structs.replace(self._run.ticket(host), step=self._step)
 
 
 # -- before the guest is sent ----------------------------------------------------------------------------------------
 
 
-def _build_describe_request(_api: ApiContext, _run: MoveRun, ticket: Ticket) -> live.Describe:
+def _build_describe_request(_api: ApiContext, _run: MoveRun, ticket: CommandId) -> live.Describe:
     return live.Describe(ticket)
 
 
@@ -91,17 +91,17 @@ def _store_description(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) 
     return Done(MoveState(description=result))
 
 
-def _build_prepare_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Offer:
+def _build_prepare_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> live.PreLiveMigration:
     guest = finish_on_destination.build_destination_guest(api, run)
     claimed = (get_selection(run).limits, finish_on_destination.get_device_providers(run, guest))
-    return live.Offer(ticket, run.params.migration, guest, *claimed, run.state.description)
+    return live.PreLiveMigration(ticket, run.params.migration, guest, *claimed, run.state.description)
 
 
 def _store_preparation(_api: ApiContext, _run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
     return Done(MoveState(offer=result["offer"], numa_topology=result["numa_topology"] or None))
 
 
-def _build_check_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Check:
+def _build_check_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> live.Check:
     return live.Check(ticket, run.params.migration, run.state.offer, run.params.block)
 
 
@@ -169,7 +169,7 @@ def _monitor(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     control, agent = _get_control_request(api, run), api.agent_of(get_source_host(run) or "")
     if control is not None and agent is not None:
         with suppress(Unavailable):
-            order = live.Steer(get_source_host(run) or "", run.params.migration, control)
+            order = live.ControlLiveMigration(get_source_host(run) or "", run.params.migration, control)
             api.bus.cast(live.steer_migration, order, to=agent.agent, ctx=run.ctx)
     return Parked((*outcome.waits, *events), _CONTROL_INTERVAL_S if control else outcome.seconds)
 
@@ -186,7 +186,7 @@ def _get_control_request(api: ApiContext, run: MoveRun) -> Steering | None:
     return next((control for control in CONTROL_EVENTS if control in run.notes), None)
 
 
-def _build_migrate_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Migrate:
+def _build_migrate_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> live.Migrate:
     assert run.state.plan is not None
     return live.Migrate(ticket, run.state.plan, _get_control_request(api, run))
 
@@ -219,8 +219,12 @@ _send: Final = agent_commands.build_command_step(
 # -- afterwards ------------------------------------------------------------------------------------------------------
 
 
-def _build_post_migration_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Land:
-    return live.Land(ticket, run.params.migration, msgspec.convert(run.notes[_MOVED_NOTE], Progress).handover)
+def _build_post_migration_request(
+    _api: ApiContext, run: MoveRun, ticket: CommandId
+) -> live.PostLiveMigrationAtDestination:
+    return live.PostLiveMigrationAtDestination(
+        ticket, run.params.migration, msgspec.convert(run.notes[_MOVED_NOTE], Progress).handover
+    )
 
 
 def _store_power_state(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
@@ -230,13 +234,13 @@ def _store_power_state(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -
     return Done()
 
 
-def _build_cleanup_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> live.Withdraw:
+def _build_cleanup_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> live.CleanupLiveMigration:
     disks = (
         run.state.source_disks
         if ticket.host == get_source_host(run)
         else finish_on_destination.get_destination_disks(run)
     )
-    return live.Withdraw(ticket, run.params.migration, disks)
+    return live.CleanupLiveMigration(ticket, run.params.migration, disks)
 
 
 def _on_cleanup_done(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:

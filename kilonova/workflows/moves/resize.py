@@ -14,12 +14,12 @@ import msgspec
 
 from kilonova.bus.guest import Version
 from kilonova.bus.guest_commands import (
-    Activate,
-    Discard,
-    Pack,
+    ActivateGuestVersion,
+    CommandId,
+    DiscardGuestVersion,
+    FinishMigration,
+    MigrateDiskAndPowerOff,
     Power,
-    Ticket,
-    Unpack,
     guest_activate,
     guest_discard,
     guest_pack,
@@ -33,7 +33,7 @@ from kilonova.compute.servers.moves import ChangeCell, Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Invalid
 from kilonova.core.location import Location
-from kilonova.core.pci.requests import from_text
+from kilonova.core.pci.requests import from_json
 from kilonova.db.queries import requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (
@@ -188,25 +188,25 @@ def check_disks(_api: ApiContext, run: MoveRun) -> None:
 # -- commands --------------------------------------------------------------------------------------------------------
 
 
-def _build_stop_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
+def _build_stop_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Power:
     shares = tuple(guest_shares.describe(share) for share in run.state.source_shares)
     return Power(
         ticket, "shutdown", shares=shares, disks=tuple(disk for disk in run.state.source_disks if disk.volume_id)
     )
 
 
-def _build_migrate_disk_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Pack:
-    return Pack(ticket, run.params.migration, _build_stop_request(api, run, ticket))
+def _build_migrate_disk_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> MigrateDiskAndPowerOff:
+    return MigrateDiskAndPowerOff(ticket, run.params.migration, _build_stop_request(api, run, ticket))
 
 
 def _store_disk_info(_api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
     return Done(MoveState(packed=result), update_migration(run, status="migrating"))
 
 
-def _build_finish_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Unpack:
+def _build_finish_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> FinishMigration:
     guest = finish_on_destination.build_destination_guest(api, run)
     claimed = (get_selection(run).limits, finish_on_destination.get_device_providers(run, guest))
-    return Unpack(ticket, run.params.migration, guest, run.state.packed, not run.params.stopped, *claimed)
+    return FinishMigration(ticket, run.params.migration, guest, run.state.packed, not run.params.stopped, *claimed)
 
 
 def _on_migration_finished(api: ApiContext, run: MoveRun, result: dict[str, Any]) -> Done[MoveState]:
@@ -215,20 +215,20 @@ def _on_migration_finished(api: ApiContext, run: MoveRun, result: dict[str, Any]
     )
 
 
-def _build_discard_new_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard:
-    return Discard(ticket, run.params.migration, "copy", finish_on_destination.get_destination_disks(run))
+def _build_discard_new_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> DiscardGuestVersion:
+    return DiscardGuestVersion(ticket, run.params.migration, "copy", finish_on_destination.get_destination_disks(run))
 
 
-def _build_discard_old_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Discard:
-    return Discard(ticket, run.params.migration, "copy")
+def _build_discard_old_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> DiscardGuestVersion:
+    return DiscardGuestVersion(ticket, run.params.migration, "copy")
 
 
-def _build_activate_request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Activate:
+def _build_activate_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> ActivateGuestVersion:
     guest = None if run.params.stopped else finish_on_destination.build_destination_guest(api, run)
-    return Activate(ticket, run.params.migration, "original", guest, paused=True)
+    return ActivateGuestVersion(ticket, run.params.migration, "original", guest, paused=True)
 
 
-def _build_stop_original_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Power:
+def _build_stop_original_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Power:
     volumes = tuple(disk for disk in finish_on_destination.get_destination_disks(run) if disk.volume_id)
     return Power(ticket, "shutdown", 0, shares=run.state.mounts, disks=volumes, if_there=True)
 
@@ -236,9 +236,9 @@ def _build_stop_original_request(_api: ApiContext, run: MoveRun, ticket: Ticket)
 def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Restore the guest at the source to its state before the move. If that fails, set the server to ERROR."""
 
-    def request(api: ApiContext, run: MoveRun, ticket: Ticket) -> Activate:
+    def request(api: ApiContext, run: MoveRun, ticket: CommandId) -> ActivateGuestVersion:
         guest = guest_spec.build_stored_guest(api, run) if get_server(api, run).power_state == states.RUNNING else None
-        return Activate(ticket, run.params.migration, version, guest, if_packed=True)
+        return ActivateGuestVersion(ticket, run.params.migration, version, guest, if_packed=True)
 
     def set_error(connection: Connection) -> None:
         servers.update(connection, run.subject, {"vm_state": states.ERROR})
@@ -340,5 +340,5 @@ def _update_flavor_usage(api: ApiContext, run: MoveRun, reached: Location | None
     with api.cells.api.write() as connection:
         requests.set_size(connection, run.subject, server.vcpus, server.memory_mb)
         if reached is not None:
-            devices = from_text(reached.pci_requests) if reached.pci_requests else ()
+            devices = from_json(reached.pci_requests) if reached.pci_requests else ()
             requests.update_spec(connection, run.subject, flavor=reached.flavor, pci_requests=devices)

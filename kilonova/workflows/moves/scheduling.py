@@ -14,9 +14,9 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import moves
 from kilonova.core import json
 from kilonova.core.location import Location
-from kilonova.core.pci.requests import to_text
+from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.group_policy import HostRefused
-from kilonova.core.scheduling.port_resources import held_by, with_allocation
+from kilonova.core.scheduling.port_resources import get_allocated, with_allocation
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import requests, servers, shares
@@ -113,7 +113,7 @@ def _build_destination(run: MoveRun) -> Location:
     selection, source, params = get_selection(run), get_source(run), run.params
     request = json.loads(selection.allocation_request)
     interfaces = [with_allocation(entry, request.get("mappings") or {}) for entry in run.state.interfaces]
-    devices = to_text(params.pci_requests) if params.pci_requests else None
+    devices = to_json(params.pci_requests) if params.pci_requests else None
     return Location(
         params.flavor or source.flavor,
         selection.host,
@@ -122,7 +122,7 @@ def _build_destination(run: MoveRun) -> Location:
         selection.availability_zone,
         allocations.get_amounts(request),
         {
-            entry["port"]: {"allocation": entry["allocation"], "resources": held_by(entry)}
+            entry["port"]: {"allocation": entry["allocation"], "resources": get_allocated(entry)}
             for entry in interfaces
             if "allocation" in entry
         },

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import msgspec
 
-from kilonova.bus.guest_commands import Destroy, Power, Ticket, guest_destroy, guest_power
+from kilonova.bus.guest_commands import CommandId, Destroy, Power, guest_destroy, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.action_start import start_follow_up
 from kilonova.compute.servers.moves import Move
@@ -116,7 +116,7 @@ def create_image(api: ApiContext, run: ShelveRun) -> None:
         root_image.create(api, run, image, f"{get_server(api, run).display_name[:247]}-shelved")
 
 
-def _build_power_off_request(api: ApiContext, run: ShelveRun, ticket: Ticket) -> Power:
+def _build_power_off_request(api: ApiContext, run: ShelveRun, ticket: CommandId) -> Power:
     if get_server(api, run).power_state == states.RUNNING:
         return Power(ticket, "shutdown")
     return Power(ticket, "shutdown", timeout=0)  # a guest that is paused cannot shut down by itself
@@ -163,7 +163,7 @@ def on_shelve_failed(api: ApiContext, run: ShelveRun, _failure: Failure) -> Writ
 # -- offload ---------------------------------------------------------------------------------------------------------
 
 
-def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: Ticket) -> Destroy:
+def _build_destroy_request(_api: ApiContext, run: MoveRun, ticket: CommandId) -> Destroy:
     return Destroy(ticket, run.state.source_disks)
 
 

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from kilonova.bus.calls import Connector, ConnectorOf, host_connector
+from kilonova.bus.calls import Connector, GetConnector, host_connector
 from kilonova.bus.guest import Disk
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
@@ -119,7 +119,7 @@ def get_connector(api: ApiContext, ctx: Context, host: str) -> Connector:
     if agent is None or not agent.up:
         raise HostUnreachable(host=host)
     try:
-        return api.bus.call(host_connector, ConnectorOf(host), to=agent.agent, ctx=ctx)
+        return api.bus.call(host_connector, GetConnector(host), to=agent.agent, ctx=ctx)
     except Unavailable as error:
         raise HostUnreachable(host=host) from error
 

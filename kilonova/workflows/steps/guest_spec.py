@@ -11,7 +11,7 @@ from kilonova.bus.guest import Disk, GuestSpec, Image, Vif
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import ServerNotFound
-from kilonova.core.pci.requests import from_text
+from kilonova.core.pci.requests import from_json
 from kilonova.core.server import Server, ServerExtra
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.connection import Connection
@@ -60,7 +60,7 @@ def build_guest(
         user_data=extra.user_data,
         key_data=server.key_data,
         config_drive=server.config_drive,
-        pci_requests=from_text(extra.pci_requests) if extra.pci_requests else (),
+        pci_requests=from_json(extra.pci_requests) if extra.pci_requests else (),
     )
 
 

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
-from kilonova.bus.calls import Event, Events, Wake, deliver_events, wake_workflow
+from kilonova.bus.calls import Event, Events, WakeWorkflow, deliver_events, wake_workflow
 from kilonova.core.errors import Unavailable
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries import servers
@@ -151,7 +151,7 @@ def _wake(api: Any, run: AnyRun, others: list[sql.WorkflowSummary]) -> None:
     try:
         for other in others:
             if other.id in cancelled:
-                api.bus.cast(wake_workflow, Wake(run.database, other.id), ctx=run.ctx)
+                api.bus.cast(wake_workflow, WakeWorkflow(run.database, other.id), ctx=run.ctx)
             else:
                 event = Event(run.database, run.subject, CANCEL, other.id)
                 api.bus.cast(deliver_events, Events((event,)), ctx=run.ctx)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
-from kilonova.bus.guest_commands import Snapshot, Ticket, guest_snapshot
+from kilonova.bus.guest_commands import CommandId, UploadSnapshot, guest_snapshot
 from kilonova.clients.images import ImageConflict
 from kilonova.clients.rest import RemoteUnauthorized, RemoteUnavailable
 from kilonova.compute.api_context import ApiContext
@@ -43,9 +43,9 @@ def upload(image: Callable[[AnyRun], str | None], owner: Callable[[ApiContext, A
     while the image service is unreachable or has not yet noticed that an earlier upload was interrupted.
     """
 
-    def build(api: ApiContext, run: AnyRun, ticket: Ticket) -> Snapshot:
+    def build(api: ApiContext, run: AnyRun, ticket: CommandId) -> UploadSnapshot:
         token = user_token.get(api, run) if run.ctx.project_id == owner(api, run) else None
-        return Snapshot(ticket, str(image(run)), token)
+        return UploadSnapshot(ticket, str(image(run)), token)
 
     send = agent_commands.build_command_step(
         guest_snapshot,

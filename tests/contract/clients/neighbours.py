@@ -9,7 +9,7 @@ from kilonova.clients.rest import RestClient
 from kilonova.conf.load import load
 from kilonova.core.context import Context
 from kilonova.http.transport import SocketTransport
-from kilonova.wiring.parts import clients_over
+from kilonova.wiring.parts import build_clients
 from tests.http.compute.cloud import BASE, PASSWORD
 from tests.scenario.stage import SECRETS, stage
 
@@ -53,8 +53,10 @@ class Neighbours:
         self.real, self._login, self._conf = real, login, load(warn=False)
         self._transport = Recording(login.transport)
         self._service = self.tokens("nova", "service", login.service_password)
-        self.clients = clients_over(lambda group: create_rest_client(self._conf, group, self._transport, self._service))
-        self.without_service_token = clients_over(self.rest)
+        self.clients = build_clients(
+            lambda group: create_rest_client(self._conf, group, self._transport, self._service)
+        )
+        self.without_service_token = build_clients(self.rest)
         self.member, self.other, self.admin = (self.context(name, name) for name in ("demo", login.other, "admin"))
 
     def tokens(self, user, project, password=None):

@@ -14,7 +14,7 @@ from kilonova.clients.volumes import (
 )
 from kilonova.core import ids
 from tests.contract.clients.cases import ABSENT, covers, fields, refusal
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 BUSY = ("creating", "downloading", "deleting", "extending")
 
@@ -29,7 +29,7 @@ def volumes(cloud):
 
 
 def settled(volumes, volume):
-    return until(lambda: (found := volumes.show(None, volume))["status"] not in BUSY and found)
+    return wait_until(lambda: (found := volumes.show(None, volume))["status"] not in BUSY and found)
 
 
 def is_gone(show, key):
@@ -46,7 +46,7 @@ def remove(volumes, volume):
             volumes.delete_attachment(None, attachment["id"])
         settled(volumes, volume)
         volumes.delete(None, volume, cascade=True, force=True)
-        until(lambda: is_gone(volumes.show, volume))
+        wait_until(lambda: is_gone(volumes.show, volume))
 
 
 @pytest.fixture
@@ -108,7 +108,7 @@ def test_a_volume_belongs_to_the_project_of_the_token_that_creates_it(cloud, vol
     assert refusal(cloud, volumes.show, cloud.other, made["id"]) == (404, VolumeNotFound)
     assert (volumes.delete(cloud.other, made["id"]), cloud.status) == (False, 404)
     assert (volumes.delete(None, made["id"]), cloud.status) == (True, 202)
-    until(lambda: is_gone(volumes.show, made["id"]))
+    wait_until(lambda: is_gone(volumes.show, made["id"]))
     assert (volumes.delete(None, made["id"]), cloud.status) == (False, 404)
 
 
@@ -278,9 +278,9 @@ def test_an_attachment_that_a_server_uses_is_deleted_only_with_a_service_token(c
     asked = {"name": "contract", "flavorRef": "42", "imageRef": image, "networks": "none"}
     asked["block_device_mapping_v2"] = [{"uuid": volume, "source_type": "volume", "destination_type": "volume"}]
     path = "/servers/" + compute.call("POST", "/servers", json={"server": asked}, version="2.37")["server"]["id"]
-    undo(until, lambda: compute.request("GET", path).status == 404)
+    undo(wait_until, lambda: compute.request("GET", path).status == 404)
     undo(compute.call, "DELETE", path)
-    until(lambda: compute.get(path)["server"]["status"] != "BUILD", 300)
+    wait_until(lambda: compute.get(path)["server"]["status"] != "BUILD", 300)
     (used,) = volumes.show(None, volume)["attachments"]
     bare = cloud.without_service_token.volumes
     for ctx in (cloud.member, cloud.admin, None):
@@ -326,7 +326,7 @@ def test_a_snapshot_of_a_volume_in_use_needs_force_and_keeps_the_volume(cloud, v
     made = volumes.create_snapshot(cloud.member, volume, force=True, name="s", metadata={"a": "b"})
     fields(made, {"status": "creating", "size": 1, "volume_id": volume})
     assert cloud.status == 202
-    until(lambda: volumes.show_snapshot(cloud.member, made["id"])["status"] == "available")
+    wait_until(lambda: volumes.show_snapshot(cloud.member, made["id"])["status"] == "available")
     (listed,) = volumes.list_snapshots(None, all_tenants=True, volume_id=volume)
     fields(listed, {"id": made["id"], "name": "s", "metadata": {"a": "b"}, "created_at": str})
     assert refusal(cloud, volumes.report_snapshot, None, made["id"], "creating") == (400, RemoteInvalid)
@@ -335,5 +335,5 @@ def test_a_snapshot_of_a_volume_in_use_needs_force_and_keeps_the_volume(cloud, v
     volumes.delete_attachment(None, attachment)
     assert refusal(cloud, volumes.delete, None, volume) == (400, VolumeUnusable)
     assert (volumes.delete_snapshot(None, made["id"]), cloud.status) == (True, 202)
-    until(lambda: is_gone(volumes.show_snapshot, made["id"]))
+    wait_until(lambda: is_gone(volumes.show_snapshot, made["id"]))
     assert (volumes.delete_snapshot(None, made["id"]), cloud.status) == (False, 404)

@@ -6,7 +6,7 @@ from itertools import count
 
 from kilonova.clients.rest import Transport
 from tests.contract.roles.tables import ROLES
-from tests.http.compute.cloud import PASSWORD, Client, login
+from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 
 SERVICE_PASSWORD = "service-secret"
 IDENTITY = "/identity/v3"
@@ -40,7 +40,7 @@ class Accounts:
     def login(self) -> None:
         """New tokens for everybody."""
         self.clients = {role: login(self._transport, *_LOGINS[role]) for role in ROLES if role != "nobody"}
-        self.clients["nobody"] = Client(self._transport, "", self.clients["member"].project, "")
+        self.clients["nobody"] = ComputeClient(self._transport, "", self.clients["member"].project, "")
 
-    def __getitem__(self, role: str) -> Client:
+    def __getitem__(self, role: str) -> ComputeClient:
         return self.clients["member" if role == "asking" else role]

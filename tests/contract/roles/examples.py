@@ -15,11 +15,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kilonova.http.op import AnyOp
-from kilonova.http.versions import Version, Versions, show
+from kilonova.http.versions import Version, Versions, format_version
 from tests.contract.roles.accounts import Accounts
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.support.api_client import Response
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 _NAME = re.compile(r"<([a-z 0-9]+)>")
 
@@ -85,7 +85,7 @@ class Examples:
         """The header that asks for a version, the newest one by default."""
         if self.versions is None:
             return {}
-        return {"OpenStack_API_Version": f"{self.versions.service} {show(version or self.versions.maximum)}"}
+        return {"OpenStack_API_Version": f"{self.versions.service} {format_version(version or self.versions.maximum)}"}
 
 
 def named(op: AnyOp) -> str:
@@ -135,7 +135,7 @@ class Things:
         text = repr(answer.body)
         return next((name for found, name in self._private.items() if found in text), None)
 
-    def _fill(self, examples: Examples, value: Any, asking: Client) -> Any:
+    def _fill(self, examples: Examples, value: Any, asking: ComputeClient) -> Any:
         """A path or body with ids in the place of names."""
         if isinstance(value, dict):
             return {self._fill(examples, key, asking): self._fill(examples, one, asking) for key, one in value.items()}
@@ -152,7 +152,7 @@ class Things:
             made_of_it = [other for other, thing in examples.things.items() if f"<{name}>" in repr(thing)]
             self._forget(examples, made_of_it if gone else [])
 
-    def _id(self, examples: Examples, name: str, asking: Client) -> str:
+    def _id(self, examples: Examples, name: str, asking: ComputeClient) -> str:
         member = self.accounts["member"]
         fixed = {
             "project": member.project,
@@ -174,7 +174,7 @@ class Things:
                 self._private[made] = name
         return self._known[key]
 
-    def _made(self, examples: Examples, thing: Thing, client: Client) -> str:
+    def _made(self, examples: Examples, thing: Thing, client: ComputeClient) -> str:
         service = thing.service or examples.prefix
         path, body = (self._fill(examples, value, client) for value in (thing.path, thing.body))
         answer = client.request(thing.method, path, body, service=service, **(examples.version() | dict(thing.headers)))
@@ -183,7 +183,7 @@ class Things:
         if thing.ready:
             where, key, status = thing.ready
             shown = self._fill(examples, where, client).format(found)
-            until(lambda: _inside(client.get(shown, service=""), key) == status)
+            wait_until(lambda: _inside(client.get(shown, service=""), key) == status)
         return found
 
 

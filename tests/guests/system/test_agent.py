@@ -17,7 +17,7 @@ from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import Deployment, deployment
 from tests.deploy.people import People
 from tests.deploy.processes import ROOT, Process, end
-from tests.guests.cloud import KILONOVA, PATIENCE, eventually, output
+from tests.guests.cloud import KILONOVA, PATIENCE, output, wait_long
 from tests.guests.system.machines import QEMU_USER, Machine, connect_by_ssh, two_machines
 from tests.rabbitmq import broker
 from tests.scenario.stage import becomes, create, delete
@@ -123,7 +123,7 @@ def test_a_first_guest_has_its_port_and_volume_on_both_hosts(
     )
     action = f"/servers/{server}/action"
     first = becomes(admin, server, "ACTIVE", PATIENCE)[HOST]
-    eventually(lambda: "GUEST: ready" in demo.ok("POST", action, {"os-getConsoleOutput": {}})["output"])
+    wait_long(lambda: "GUEST: ready" in demo.ok("POST", action, {"os-getConsoleOutput": {}})["output"])
     assert device.read_bytes().startswith(WORDS.encode())
     machines[0].run(["ip", "address", "add", "203.0.113.1/24", "dev", "br-int"])
     machines[0].run(["ip", "link", "set", "br-int", "up"])

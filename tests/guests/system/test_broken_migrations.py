@@ -12,7 +12,7 @@ from kilonova.core import states
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration.live_state import is_post_copy_interrupted
 from tests.guests import boot_sector
-from tests.guests.cloud import eventually
+from tests.guests.cloud import wait_long
 from tests.guests.pairs import SLOW_LINK, LiveMove, paired
 from tests.guests.system.benches import SystemHosts, system_hosts
 
@@ -53,8 +53,8 @@ def network_cut(hosts: SystemHosts) -> Iterator[None]:
 
 def switch_to_post_copy(move: LiveMove) -> None:
     move.steer("post-copy")
-    eventually(lambda: move.look().phase == "post-copy")
-    eventually(lambda: move.pair.driver.guest("two", move.spec.uuid).power_state == states.RUNNING)
+    wait_long(lambda: move.look().phase == "post-copy")
+    wait_long(lambda: move.pair.driver.guest("two", move.spec.uuid).power_state == states.RUNNING)
 
 
 def test_the_guest_stays_if_the_network_fails_before_post_copy(hosts: SystemHosts, move: LiveMove) -> None:
@@ -66,7 +66,7 @@ def test_the_guest_stays_if_the_network_fails_before_post_copy(hosts: SystemHost
 def test_post_copy_goes_on_when_the_network_is_back(hosts: SystemHosts, move: LiveMove) -> None:
     switch_to_post_copy(move)
     with network_cut(hosts):
-        eventually(lambda: is_post_copy_interrupted(move.pair.domain("one", move.spec)))
+        wait_long(lambda: is_post_copy_interrupted(move.pair.domain("one", move.spec)))
         move.steer("abort")
         assert move.look().phase == "post-copy"
     assert move.finish() == states.RUNNING

@@ -43,7 +43,7 @@ def configure(cloud: GuestCloud, folder: Path) -> None:
     settings = RawConfigParser()
     settings.read(folder / "tempest.conf")
     settings.read_string(
-        Path(__file__).with_name("tempest.conf").read_text().format(fixed=FIXED, image_file=build.cached())
+        Path(__file__).with_name("tempest.conf").read_text().format(fixed=FIXED, image_file=build.get_cache_path())
     )
     with (folder / "tempest.conf").open("w") as file:
         settings.write(file)

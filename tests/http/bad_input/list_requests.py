@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.http.bad_input.services import TARGETS, Target
-from tests.http.compute.cloud import BASE, Client
+from tests.http.compute.cloud import BASE, ComputeClient
 
 LISTS = {
     "compute": "/servers", "placement": "/resource_providers", "identity": "/v3/projects", "image": "/v2/images",
@@ -19,7 +19,7 @@ by_service = pytest.mark.parametrize("target", TARGETS, ids=lambda target: targe
 
 
 def ask(
-    client: Client,
+    client: ComputeClient,
     target: Target,
     method: str,
     path: str,

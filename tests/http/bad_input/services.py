@@ -12,9 +12,9 @@ from kilonova.api.compute import versions as compute
 from kilonova.api.scheduler import versions as scheduler
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.op import AnyOp
-from kilonova.http.versions import Versions, parse, show
+from kilonova.http.versions import Versions, format_version, parse
 from kilonova.placement import versions as placement
-from tests.http.compute.cloud import BASE, Client
+from tests.http.compute.cloud import BASE, ComputeClient
 
 UNKNOWN = "00000000-0000-4000-8000-000000000000"
 
@@ -58,7 +58,7 @@ def _placement(document: Any) -> str:
 
 def _ends(versions: Versions) -> tuple[str, ...]:
     """The oldest and the newest version."""
-    return tuple(dict.fromkeys((show(versions.minimum), show(versions.maximum))))
+    return tuple(dict.fromkeys((format_version(versions.minimum), format_version(versions.maximum))))
 
 
 TARGETS = (
@@ -92,7 +92,7 @@ class Case:
     def number(self) -> tuple[int, int] | None:
         return parse(self.version) if self.version else None
 
-    def send(self, client: Client, body: bytes, **headers: str) -> tuple[int, Any]:
+    def send(self, client: ComputeClient, body: bytes, **headers: str) -> tuple[int, Any]:
         """(status, document) of a request with this body, to resources that are not there."""
         path, _, rest = self.op.path.partition("{")
         while rest:

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import PASSWORD, Client, login
+from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.support.api_client import Response
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 CROWD = 100
 
@@ -27,7 +27,7 @@ def counted(answers: list[Response]) -> dict[int, int]:
 
 
 @pytest.fixture(scope="module")
-def crowd(admin: Client) -> Client:
+def crowd(admin: ComputeClient) -> ComputeClient:
     """A member of a project of its own, which other tests of the module use up."""
     values = {"name": "crowd", "domain_id": "default"}
     user = admin.ok("POST", "/v3/users", {"user": values | {"password": PASSWORD}}, service="/identity")["user"]["id"]
@@ -38,7 +38,7 @@ def crowd(admin: Client) -> Client:
 
 
 @pytest.fixture
-def quota(crowd: Client, admin: Client) -> Iterator[Callable[..., None]]:
+def quota(crowd: ComputeClient, admin: ComputeClient) -> Iterator[Callable[..., None]]:
     def change(**values: int) -> None:
         admin.ok("PUT", f"/os-quota-sets/{crowd.project}", {"quota_set": values})
 
@@ -47,43 +47,45 @@ def quota(crowd: Client, admin: Client) -> Iterator[Callable[..., None]]:
 
 
 @pytest.fixture
-def nothing_left(crowd: Client, admin: Client) -> Iterator[None]:
+def nothing_left(crowd: ComputeClient, admin: ComputeClient) -> Iterator[None]:
     """Afterwards all servers go, and with them every claim, port and used quota."""
     yield
     for server in crowd.get("/servers")["servers"]:
         crowd.ok("DELETE", f"/servers/{server['id']}", status=204)
-    until(lambda: not crowd.get("/servers")["servers"])
-    until(lambda: usage(admin, crowd.project) == {})
+    wait_until(lambda: not crowd.get("/servers")["servers"])
+    wait_until(lambda: usage(admin, crowd.project) == {})
     used = crowd.get("/limits")["limits"]["absolute"]
     assert [used[f"total{what}Used"] for what in ("Instances", "Cores", "RAM")] == [0, 0, 0]
     ports = admin.get(f"/v2.0/ports?project_id={crowd.project}", service="/networking")["ports"]
     assert [port for port in ports if port["device_owner"].startswith("compute:")] == []
 
 
-def usage(admin: Client, project: str) -> dict[str, int]:
+def usage(admin: ComputeClient, project: str) -> dict[str, int]:
     """What placement counts for a project."""
     answer = admin.get(f"/usages?project_id={project}", service="/placement", OpenStack_API_Version="placement 1.37")
     return {name: amount for name, amount in answer["usages"].items() if amount}
 
 
-def new_server(client: Client, **values: Any) -> dict[str, Any]:
+def new_server(client: ComputeClient, **values: Any) -> dict[str, Any]:
     image = client.get("/v2/images?status=active", service="/image")["images"][0]["id"]
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image, "networks": "none"} | values}
 
 
-def settled(client: Client) -> Counter[str]:
+def settled(client: ComputeClient) -> Counter[str]:
     """How many servers are in which status, once none is being built."""
 
     def look() -> Counter[str] | None:
         found = Counter(server["status"] for server in client.get("/servers/detail")["servers"])
         return None if found["BUILD"] else found
 
-    result: Counter[str] = until(look)
+    result: Counter[str] = wait_until(look)
     return result
 
 
 @pytest.mark.usefixtures("nothing_left")
-def test_creates_at_once_never_pass_a_quota(crowd: Client, admin: Client, quota: Callable[..., None]) -> None:
+def test_creates_at_once_never_pass_a_quota(
+    crowd: ComputeClient, admin: ComputeClient, quota: Callable[..., None]
+) -> None:
     quota(instances=10, cores=10, ram=100_000)
     body = new_server(crowd)
     answers = at_once(lambda _: crowd.request("POST", "/servers", body))
@@ -97,7 +99,7 @@ def test_creates_at_once_never_pass_a_quota(crowd: Client, admin: Client, quota:
 
 @pytest.mark.usefixtures("nothing_left")
 def test_several_servers_in_one_request_are_all_within_the_quota_or_as_many_as_fit(
-    crowd: Client, quota: Callable[..., None]
+    crowd: ComputeClient, quota: Callable[..., None]
 ) -> None:
     quota(instances=10, cores=100, ram=100_000)
     crowd.refused(403, "POST", "/servers", new_server(crowd, min_count=11, max_count=20))
@@ -108,7 +110,7 @@ def test_several_servers_in_one_request_are_all_within_the_quota_or_as_many_as_f
 
 
 @pytest.fixture
-def large(admin: Client) -> Iterator[str]:
+def large(admin: ComputeClient) -> Iterator[str]:
     """A flavor of which four servers fit on a host, and so twenty into the cloud."""
     hosts = admin.at("2.60").get("/os-hypervisors/detail")["hypervisors"]
     flavor = {"name": "large", "ram": int(hosts[0]["memory_mb"] * 1.0) // 5, "vcpus": 1, "disk": 1}
@@ -120,7 +122,7 @@ def large(admin: Client) -> Iterator[str]:
 @pytest.mark.integration
 @pytest.mark.usefixtures("nothing_left")
 def test_creates_at_once_never_pass_the_capacity(
-    crowd: Client, admin: Client, large: str, quota: Callable[..., None]
+    crowd: ComputeClient, admin: ComputeClient, large: str, quota: Callable[..., None]
 ) -> None:
     quota(instances=CROWD, cores=CROWD, ram=-1)
     body = new_server(crowd, flavorRef=large)
@@ -143,7 +145,7 @@ def test_creates_at_once_never_pass_the_capacity(
 
 @pytest.mark.integration
 @pytest.mark.usefixtures("nothing_left")
-def test_one_address_asked_for_by_all_is_given_to_one(crowd: Client, quota: Callable[..., None]) -> None:
+def test_one_address_asked_for_by_all_is_given_to_one(crowd: ComputeClient, quota: Callable[..., None]) -> None:
     quota(instances=CROWD, cores=CROWD, ram=-1)
     narrow = crowd.ok("POST", "/v2.0/networks", {"network": {"name": "narrow"}}, service="/networking")
     network = narrow["network"]["id"]
@@ -156,7 +158,7 @@ def test_one_address_asked_for_by_all_is_given_to_one(crowd: Client, quota: Call
     assert found["ACTIVE"] == 1, found
 
 
-def test_one_name_is_given_to_one_key_pair(crowd: Client) -> None:
+def test_one_name_is_given_to_one_key_pair(crowd: ComputeClient) -> None:
     body = {"keypair": {"name": "k", "public_key": KEY}}
     assert counted(at_once(lambda _: crowd.request("POST", "/os-keypairs", body))) == {201: 1, 409: CROWD - 1}
     crowd.ok("DELETE", "/os-keypairs/k", status=204)
@@ -165,7 +167,7 @@ def test_one_name_is_given_to_one_key_pair(crowd: Client) -> None:
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ3bPrgTrUYzN9bBPYcnJQ5gEpLxXdBdgMpr3RZBdzGp me"
 
 
-def test_one_name_is_given_to_one_flavor_and_one_aggregate(admin: Client) -> None:
+def test_one_name_is_given_to_one_flavor_and_one_aggregate(admin: ComputeClient) -> None:
     flavor = {"flavor": {"name": "only", "id": "only", "ram": 64, "vcpus": 1, "disk": 1}}
     assert counted(at_once(lambda _: admin.request("POST", "/flavors", flavor))) == {200: 1, 409: CROWD - 1}
     admin.ok("DELETE", "/flavors/only", status=202)
@@ -176,7 +178,7 @@ def test_one_name_is_given_to_one_flavor_and_one_aggregate(admin: Client) -> Non
     admin.ok("DELETE", f"/os-aggregates/{made['id']}")
 
 
-def test_a_flavor_that_is_deleted_and_changed_at_once_breaks_nothing(admin: Client) -> None:
+def test_a_flavor_that_is_deleted_and_changed_at_once_breaks_nothing(admin: ComputeClient) -> None:
     flavor = {"flavor": {"name": "brief", "id": "brief", "ram": 64, "vcpus": 1, "disk": 1}}
     asked: list[tuple[str, str, Any]] = [
         ("POST", "/flavors", flavor),
@@ -189,22 +191,22 @@ def test_a_flavor_that_is_deleted_and_changed_at_once_breaks_nothing(admin: Clie
     assert admin.status("DELETE", "/flavors/brief") in (202, 404)
 
 
-def test_one_name_is_given_to_one_project_and_one_user(admin: Client) -> None:
+def test_one_name_is_given_to_one_project_and_one_user(admin: ComputeClient) -> None:
     values = {"name": "only", "domain_id": "default"}
     projects = at_once(lambda _: admin.request("POST", "/v3/projects", {"project": values}, service="/identity"))
     users = at_once(lambda _: admin.request("POST", "/v3/users", {"user": values}, service="/identity"))
     assert counted(projects) == counted(users) == {201: 1, 409: CROWD - 1}
 
 
-def test_one_server_is_deleted_once_by_all(crowd: Client) -> None:
+def test_one_server_is_deleted_once_by_all(crowd: ComputeClient) -> None:
     made = crowd.ok("POST", "/servers", new_server(crowd), status=202)["server"]["id"]
     answers = at_once(lambda _: crowd.request("DELETE", f"/servers/{made}"))
     assert set(counted(answers)) <= {204, 404}
     assert counted(answers)[204] >= 1
-    until(lambda: crowd.status("GET", f"/servers/{made}") == 404)
+    wait_until(lambda: crowd.status("GET", f"/servers/{made}") == 404)
 
 
-def test_one_volume_is_attached_to_one_of_the_servers_that_want_it(crowd: Client) -> None:
+def test_one_volume_is_attached_to_one_of_the_servers_that_want_it(crowd: ComputeClient) -> None:
     servers = [crowd.ok("POST", "/servers", new_server(crowd), status=202)["server"]["id"] for _ in range(4)]
     assert settled(crowd) == {"ACTIVE": 4}
     volume = crowd.ok("POST", "/v3/volumes", {"volume": {"size": 1}}, service="/volume")["volume"]["id"]
@@ -216,5 +218,5 @@ def test_one_volume_is_attached_to_one_of_the_servers_that_want_it(crowd: Client
     assert sum(map(len, held)) == 1
     for server in servers:
         crowd.ok("DELETE", f"/servers/{server}", status=204)
-    until(lambda: not crowd.get("/servers")["servers"])
-    until(lambda: crowd.get(f"/v3/volumes/{volume}", service="/volume")["volume"]["status"] == "available")
+    wait_until(lambda: not crowd.get("/servers")["servers"])
+    wait_until(lambda: crowd.get(f"/v3/volumes/{volume}", service="/volume")["volume"]["status"] == "available")

@@ -12,7 +12,7 @@ from kilonova.http.validate import Validator
 from kilonova.http.versions import at
 from tests.http.bad_input.bodies import Place, places, with_value
 from tests.http.bad_input.services import UNKNOWN, Case, cases
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 LONE = "\ud800"  # half of a character: no JSON text may hold it
 VALUES: tuple[Any, ...] = (
@@ -23,7 +23,7 @@ DEEP = b"[" * 50_000 + b"]" * 50_000
 
 
 @pytest.fixture(scope="module", autouse=True)
-def provider(admin: Client) -> Iterator[None]:
+def provider(admin: ComputeClient) -> Iterator[None]:
     """Placement says that there is no provider before it says what is wrong with a body: so there is one."""
     admin.ok("POST", "/resource_providers", {"name": "nonsense", "uuid": UNKNOWN}, service="/placement")
     yield
@@ -48,14 +48,16 @@ def is_refused(case: Case, status: int, document: Any, place: Place, value: Any)
 
 
 @pytest.mark.parametrize("case", CASES, ids=str)
-def test_a_field_with_a_wrong_value_is_refused_and_one_that_fits_breaks_nothing(case: Case, admin: Client) -> None:
+def test_a_field_with_a_wrong_value_is_refused_and_one_that_fits_breaks_nothing(
+    case: Case, admin: ComputeClient
+) -> None:
     schema = schema_of(case)
     validator = Validator(schema)
     for place in places(schema):
         for value in VALUES:
             body = with_value(schema, place, value)
             status, document = case.send(admin, encoded(case, body))
-            if value != LONE and validator.fits(body):
+            if value != LONE and validator.is_valid(body):
                 assert status < 500 or status == 501, (place, value, document)
             else:
                 assert is_refused(case, status, document, place, value), (place, value, status, document)
@@ -70,7 +72,7 @@ def closed_places(schema: dict[str, Any], at: Place = ()) -> list[Place]:
 
 
 @pytest.mark.parametrize("case", [case for case in CASES if closed_places(schema_of(case))], ids=str)
-def test_an_unknown_key_is_refused_where_the_object_is_closed(case: Case, admin: Client) -> None:
+def test_an_unknown_key_is_refused_where_the_object_is_closed(case: Case, admin: ComputeClient) -> None:
     schema = schema_of(case)
     for place in closed_places(schema):
         status, document = case.send(admin, encoded(case, with_value(schema, place, {"x-unknown": 1})))
@@ -81,14 +83,14 @@ NO_JSON = (b"{", b"nul", b'{"a":}', b"\xff\xfe", b'{"a": NaN}', b"{} {}", DEEP)
 
 
 @pytest.mark.parametrize("body", NO_JSON, ids=lambda body: repr(body[:9]))
-def test_what_is_no_json_is_refused_by_every_operation(body: bytes, admin: Client) -> None:
+def test_what_is_no_json_is_refused_by_every_operation(body: bytes, admin: ComputeClient) -> None:
     for case in CASES:
         status, document = case.send(admin, body)
         assert is_refused(case, status, document, (), body), (str(case), status, document)
 
 
-def test_a_missing_body_is_refused_where_one_is_needed(admin: Client) -> None:
+def test_a_missing_body_is_refused_where_one_is_needed(admin: ComputeClient) -> None:
     for case in CASES:
-        if case.op.action or not Validator(schema_of(case)).fits(None):
+        if case.op.action or not Validator(schema_of(case)).is_valid(None):
             status, document = case.send(admin, b"")
             assert is_refused(case, status, document, (), b""), (str(case), status, document)

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from tests.http.bad_input.services import UNKNOWN
-from tests.http.compute.cloud import Client, remove
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient, remove
+from tests.support.waiting import wait_until
 
 
-def traces(client: Client) -> dict[str, list[str]]:
+def traces(client: ComputeClient) -> dict[str, list[str]]:
     """The ids of all that a request for a server may leave behind in a project."""
     own = f"project_id={client.project}"
     found = {
@@ -31,10 +31,10 @@ def traces(client: Client) -> dict[str, list[str]]:
 
 
 @pytest.fixture(scope="module")
-def things(demo: Client, alt: Client, admin: Client) -> Iterator[dict[str, str]]:
+def things(demo: ComputeClient, alt: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
     """Things that a bad request may name: of another project, not fit, disabled, private, in use."""
 
-    def made(client: Client, service: str, path: str, body: dict[str, Any]) -> str:
+    def made(client: ComputeClient, service: str, path: str, body: dict[str, Any]) -> str:
         answer = client.ok("POST", path, body, service=service)
         return str(answer["id"] if "id" in answer else next(iter(answer.values()))["id"])
 
@@ -127,7 +127,9 @@ def filled(value: Any, things: dict[str, str]) -> Any:
 
 
 @pytest.mark.parametrize("name", BAD_SERVERS)
-def test_a_server_that_cannot_be_leaves_nothing(name: str, things: dict[str, str], demo: Client, alt: Client) -> None:
+def test_a_server_that_cannot_be_leaves_nothing(
+    name: str, things: dict[str, str], demo: ComputeClient, alt: ComputeClient
+) -> None:
     status, values = BAD_SERVERS[name]
     before = traces(demo), traces(alt)
     server = {"name": "s", "flavorRef": "42", "imageRef": things["image"], "networks": "none"} | filled(values, things)
@@ -138,7 +140,7 @@ def test_a_server_that_cannot_be_leaves_nothing(name: str, things: dict[str, str
 
 @pytest.mark.parametrize("hint", ["group", "same_host", "different_host"])
 def test_a_hint_that_names_nothing_of_the_callers_leaves_nothing(
-    hint: str, things: dict[str, str], demo: Client
+    hint: str, things: dict[str, str], demo: ComputeClient
 ) -> None:
     before = traces(demo)
     server = {"name": "s", "flavorRef": "42", "imageRef": things["image"], "networks": "none"}
@@ -148,9 +150,9 @@ def test_a_hint_that_names_nothing_of_the_callers_leaves_nothing(
         assert answer.status == 400
     elif answer.status == 202:  # the scheduler ignores servers that are not there
         made = answer.body["server"]["id"]
-        until(lambda: demo.get(f"/servers/{made}")["server"]["status"] != "BUILD")
+        wait_until(lambda: demo.get(f"/servers/{made}")["server"]["status"] != "BUILD")
         remove(demo, made)
-    until(lambda: traces(demo) == before)
+    wait_until(lambda: traces(demo) == before)
 
 
 # -- names and paths -------------------------------------------------------------------------------------------------
@@ -162,7 +164,7 @@ TRAVERSALS = (
 
 
 @pytest.mark.parametrize("name", TRAVERSALS)
-def test_an_images_name_is_no_path(name: str, demo: Client, tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_an_images_name_is_no_path(name: str, demo: ComputeClient, tmp_path_factory: pytest.TempPathFactory) -> None:
     root = tmp_path_factory.getbasetemp()
     before = set(root.rglob("*outside*"))
     body = {"name": name, "disk_format": "raw", "container_format": "bare"}
@@ -178,18 +180,18 @@ def test_an_images_name_is_no_path(name: str, demo: Client, tmp_path_factory: py
 
 
 @pytest.mark.parametrize("identifier", ["../../etc/passwd", "..", "", "x", "/etc/x", UNKNOWN + "/..", UNKNOWN + "\0"])
-def test_an_images_id_is_a_uuid(identifier: str, demo: Client) -> None:
+def test_an_images_id_is_a_uuid(identifier: str, demo: ComputeClient) -> None:
     assert demo.status("POST", "/v2/images", {"id": identifier, "name": "i"}, service="/image") == 400
 
 
 @pytest.mark.parametrize("identifier", ["../x", "a/b", " a", "a ", "", "x" * 256, "ä", "a\0b"])
-def test_a_flavors_id_is_a_plain_word(identifier: str, admin: Client) -> None:
+def test_a_flavors_id_is_a_plain_word(identifier: str, admin: ComputeClient) -> None:
     flavor = {"name": "odd", "id": identifier, "ram": 64, "vcpus": 1, "disk": 1}
     admin.refused(400, "POST", "/flavors", {"flavor": flavor})
     assert "odd" not in [one["name"] for one in admin.get("/flavors?is_public=none")["flavors"]]
 
 
-def test_a_key_that_is_none_is_refused_and_kept_nowhere(demo: Client) -> None:
+def test_a_key_that_is_none_is_refused_and_kept_nowhere(demo: ComputeClient) -> None:
     private = "-----BEGIN RSA PRIVATE KEY-----"
     for key in ("", "ssh-rsa", "ssh-rsa AAAA", "ssh-rsa " + "A" * 30_000, private, "\0", "ssh-rsa é"):
         demo.refused(400, "POST", "/os-keypairs", {"keypair": {"name": "k", "public_key": key}})
@@ -197,7 +199,9 @@ def test_a_key_that_is_none_is_refused_and_kept_nowhere(demo: Client) -> None:
 
 
 @pytest.mark.parametrize("data", ["*", "YWJ", "YQ==" * 20_000])
-def test_user_data_that_is_no_base64_or_too_long_is_refused(data: str, things: dict[str, str], demo: Client) -> None:
+def test_user_data_that_is_no_base64_or_too_long_is_refused(
+    data: str, things: dict[str, str], demo: ComputeClient
+) -> None:
     server = {"name": "s", "flavorRef": "42", "imageRef": things["image"], "networks": "none", "user_data": data}
     demo.at("2.60").refused(400, "POST", "/servers", {"server": server})
 
@@ -205,7 +209,7 @@ def test_user_data_that_is_no_base64_or_too_long_is_refused(data: str, things: d
 # -- legacy /v2 ------------------------------------------------------------------------------------------------------
 
 
-def test_the_legacy_api_drops_what_it_does_not_know(things: dict[str, str], demo: Client) -> None:
+def test_the_legacy_api_drops_what_it_does_not_know(things: dict[str, str], demo: ComputeClient) -> None:
     server = {
         "name": "  spaced  ",
         "flavorRef": "42",
@@ -216,7 +220,7 @@ def test_the_legacy_api_drops_what_it_does_not_know(things: dict[str, str], demo
         "user_data": None,
     }
     made = demo.ok("POST", "/servers?nonsense=1", {"server": server, "other": 2}, service="/compute/v2", status=202)
-    found = until(lambda: _built(demo, made["server"]["id"]))
+    found = wait_until(lambda: _built(demo, made["server"]["id"]))
     assert (found["name"], found["description"]) == ("spaced", "spaced")
     answer = demo.request("GET", "/servers", service="/compute/v2", OpenStack_API_Version="compute 2.104")
     assert "openstack-api-version" not in answer.headers
@@ -224,6 +228,6 @@ def test_the_legacy_api_drops_what_it_does_not_know(things: dict[str, str], demo
     remove(demo, found["id"])
 
 
-def _built(client: Client, server: str) -> dict[str, Any] | None:
+def _built(client: ComputeClient, server: str) -> dict[str, Any] | None:
     found: dict[str, Any] = client.at("2.19").get(f"/servers/{server}")["server"]
     return found if found["status"] == "ACTIVE" else None

@@ -6,14 +6,14 @@ import pytest
 
 from tests.http.bad_input.list_requests import LISTS, ask, by_service
 from tests.http.bad_input.services import BY_NAME, TARGETS, UNKNOWN, Target
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 POSTED = LISTS | {"scheduler": "/simulate"}
 """A path of each service that takes a POST."""
 
 
 @pytest.mark.parametrize("target", [one for one in TARGETS if one.name != "image"], ids=lambda one: one.name)
-def test_a_body_that_is_too_large_is_refused_before_the_token_is_looked_at(target: Target, demo: Client) -> None:
+def test_a_body_that_is_too_large_is_refused_before_the_token_is_looked_at(target: Target, demo: ComputeClient) -> None:
     status, text, headers = ask(demo, target, "POST", LISTS[target.name], b" " * 114_689, token="")
     assert status == 413
     assert headers["content-type"].startswith("text/plain")
@@ -21,20 +21,20 @@ def test_a_body_that_is_too_large_is_refused_before_the_token_is_looked_at(targe
 
 
 @by_service
-def test_a_body_of_just_the_limit_is_read(target: Target, demo: Client) -> None:
+def test_a_body_of_just_the_limit_is_read(target: Target, demo: ComputeClient) -> None:
     status, _, _ = ask(demo, target, "POST", POSTED[target.name], b" " * 114_688)
     assert status in (400, 403)
 
 
 @by_service
-def test_a_token_is_asked_for_before_the_body_is_looked_at(target: Target, demo: Client) -> None:
+def test_a_token_is_asked_for_before_the_body_is_looked_at(target: Target, demo: ComputeClient) -> None:
     status, _, headers = ask(demo, target, "POST", POSTED[target.name], b"{", token="")
     assert status == 401
     assert headers["www-authenticate"].startswith("Keystone uri=")
 
 
 @by_service
-def test_another_content_type_is_unsupported(target: Target, admin: Client) -> None:
+def test_another_content_type_is_unsupported(target: Target, admin: ComputeClient) -> None:
     status, document, _ = ask(admin, target, "POST", POSTED[target.name], b"<a/>", Content_Type="application/xml")
     assert status == 415
     assert target.message(document)
@@ -42,7 +42,7 @@ def test_another_content_type_is_unsupported(target: Target, admin: Client) -> N
 
 @by_service
 @pytest.mark.parametrize("method", ["DELETE", "PATCH", "PUT", "TRACE", "BREW"])
-def test_a_wrong_method_is_not_served(target: Target, admin: Client, method: str) -> None:
+def test_a_wrong_method_is_not_served(target: Target, admin: ComputeClient, method: str) -> None:
     status, document, headers = ask(admin, target, method, LISTS[target.name])
     if target.name == "compute":
         assert status == 404  # it has no 405
@@ -54,12 +54,12 @@ def test_a_wrong_method_is_not_served(target: Target, admin: Client, method: str
 
 @by_service
 @pytest.mark.parametrize("path", ["/nothing", "/{list}/", "/{list}//", "/{list}/%00", "/{list}/a/b/c/d", "/%2e%2e/x"])
-def test_a_path_that_is_not_there_is_not_found(target: Target, admin: Client, path: str) -> None:
+def test_a_path_that_is_not_there_is_not_found(target: Target, admin: ComputeClient, path: str) -> None:
     status, _, _ = ask(admin, target, "GET", path.replace("/{list}", LISTS[target.name]))
     assert status in (404, 300)
 
 
-def test_a_null_character_in_an_id_gets_the_json_error_of_the_api(admin: Client) -> None:
+def test_a_null_character_in_an_id_gets_the_json_error_of_the_api(admin: ComputeClient) -> None:
     assert "null character" in admin.at("2.23").refused(404, "GET", f"/servers/{UNKNOWN}/migrations/%00")
 
 
@@ -72,7 +72,7 @@ ODD_IDS = (
 
 @by_service
 @pytest.mark.parametrize("odd", ODD_IDS, ids=lambda odd: odd[:24])
-def test_an_odd_id_is_not_found_whatever_is_asked_of_it(target: Target, odd: str, admin: Client) -> None:
+def test_an_odd_id_is_not_found_whatever_is_asked_of_it(target: Target, odd: str, admin: ComputeClient) -> None:
     for method, template in sorted({(op.method, op.path) for op in target.ops() if "{" in op.path}):
         if method not in ("GET", "DELETE"):
             continue
@@ -103,7 +103,9 @@ ODD_VALUES = (
 
 
 @by_service
-def test_an_odd_value_of_a_query_parameter_breaks_nothing(target: Target, admin: Client, demo: Client) -> None:
+def test_an_odd_value_of_a_query_parameter_breaks_nothing(
+    target: Target, admin: ComputeClient, demo: ComputeClient
+) -> None:
     for path, name, version in parameters(target):
         for number, odd in enumerate(ODD_VALUES):
             client = (admin, demo)[number % 2]
@@ -114,7 +116,7 @@ def test_an_odd_value_of_a_query_parameter_breaks_nothing(target: Target, admin:
 
 
 @by_service
-def test_a_repeated_query_parameter_breaks_nothing(target: Target, admin: Client) -> None:
+def test_a_repeated_query_parameter_breaks_nothing(target: Target, admin: ComputeClient) -> None:
     for path, name, version in parameters(target):
         status, document, _ = ask(admin, target, "GET", f"{path}?{name}=1&{name}=2&{name}=", version=version or None)
         assert status < 500, (path, name, document)
@@ -122,40 +124,40 @@ def test_a_repeated_query_parameter_breaks_nothing(target: Target, admin: Client
 
 @pytest.mark.parametrize(("version", "status"), [("2.74", 200), ("2.75", 400)])
 def test_an_unknown_query_parameter_of_the_server_list_is_refused_from_2_75(
-    version: str, status: int, demo: Client
+    version: str, status: int, demo: ComputeClient
 ) -> None:
     assert demo.at(version).status("GET", "/servers?nonsense=1") == status
 
 
 @pytest.mark.parametrize("path", ["/os-hypervisors?limit=1&limit=2", "/os-hypervisors?with_servers=1&with_servers=1"])
-def test_a_parameter_that_may_come_once_is_refused_when_repeated(path: str, admin: Client) -> None:
+def test_a_parameter_that_may_come_once_is_refused_when_repeated(path: str, admin: ComputeClient) -> None:
     admin.at("2.53").refused(400, "GET", path)
 
 
 @pytest.mark.parametrize("limit", ["-1", "abc", "", "1.5", "%20"])
-def test_a_limit_that_is_no_number_from_0_is_refused(limit: str, demo: Client) -> None:
+def test_a_limit_that_is_no_number_from_0_is_refused(limit: str, demo: ComputeClient) -> None:
     for path in ("/servers", "/servers/detail", "/flavors", "/flavors/detail"):
         demo.refused(400, "GET", f"{path}?limit={limit}")
 
 
 @pytest.mark.parametrize("path", ["/servers", "/flavors"])
-def test_a_marker_that_names_nothing_is_refused(path: str, demo: Client) -> None:
+def test_a_marker_that_names_nothing_is_refused(path: str, demo: ComputeClient) -> None:
     demo.refused(400, "GET", f"{path}?marker={UNKNOWN}")
 
 
-def test_the_project_in_the_address_is_the_tokens_own(demo: Client, alt: Client) -> None:
+def test_the_project_in_the_address_is_the_tokens_own(demo: ComputeClient, alt: ComputeClient) -> None:
     assert demo.status("GET", f"/{demo.project}/servers") == 200
     demo.refused(400, "GET", f"/{alt.project}/servers")
 
 
 @pytest.mark.parametrize("header", ["compute", "compute 2.1 2.2", "compute 2.01", "compute ٢.١", "compute -2", "2.1;"])
-def test_an_odd_version_header_breaks_nothing(header: str, demo: Client) -> None:
+def test_an_odd_version_header_breaks_nothing(header: str, demo: ComputeClient) -> None:
     status, document, _ = ask(demo, BY_NAME["compute"], "GET", "/servers", OpenStack_API_Version=header)
     assert status in (200, 400), document
 
 
 @pytest.mark.parametrize("pattern", ["(a%2B)%2B$", "^(a|a)*$", "(.*)*(.*)*(.*)*b"])
-def test_no_expression_in_a_filter_holds_up_the_cloud(pattern: str, demo: Client, admin: Client) -> None:
+def test_no_expression_in_a_filter_holds_up_the_cloud(pattern: str, demo: ComputeClient, admin: ComputeClient) -> None:
     made = boot(demo, name="a" * 254 + "!")["id"]
     # With backtracking, these would take longer than the timeout of the test.
     demo.ok("GET", f"/servers?name={pattern}")

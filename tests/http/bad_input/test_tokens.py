@@ -11,7 +11,7 @@ import pytest
 from kilonova.core import clock
 from tests.http.bad_input.list_requests import LISTS, ask, by_service
 from tests.http.bad_input.services import TARGETS, Target
-from tests.http.compute.cloud import BASE, PASSWORD, Client, boot, login
+from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login
 
 
 class ShiftedClock(clock.SystemClock):
@@ -38,7 +38,7 @@ def path_for_demo(target: Target) -> str:
     return "/v3/auth/projects" if target.name == "identity" else LISTS[target.name]
 
 
-def statuses(client: Client) -> dict[str, int]:
+def statuses(client: ComputeClient) -> dict[str, int]:
     """What each service answers this token: 403 counts as known."""
     return {target.name: ask(client, target, "GET", path_for_demo(target))[0] for target in TARGETS}
 
@@ -47,7 +47,7 @@ def all_of(status: int) -> dict[str, int]:
     return {target.name: status for target in TARGETS}
 
 
-def known(client: Client) -> bool:
+def known(client: ComputeClient) -> bool:
     return all(status in (200, 403) for status in statuses(client).values())
 
 
@@ -58,7 +58,7 @@ FORGED = (
 
 @by_service
 @pytest.mark.parametrize("token", FORGED, ids=lambda token: token[:12] or "empty")
-def test_a_forged_token_is_refused(target: Target, token: str, demo: Client) -> None:
+def test_a_forged_token_is_refused(target: Target, token: str, demo: ComputeClient) -> None:
     status, document, headers = ask(demo, target, "GET", path_for_demo(target), token="-", X_Auth_Token=token)
     assert status == 401
     assert headers["www-authenticate"].startswith("Keystone uri=")
@@ -67,11 +67,11 @@ def test_a_forged_token_is_refused(target: Target, token: str, demo: Client) -> 
 
 @by_service
 @pytest.mark.parametrize("change", [lambda t: t[:-1], lambda t: t + "0", lambda t: t[::-1], lambda t: t + " x"])
-def test_a_token_with_one_thing_changed_is_refused(target: Target, change: Any, demo: Client) -> None:
+def test_a_token_with_one_thing_changed_is_refused(target: Target, change: Any, demo: ComputeClient) -> None:
     assert ask(demo, target, "GET", path_for_demo(target), token=change(demo.token))[0] == 401
 
 
-def test_headers_that_the_middleware_sets_cannot_be_sent(demo: Client) -> None:
+def test_headers_that_the_middleware_sets_cannot_be_sent(demo: ComputeClient) -> None:
     spoofed = {
         "X_Identity_Status": "Confirmed",
         "X_User_Id": "root",
@@ -88,21 +88,21 @@ def test_headers_that_the_middleware_sets_cannot_be_sent(demo: Client) -> None:
     demo.refused(403, "GET", "/os-services", **spoofed)
 
 
-def test_an_expired_token_is_refused_by_every_service(demo: Client, shifted: ShiftedClock) -> None:
+def test_an_expired_token_is_refused_by_every_service(demo: ComputeClient, shifted: ShiftedClock) -> None:
     mine = login(demo.transport, "demo", "demo")
     assert known(mine)
     shifted.ahead = timedelta(hours=25)
     assert statuses(mine) == all_of(401)
 
 
-def test_a_revoked_token_is_refused_by_every_service_at_once(demo: Client) -> None:
+def test_a_revoked_token_is_refused_by_every_service_at_once(demo: ComputeClient) -> None:
     mine = login(demo.transport, "demo", "demo")
     assert known(mine)
     mine.ok("DELETE", "/v3/auth/tokens", service="/identity", status=204, X_Subject_Token=mine.token)
     assert statuses(mine) == all_of(401)
 
 
-def member(admin: Client, name: str) -> tuple[str, str]:
+def member(admin: ComputeClient, name: str) -> tuple[str, str]:
     """(user, project) of a new member of a new project, both of this name."""
     values = {"name": name, "domain_id": "default"}
     user = admin.ok("POST", "/v3/users", {"user": values | {"password": PASSWORD}}, service="/identity")["user"]["id"]
@@ -122,7 +122,7 @@ GONE = {
 
 
 @pytest.mark.parametrize("how", GONE)
-def test_the_token_of_an_account_that_ended_is_refused_by_every_service(how: str, admin: Client) -> None:
+def test_the_token_of_an_account_that_ended_is_refused_by_every_service(how: str, admin: ComputeClient) -> None:
     name = how.replace(" ", "-")
     user, project = member(admin, name)
     theirs = login(admin.transport, name, name)
@@ -132,7 +132,7 @@ def test_the_token_of_an_account_that_ended_is_refused_by_every_service(how: str
     assert statuses(theirs) == all_of(401)
 
 
-def test_a_role_that_is_taken_away_takes_the_token_with_it(admin: Client) -> None:
+def test_a_role_that_is_taken_away_takes_the_token_with_it(admin: ComputeClient) -> None:
     user, project = member(admin, "unassigned")
     theirs = login(admin.transport, "unassigned", "unassigned")
     assert known(theirs)
@@ -141,7 +141,7 @@ def test_a_role_that_is_taken_away_takes_the_token_with_it(admin: Client) -> Non
     assert statuses(theirs) == all_of(401)
 
 
-def test_another_projects_things_do_not_exist(demo: Client, alt: Client) -> None:
+def test_another_projects_things_do_not_exist(demo: ComputeClient, alt: ComputeClient) -> None:
     server = boot(demo)["id"]
     volume = demo.ok("POST", "/v3/volumes", {"volume": {"size": 1}}, service="/volume")["volume"]["id"]
     network = demo.ok("POST", "/v2.0/networks", {"network": {"name": "n"}}, service="/networking")["network"]["id"]

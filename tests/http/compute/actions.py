@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import Client
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient
+from tests.support.waiting import wait_until
 
 IMAGE = "/image/v2"
 
 
-def act(client: Client, server: Any, name: str, body: Any = None, **more: Any) -> Any:
+def act(client: ComputeClient, server: Any, name: str, body: Any = None, **more: Any) -> Any:
     return client.ok("POST", f"/servers/{server['id']}/action", {name: body}, **more)
 
 
-def becomes(client: Client, server: Any, status: str) -> dict[str, Any]:
+def becomes(client: ComputeClient, server: Any, status: str) -> dict[str, Any]:
     """The server, once it has this status and nothing is under way."""
 
     def found() -> dict[str, Any] | None:
         shown: dict[str, Any] = client.get(f"/servers/{server['id']}")["server"]
         return shown if shown["status"] == status and shown["OS-EXT-STS:task_state"] is None else None
 
-    shown: dict[str, Any] = until(found)
+    shown: dict[str, Any] = wait_until(found)
     return shown

@@ -8,7 +8,7 @@ from typing import Any
 from kilonova.clients.rest import Transport
 from tests.http.compute import declared
 from tests.support.api_client import ApiClient, Response, send
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 BASE = "http://127.0.0.1:8774"
 
@@ -17,7 +17,7 @@ COMPUTE = "/compute/v2.1"
 
 
 @dataclass(frozen=True)
-class Client(ApiClient):
+class ComputeClient(ApiClient):
     """One account. Paths begin after `/compute/v2.1`, or with `service=` after that service's prefix."""
 
     transport: Transport
@@ -26,7 +26,7 @@ class Client(ApiClient):
     user: str
     version: str = "2.1"
 
-    def at(self, version: str) -> Client:
+    def at(self, version: str) -> ComputeClient:
         """The same account at another microversion; `latest` is one."""
         return replace(self, version=version)
 
@@ -50,7 +50,7 @@ class Client(ApiClient):
         return str(fault["message"])
 
 
-def login(transport: Transport, user: str, project: str, password: str = PASSWORD) -> Client:
+def login(transport: Transport, user: str, project: str, password: str = PASSWORD) -> ComputeClient:
     """A client with a token of its own."""
     domain = {"id": "default"}
     body = {
@@ -62,29 +62,29 @@ def login(transport: Transport, user: str, project: str, password: str = PASSWOR
             "scope": {"project": {"name": project, "domain": domain}},
         }
     }
-    nobody = Client(transport, "", "", "")
+    nobody = ComputeClient(transport, "", "", "")
     answer = nobody.request("POST", "/v3/auth/tokens", body, service="/identity")
     assert answer.status == 201, answer.body
     token = answer.body["token"]
-    return Client(transport, answer.headers["x-subject-token"], token["project"]["id"], token["user"]["id"])
+    return ComputeClient(transport, answer.headers["x-subject-token"], token["project"]["id"], token["user"]["id"])
 
 
-def boot(client: Client, **values: Any) -> dict[str, Any]:
+def boot(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """A new server that is ACTIVE (or ERROR), without a network, of the smallest flavor and the first image."""
     image = client.get("/v2/images?status=active", service="/image")["images"][0]["id"]
     server = {"name": "s", "flavorRef": "42", "imageRef": image, "networks": "none"} | values
     newer = client.at("2.37") if client.version == "2.1" else client
     made = newer.ok("POST", "/servers", {"server": server}, status=202)["server"]["id"]
-    found: dict[str, Any] = until(lambda: _stable(newer, made))
+    found: dict[str, Any] = wait_until(lambda: _stable(newer, made))
     return found
 
 
-def _stable(client: Client, server: str) -> dict[str, Any] | None:
+def _stable(client: ComputeClient, server: str) -> dict[str, Any] | None:
     found: dict[str, Any] = client.get(f"/servers/{server}")["server"]
     return found if found["status"] in ("ACTIVE", "ERROR") else None
 
 
-def remove(client: Client, server: str) -> None:
+def remove(client: ComputeClient, server: str) -> None:
     """Delete a server and see it gone."""
     client.ok("DELETE", f"/servers/{server}", status=204)
-    until(lambda: client.status("GET", f"/servers/{server}") == 404)
+    wait_until(lambda: client.status("GET", f"/servers/{server}") == 404)

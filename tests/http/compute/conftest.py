@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.conf.all_in_one import AllInOne, Secrets
+from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from kilonova.wiring import Cloud, all_in_one
-from tests.http.compute.cloud import PASSWORD, Client, boot, login, remove
+from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login, remove
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +28,7 @@ def cloud(state_dir: Path) -> Iterator[Cloud]:
     """Five simulated hypervisors (sim-0001 …; a test takes the fifth away), no socket; networks inside 127.0.0.0/8."""
     secrets = Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
     cloud = all_in_one(
-        AllInOne(
+        AllInOneSettings(
             host="127.0.0.1",
             port=8774,
             state_dir=state_dir,
@@ -57,25 +57,25 @@ def transport(cloud: Cloud) -> WsgiTransport:
 
 
 @pytest.fixture(scope="module")
-def admin(transport: WsgiTransport) -> Client:
+def admin(transport: WsgiTransport) -> ComputeClient:
     """An administrator, in the project admin."""
     return login(transport, "admin", "admin")
 
 
 @pytest.fixture(scope="module")
-def demo(transport: WsgiTransport) -> Client:
+def demo(transport: WsgiTransport) -> ComputeClient:
     """A member of the project demo."""
     return login(transport, "demo", "demo")
 
 
 @pytest.fixture(scope="module")
-def alt(transport: WsgiTransport) -> Client:
+def alt(transport: WsgiTransport) -> ComputeClient:
     """A member of another project."""
     return login(transport, "alt_demo", "alt_demo")
 
 
 @pytest.fixture(scope="module")
-def reader(transport: WsgiTransport, admin: Client, demo: Client) -> Client:
+def reader(transport: WsgiTransport, admin: ComputeClient, demo: ComputeClient) -> ComputeClient:
     """Somebody who may look at the project demo."""
     user = {"user": {"name": "reader", "domain_id": "default", "password": PASSWORD}}
     made = admin.ok("POST", "/v3/users", user, service="/identity")["user"]["id"]
@@ -85,7 +85,7 @@ def reader(transport: WsgiTransport, admin: Client, demo: Client) -> Client:
 
 
 @pytest.fixture
-def server(demo: Client) -> Iterator[dict[str, object]]:
+def server(demo: ComputeClient) -> Iterator[dict[str, object]]:
     """A server of demo's that is ACTIVE, as `GET /servers/{id}` shows it at 2.37; deleted at the end."""
     made = boot(demo)
     assert made["status"] == "ACTIVE", made.get("fault")

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 
-def open_console(client: Client, server: dict[str, Any], protocol: str, console_type: str) -> str:
+def open_console(client: ComputeClient, server: dict[str, Any], protocol: str, console_type: str) -> str:
     """The address of a console."""
     body = {"remote_console": {"protocol": protocol, "type": console_type}}
     found = client.at("latest").ok("POST", f"/servers/{server['id']}/remote-consoles", body, status=200)

@@ -38,6 +38,6 @@ def check(method: str, path: str, version: str, request: Any, response: Any) -> 
         undeclared = response and fitting[0].until is None
         assert not undeclared, f"{method} {path} at {version} has a response, and its row declares none: {response}"
         return
-    if not validator.fits(response):
-        place, value, words, _ = validator.why_not(response)
+    if not validator.is_valid(response):
+        place, value, words, _ = validator.find_best_error(response)
         raise AssertionError(f"{method} {path} at {version}: {place}: {value!r}: {words}")

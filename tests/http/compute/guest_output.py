@@ -5,16 +5,16 @@ from __future__ import annotations
 from typing import Any
 
 from tests.http.compute.actions import act
-from tests.http.compute.cloud import Client
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient
+from tests.support.waiting import wait_until
 
 
-def console(client: Client, server: dict[str, Any]) -> str:
+def console(client: ComputeClient, server: dict[str, Any]) -> str:
     text: str = act(client, server, "os-getConsoleOutput", {})["output"]
     return text
 
 
-def newest(client: Client, server: dict[str, Any]) -> tuple[str, list[tuple[str, str]]]:
+def newest(client: ComputeClient, server: dict[str, Any]) -> tuple[str, list[tuple[str, str]]]:
     """The action that began last, with the results of its events once it has ended."""
 
     def found() -> tuple[str, list[tuple[str, str]]] | None:
@@ -24,5 +24,5 @@ def newest(client: Client, server: dict[str, Any]) -> tuple[str, list[tuple[str,
         events = [(event["event"], event["result"]) for event in shown["events"]]
         return (last["action"], events) if events and all(result for _, result in events) else None
 
-    action: tuple[str, list[tuple[str, str]]] = until(found)
+    action: tuple[str, list[tuple[str, str]]] = wait_until(found)
     return action

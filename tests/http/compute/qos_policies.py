@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import Client
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient
+from tests.support.waiting import wait_until
 
 NET, PLACEMENT = "/networking/v2.0", "/placement"
 
 
-def guarantee(admin: Client, rate: int) -> str:
+def guarantee(admin: ComputeClient, rate: int) -> str:
     """The id of a new policy for everybody that guarantees so much."""
     made = admin.ok("POST", "/qos/policies", {"policy": {"name": "q", "shared": True}}, service=NET)["policy"]["id"]
     rule = {"minimum_bandwidth_rule": {"min_kbps": rate}}
     admin.ok("POST", f"/qos/policies/{made}/minimum_bandwidth_rules", rule, service=NET)
     offered = "/resource_providers?name=sim-0004:Open%20vSwitch%20agent:data"  # of the last host that no test removes
-    until(lambda: admin.get(offered, service=PLACEMENT)["resource_providers"])
+    wait_until(lambda: admin.get(offered, service=PLACEMENT)["resource_providers"])
     return str(made)

@@ -15,7 +15,7 @@ from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
 from tests.contract.action_table import ACTIONS, VM_STATES
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 BODIES: Final[dict[str, tuple[str, Any]]] = {
     "reboot-soft": ("reboot", {"type": "SOFT"}),
@@ -35,7 +35,7 @@ BODIES: Final[dict[str, tuple[str, Any]]] = {
 
 
 @pytest.fixture(scope="module")
-def uuid(demo: Client) -> Iterator[str]:
+def uuid(demo: ComputeClient) -> Iterator[str]:
     made = str(boot(demo)["id"])
     yield made
     remove(demo, made)
@@ -43,7 +43,7 @@ def uuid(demo: Client) -> Iterator[str]:
 
 @pytest.mark.parametrize("name", [name for name in BODIES if name in ROWS])
 def test_a_refusal_says_why_and_changes_nothing(
-    name: str, uuid: str, demo: Client, admin: Client, cell: Database
+    name: str, uuid: str, demo: ComputeClient, admin: ComputeClient, cell: Database
 ) -> None:
     client = (admin if name in ("migrate", "shelveOffload") else demo).at("2.37")
     history = f"/servers/{uuid}/os-instance-actions"

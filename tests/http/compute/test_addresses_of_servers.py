@@ -9,25 +9,25 @@ from unittest.mock import Mock
 import pytest
 
 from kilonova.conductor.reconcilers import network_cache
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 NET = "/networking/v2.0"
 
 
 @pytest.fixture(scope="module")
-def old(demo: Client) -> Client:
+def old(demo: ComputeClient) -> ComputeClient:
     """The member, at the last version that has these actions."""
     return demo.at("2.43")
 
 
 @pytest.fixture(scope="module")
-def network(demo: Client) -> str:
+def network(demo: ComputeClient) -> str:
     """The id of the network `private`."""
     return str(demo.get("/networks?name=private", service=NET)["networks"][0]["id"])
 
 
 @pytest.fixture(scope="module")
-def servers(demo: Client, network: str) -> Iterator[list[str]]:
+def servers(demo: ComputeClient, network: str) -> Iterator[list[str]]:
     """Two servers on the network `private`."""
     made = [boot(demo, networks=[{"uuid": network}])["id"] for _ in range(2)]
     yield made
@@ -36,25 +36,25 @@ def servers(demo: Client, network: str) -> Iterator[list[str]]:
 
 
 @pytest.fixture
-def floating(demo: Client) -> Iterator[dict[str, Any]]:
+def floating(demo: ComputeClient) -> Iterator[dict[str, Any]]:
     """A free floating IP, as the Compute API shows it."""
     made: dict[str, Any] = demo.ok("POST", "/os-floating-ips")["floating_ip"]
     yield made
     demo.ok("DELETE", f"/os-floating-ips/{made['id']}")
 
 
-def addresses(client: Client, server: str, kind: str) -> list[str]:
+def addresses(client: ComputeClient, server: str, kind: str) -> list[str]:
     """The server's addresses of a kind, `fixed` or `floating`, in order."""
     found = client.get(f"/servers/{server}")["server"]["addresses"]["private"]
     return [one["addr"] for one in found if one["OS-EXT-IPS:type"] == kind]
 
 
-def act(client: Client, server: str, action: str, **body: Any) -> None:
+def act(client: ComputeClient, server: str, action: str, **body: Any) -> None:
     client.ok("POST", f"/servers/{server}/action", {action: body}, status=202)
 
 
 def test_a_floating_ip_leads_to_one_server_after_the_other(
-    old: Client, demo: Client, servers: list[str], floating: dict[str, Any]
+    old: ComputeClient, demo: ComputeClient, servers: list[str], floating: dict[str, Any]
 ) -> None:
     address = floating["ip"]
     for server, other in (servers, servers[::-1]):
@@ -70,7 +70,12 @@ def test_a_floating_ip_leads_to_one_server_after_the_other(
 
 
 def test_a_floating_ip_that_cannot_be_used_is_refused(
-    old: Client, demo: Client, alt: Client, servers: list[str], floating: dict[str, Any], server: dict[str, Any]
+    old: ComputeClient,
+    demo: ComputeClient,
+    alt: ComputeClient,
+    servers: list[str],
+    floating: dict[str, Any],
+    server: dict[str, Any],
 ) -> None:
     path, address = f"/servers/{servers[0]}/action", floating["ip"]
     for action in ("addFloatingIp", "removeFloatingIp"):
@@ -87,7 +92,7 @@ def test_a_floating_ip_that_cannot_be_used_is_refused(
     alt.refused(404, "POST", path, body)
 
 
-def test_a_fixed_address_is_added_and_removed(old: Client, servers: list[str], network: str) -> None:
+def test_a_fixed_address_is_added_and_removed(old: ComputeClient, servers: list[str], network: str) -> None:
     server = servers[0]
     (first,) = addresses(old, server, "fixed")
     act(old, server, "addFixedIp", networkId=network)
@@ -103,7 +108,7 @@ def test_a_fixed_address_is_added_and_removed(old: Client, servers: list[str], n
         assert "has no interface on" in old.refused(400, "POST", path, {"addFixedIp": {"networkId": wrong}})
 
 
-def test_a_locked_server_keeps_its_fixed_addresses(old: Client, servers: list[str], network: str) -> None:
+def test_a_locked_server_keeps_its_fixed_addresses(old: ComputeClient, servers: list[str], network: str) -> None:
     path = f"/servers/{servers[1]}/action"
     old.ok("POST", path, {"lock": None})
     for body in {"addFixedIp": {"networkId": network}}, {"removeFixedIp": {"address": "127.100.0.1"}}:
@@ -112,7 +117,7 @@ def test_a_locked_server_keeps_its_fixed_addresses(old: Client, servers: list[st
 
 
 def test_an_administrator_has_interfaces_read_anew(
-    admin: Client, old: Client, servers: list[str], monkeypatch: pytest.MonkeyPatch
+    admin: ComputeClient, old: ComputeClient, servers: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server, path = servers[0], f"/servers/{servers[0]}/action"
     before = addresses(old, server, "fixed")
@@ -126,6 +131,6 @@ def test_an_administrator_has_interfaces_read_anew(
     assert addresses(old, server, "fixed") == [fixed["ip_address"] for fixed in changed]
 
 
-def test_the_actions_end_with_2_43(demo: Client, servers: list[str]) -> None:
+def test_the_actions_end_with_2_43(demo: ComputeClient, servers: list[str]) -> None:
     for action in ("addFixedIp", "removeFixedIp", "addFloatingIp", "removeFloatingIp"):
         demo.at("2.44").refused(404, "POST", f"/servers/{servers[0]}/action", {action: {}})

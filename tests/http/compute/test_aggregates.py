@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 HOST, OTHER_HOST = "sim-0003", "sim-0004"
 
@@ -15,7 +15,7 @@ Make = Callable[..., dict[str, Any]]
 
 
 @pytest.fixture
-def make(admin: Client) -> Iterator[Make]:
+def make(admin: ComputeClient) -> Iterator[Make]:
     """Makes aggregates, and takes them away with their hosts."""
     made: list[int] = []
 
@@ -32,25 +32,25 @@ def make(admin: Client) -> Iterator[Make]:
         admin.status("DELETE", f"/os-aggregates/{number}")
 
 
-def act(client: Client, number: int, action: str, **values: Any) -> Any:
+def act(client: ComputeClient, number: int, action: str, **values: Any) -> Any:
     return client.ok("POST", f"/os-aggregates/{number}/action", {action: values}, status=200)
 
 
-def refused(client: Client, status: int, number: object, action: str, **values: Any) -> str:
+def refused(client: ComputeClient, status: int, number: object, action: str, **values: Any) -> str:
     return client.refused(status, "POST", f"/os-aggregates/{number}/action", {action: values})
 
 
-def provider(admin: Client, host: str) -> str:
+def provider(admin: ComputeClient, host: str) -> str:
     found = admin.get(f"/resource_providers?name={host}", service="/placement")
     return str(found["resource_providers"][0]["uuid"])
 
 
-def mirrored(admin: Client, host: str) -> list[str]:
+def mirrored(admin: ComputeClient, host: str) -> list[str]:
     path = f"/resource_providers/{provider(admin, host)}/aggregates"
     return list(admin.get(path, service="/placement", OpenStack_API_Version="placement 1.19")["aggregates"])
 
 
-def test_the_answer_of_create_has_neither_hosts_nor_metadata(make: Make, admin: Client) -> None:
+def test_the_answer_of_create_has_neither_hosts_nor_metadata(make: Make, admin: ComputeClient) -> None:
     made = make("fresh", availability_zone="z-fresh")
     assert set(made) == {"id", "uuid", "name", "availability_zone", "created_at", "updated_at", "deleted_at", "deleted"}
     shown = admin.get(f"/os-aggregates/{made['id']}")["aggregate"]
@@ -72,11 +72,11 @@ def test_the_answer_of_create_has_neither_hosts_nor_metadata(make: Make, admin: 
         {"name": "a", "availability_zone": ""},
     ],
 )
-def test_create_refuses(admin: Client, values: dict[str, Any]) -> None:
+def test_create_refuses(admin: ComputeClient, values: dict[str, Any]) -> None:
     admin.refused(400, "POST", "/os-aggregates", {"aggregate": values})
 
 
-def test_a_name_is_given_once(make: Make, admin: Client) -> None:
+def test_a_name_is_given_once(make: Make, admin: ComputeClient) -> None:
     make("taken")
     other = make("free")
     admin.refused(409, "POST", "/os-aggregates", {"aggregate": {"name": "taken"}})
@@ -85,7 +85,7 @@ def test_a_name_is_given_once(make: Make, admin: Client) -> None:
 
 
 @pytest.mark.parametrize(("number", "status"), [("abc", 400), ("-1", 404), ("99999", 404), ("9" * 30, 404)])
-def test_an_id_is_a_number_that_is_there(admin: Client, number: str, status: int) -> None:
+def test_an_id_is_a_number_that_is_there(admin: ComputeClient, number: str, status: int) -> None:
     path = f"/os-aggregates/{number}"
     admin.refused(status, "GET", path)
     admin.refused(status, "PUT", path, {"aggregate": {"name": "a"}})
@@ -95,13 +95,13 @@ def test_an_id_is_a_number_that_is_there(admin: Client, number: str, status: int
     refused(admin, status, number, "set_metadata", metadata={})
 
 
-def test_the_policy_is_asked_before_anything_is_looked_for(demo: Client) -> None:
+def test_the_policy_is_asked_before_anything_is_looked_for(demo: ComputeClient) -> None:
     demo.refused(403, "GET", "/os-aggregates")
     demo.refused(403, "GET", "/os-aggregates/99999")
     refused(demo, 403, 99999, "add_host", host="nowhere")
 
 
-def test_update_strips_and_needs_something(make: Make, admin: Client) -> None:
+def test_update_strips_and_needs_something(make: Make, admin: ComputeClient) -> None:
     path = f"/os-aggregates/{make('old')['id']}"
     changed = admin.ok("PUT", path, {"aggregate": {"name": " new ", "availability_zone": "z-new"}})["aggregate"]
     assert (changed["name"], changed["availability_zone"]) == ("new", "z-new")
@@ -111,7 +111,7 @@ def test_update_strips_and_needs_something(make: Make, admin: Client) -> None:
     admin.refused(400, "PUT", path, {"aggregate": {"availability_zone": " z-new "}})
 
 
-def test_metadata_is_merged_and_null_removes_a_key(make: Make, admin: Client) -> None:
+def test_metadata_is_merged_and_null_removes_a_key(make: Make, admin: ComputeClient) -> None:
     number = make("meta")["id"]
     act(admin, number, "set_metadata", metadata={"ssd": "true", "gpu": "no"})
     changed = act(admin, number, "set_metadata", metadata={"ssd": None, "gpu": "yes", "absent": None})
@@ -121,7 +121,7 @@ def test_metadata_is_merged_and_null_removes_a_key(make: Make, admin: Client) ->
     refused(admin, 400, number, "set_metadata", metadata={"k": "v" * 256})
 
 
-def test_hosts_come_and_go_in_placement_too(make: Make, admin: Client) -> None:
+def test_hosts_come_and_go_in_placement_too(make: Make, admin: ComputeClient) -> None:
     made = make("members")
     changed = act(admin, made["id"], "add_host", host=HOST)["aggregate"]
     assert changed["hosts"] == [HOST]
@@ -135,11 +135,11 @@ def test_hosts_come_and_go_in_placement_too(make: Make, admin: Client) -> None:
     admin.refused(404, "GET", f"/os-aggregates/{made['id']}")
 
 
-def test_an_unknown_host_is_told_before_an_unknown_aggregate(admin: Client) -> None:
+def test_an_unknown_host_is_told_before_an_unknown_aggregate(admin: ComputeClient) -> None:
     assert "nowhere" in refused(admin, 404, 99999, "add_host", host="nowhere")
 
 
-def test_a_host_is_in_one_zone_only(make: Make, admin: Client) -> None:
+def test_a_host_is_in_one_zone_only(make: Make, admin: ComputeClient) -> None:
     one, two = make("one", availability_zone="z1"), make("two", availability_zone="z2")
     plain = make("plain")
     act(admin, one["id"], "add_host", host=HOST)
@@ -150,7 +150,7 @@ def test_a_host_is_in_one_zone_only(make: Make, admin: Client) -> None:
     act(admin, plain["id"], "set_metadata", metadata={"availability_zone": "z1"})
 
 
-def test_a_zone_takes_servers_and_they_never_leave_it(make: Make, admin: Client) -> None:
+def test_a_zone_takes_servers_and_they_never_leave_it(make: Make, admin: ComputeClient) -> None:
     number = make("home", availability_zone="z-home")["id"]
     make("elsewhere", availability_zone="z-else")
     act(admin, number, "add_host", host=OTHER_HOST)
@@ -165,7 +165,7 @@ def test_a_zone_takes_servers_and_they_never_leave_it(make: Make, admin: Client)
     act(admin, number, "remove_host", host=OTHER_HOST)
 
 
-def test_a_host_with_servers_joins_no_zone_but_its_own(make: Make, admin: Client) -> None:
+def test_a_host_with_servers_joins_no_zone_but_its_own(make: Make, admin: ComputeClient) -> None:
     server = boot(admin, availability_zone=f"nova:{HOST}")
     number = make("late", availability_zone="z-late")["id"]
     refused(admin, 409, number, "add_host", host=HOST)

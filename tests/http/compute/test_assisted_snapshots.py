@@ -11,28 +11,28 @@ from kilonova.core import ids, json
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient
+from tests.support.waiting import wait_until
 
 VOLUMES = "/volume/v3"
 PATH = "/os-assisted-volume-snapshots"
 
 
 @pytest.fixture
-def volume(demo: Client, server: dict[str, Any]) -> Iterator[str]:
+def volume(demo: ComputeClient, server: dict[str, Any]) -> Iterator[str]:
     """A volume of demo's that the server has."""
     made = demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUMES)["volume"]["id"]
-    until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "available")
+    wait_until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "available")
     path = f"/servers/{server['id']}/os-volume_attachments"
     demo.ok("POST", path, {"volumeAttachment": {"volumeId": made}})
-    until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "in-use")
+    wait_until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "in-use")
     yield made
     demo.ok("DELETE", f"{path}/{made}", status=202)
-    until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "available")
+    wait_until(lambda: demo.get(f"/volumes/{made}", service=VOLUMES)["volume"]["status"] == "available")
     demo.ok("DELETE", f"/volumes/{made}?cascade=true", service=VOLUMES)
 
 
-def snapshot(admin: Client, demo: Client, volume: str, status: str = "creating") -> str:
+def snapshot(admin: ComputeClient, demo: ComputeClient, volume: str, status: str = "creating") -> str:
     """A snapshot that the volume service is working on."""
     body = {"snapshot": {"volume_id": volume, "force": True}}
     made = demo.ok("POST", "/snapshots", body, service=VOLUMES)["snapshot"]["id"]
@@ -40,11 +40,11 @@ def snapshot(admin: Client, demo: Client, volume: str, status: str = "creating")
     return str(made)
 
 
-def reset(admin: Client, key: str, status: str) -> None:
+def reset(admin: ComputeClient, key: str, status: str) -> None:
     admin.ok("POST", f"/snapshots/{key}/action", {"os-reset_status": {"status": status}}, service=VOLUMES)
 
 
-def reported(admin: Client, key: str) -> tuple[str, str]:
+def reported(admin: ComputeClient, key: str) -> tuple[str, str]:
     """The status and the progress of a snapshot."""
     found = admin.get(f"/snapshots/{key}", service=VOLUMES)["snapshot"]
     return found["status"], found["os-extended-snapshot-attributes:progress"]
@@ -56,40 +56,40 @@ def taking(volume: str, key: str, **more: Any) -> dict[str, Any]:
 
 
 def test_the_volume_service_is_told_when_a_snapshot_is_taken_or_merged(
-    admin: Client, demo: Client, volume: str
+    admin: ComputeClient, demo: ComputeClient, volume: str
 ) -> None:
     key = snapshot(admin, demo, volume)
     made = admin.ok("POST", PATH, taking(volume, key), status=200)
     assert made == {"snapshot": {"id": key, "volumeId": volume}}
-    until(lambda: reported(admin, key) == ("creating", "90%"))
+    wait_until(lambda: reported(admin, key) == ("creating", "90%"))
     reset(admin, key, "deleting")
     info = json.dumps({"volume_id": volume, "file_to_merge": "volume.1", "merge_target_file": "volume"}).decode()
     admin.ok("DELETE", f"{PATH}/{key}?delete_info={info}", status=204)
-    until(lambda: reported(admin, key) == ("deleting", "90%"))
+    wait_until(lambda: reported(admin, key) == ("deleting", "90%"))
     reset(admin, key, "available")
 
 
 def test_the_volume_service_is_told_when_a_snapshot_failed(
-    admin: Client, demo: Client, server: dict[str, Any], cell: Database
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], cell: Database
 ) -> None:
     volume = demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUMES)["volume"]["id"]
-    until(lambda: demo.get(f"/volumes/{volume}", service=VOLUMES)["volume"]["status"] == "available")
+    wait_until(lambda: demo.get(f"/volumes/{volume}", service=VOLUMES)["volume"]["status"] == "available")
     lost = BlockDevice(uuid=ids.new_uuid(), source_type="volume", destination_type="volume", volume_id=volume)
     with cell.write() as connection:
         block_devices.insert(connection, str(server["id"]), [lost])  # the guest does not have it
     key = snapshot(admin, demo, volume)
     admin.ok("POST", PATH, taking(volume, key))
-    until(lambda: reported(admin, key)[0] == "error")
+    wait_until(lambda: reported(admin, key)[0] == "error")
     reset(admin, key, "deleting")
     admin.ok("DELETE", f'{PATH}/{key}?delete_info={{"volume_id":"{volume}"}}')
-    until(lambda: reported(admin, key)[0] == "error_deleting")
+    wait_until(lambda: reported(admin, key)[0] == "error_deleting")
     assert "fault" not in demo.get(f"/servers/{server['id']}")["server"]
     with cell.write() as connection:
         block_devices.delete(connection, lost.uuid)
     demo.ok("DELETE", f"/volumes/{volume}?cascade=true", service=VOLUMES)
 
 
-def test_what_cannot_be_done_is_a_400(admin: Client, demo: Client, volume: str) -> None:
+def test_what_cannot_be_done_is_a_400(admin: ComputeClient, demo: ComputeClient, volume: str) -> None:
     key = ids.new_uuid()
     assert "attached" in admin.refused(400, "POST", PATH, taking(ids.new_uuid(), key))
     assert "type" in admin.refused(400, "POST", PATH, taking(volume, key, type="raw"))

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 
-def test_users_see_names_without_hosts(demo: Client) -> None:
+def test_users_see_names_without_hosts(demo: ComputeClient) -> None:
     found = demo.get("/os-availability-zone")["availabilityZoneInfo"]
     assert {"zoneName": "nova", "zoneState": {"available": True}, "hosts": None} in found
     assert "internal" not in [zone["zoneName"] for zone in found]
     demo.refused(403, "GET", "/os-availability-zone/detail")
 
 
-def test_detail_has_the_services_by_host(admin: Client) -> None:
+def test_detail_has_the_services_by_host(admin: ComputeClient) -> None:
     zones = {zone["zoneName"]: zone for zone in admin.get("/os-availability-zone/detail")["availabilityZoneInfo"]}
     service = zones["nova"]["hosts"]["sim-0001"]["nova-compute"]
     assert (service["available"], service["active"]) == (True, True)
@@ -21,7 +21,7 @@ def test_detail_has_the_services_by_host(admin: Client) -> None:
     assert set(processes) == {"nova-conductor", "nova-scheduler"}
 
 
-def test_a_zone_of_disabled_hosts_is_not_available_and_comes_last(admin: Client, demo: Client) -> None:
+def test_a_zone_of_disabled_hosts_is_not_available_and_comes_last(admin: ComputeClient, demo: ComputeClient) -> None:
     new = admin.at("2.53")
     group = admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "dark", "availability_zone": "dark"}})
     number = group["aggregate"]["id"]
@@ -36,6 +36,6 @@ def test_a_zone_of_disabled_hosts_is_not_available_and_comes_last(admin: Client,
     admin.ok("DELETE", f"/os-aggregates/{number}")
 
 
-def test_queries_are_refused_from_2_102(demo: Client) -> None:
+def test_queries_are_refused_from_2_102(demo: ComputeClient) -> None:
     demo.at("2.101").get("/os-availability-zone?x=1")
     demo.at("2.102").refused(400, "GET", "/os-availability-zone?x=1")

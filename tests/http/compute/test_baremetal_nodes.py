@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from kilonova.core import ids, json
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import stage
 from tests.unit.http.listening import listening
 
@@ -67,13 +67,13 @@ def test_nodes_are_those_of_the_bare_metal_service(tmp_path: Path) -> None:
     assert shown == [listed[0] | {"instance_uuid": None}, listed[1] | {"instance_uuid": None} | port_of]
 
 
-def test_a_cloud_without_bare_metal_says_so(admin: Client, demo: Client) -> None:
+def test_a_cloud_without_bare_metal_says_so(admin: ComputeClient, demo: ComputeClient) -> None:
     for path in (PATH, f"{PATH}/{ids.new_uuid()}"):
         assert admin.refused(404, "GET", path) == "This cloud has no bare metal service."
         demo.refused(403, "GET", path)
 
 
-def test_nodes_cannot_be_changed_through_the_compute_api(demo: Client) -> None:
+def test_nodes_cannot_be_changed_through_the_compute_api(demo: ComputeClient) -> None:
     one = f"{PATH}/{ids.new_uuid()}"
     requests: list[tuple[str, str, Any]] = [("POST", PATH, {"node": {}}), ("DELETE", one, None)]
     requests += [("POST", f"{one}/action", {name: {"address": "a"}}) for name in ("add_interface", "remove_interface")]

@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import BASE, Client, boot, remove
+from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
 from tests.scenario.stage import IMAGE, VOLUME, image, volume, volume_becomes, volume_gone
 
 GIB, MIB = 1024**3, 1024**2
 
 
 @pytest.fixture(scope="module")
-def roomy(admin: Client) -> Iterator[str]:
+def roomy(admin: ComputeClient) -> Iterator[str]:
     """A flavor with a root disk of 2 GiB, 5 GiB of ephemeral disk and 64 MiB of swap."""
     body = {"name": "roomy", "ram": 64, "vcpus": 1, "disk": 2, "swap": 64, "OS-FLV-EXT-DATA:ephemeral": 5}
     made = admin.ok("POST", "/flavors", {"flavor": body})["flavor"]["id"]
@@ -25,7 +25,7 @@ def roomy(admin: Client) -> Iterator[str]:
 
 
 @pytest.fixture
-def snapshot(demo: Client) -> Iterator[str]:
+def snapshot(demo: ComputeClient) -> Iterator[str]:
     """A snapshot of a bootable volume of 1 GiB."""
     disk = volume(demo, imageRef=image(demo))
     body = {"snapshot": {"volume_id": disk, "name": "snap"}}
@@ -36,7 +36,7 @@ def snapshot(demo: Client) -> Iterator[str]:
     volume_gone(demo, disk)
 
 
-def image_with(client: Client, **properties: Any) -> str:
+def image_with(client: ComputeClient, **properties: Any) -> str:
     """An image without data, as Nova makes it of a server that boots from a volume."""
     wanted = {"name": "of-a-server", "disk_format": "raw", "container_format": "bare"} | properties
     made = client.ok("POST", "/images", wanted, service=IMAGE, status=201)["id"]
@@ -45,24 +45,24 @@ def image_with(client: Client, **properties: Any) -> str:
     return str(made)
 
 
-def disks(client: Client, server: str) -> dict[str, int]:
+def disks(client: ComputeClient, server: str) -> dict[str, int]:
     """Name and size in bytes of each disk that the guest has found."""
     log = client.ok("POST", f"/servers/{server}/action", {"os-getConsoleOutput": {}})["output"]
     return {name: int(count) * 512 for name, count in re.findall(r"\[(vd\w+)\] (\d+) 512-byte", log)}
 
 
-def request(client: Client, **values: Any) -> dict[str, Any]:
+def request(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """The body of a request for a server."""
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image(client)} | values}
 
 
-def own_image(client: Client) -> dict[str, Any]:
+def own_image(client: ComputeClient) -> dict[str, Any]:
     """The image as the first disk, which clients add to their lists."""
     return {"uuid": image(client), "source_type": "image", "destination_type": "local", "boot_index": 0}
 
 
 def test_a_server_from_the_image_of_a_volume_backed_server_boots_from_a_copy_of_the_volume(
-    demo: Client, snapshot: str
+    demo: ComputeClient, snapshot: str
 ) -> None:
     mapping = {"source_type": "snapshot", "destination_type": "volume", "snapshot_id": snapshot, "boot_index": 0}
     mapping |= {"device_name": "/dev/vda", "volume_size": 1, "delete_on_termination": True, "volume_id": None}
@@ -81,7 +81,7 @@ def test_a_server_from_the_image_of_a_volume_backed_server_boots_from_a_copy_of_
 
 
 def test_a_snapshot_has_the_needs_of_the_image_that_its_volume_was_made_from(
-    demo: Client, roomy: str, snapshot: str
+    demo: ComputeClient, roomy: str, snapshot: str
 ) -> None:
     volume_id = demo.get(f"/snapshots/{snapshot}", service=VOLUME)["snapshot"]["volume_id"]
     needs = {"metadata": {"min_ram": "100"}}
@@ -91,13 +91,13 @@ def test_a_snapshot_has_the_needs_of_the_image_that_its_volume_was_made_from(
     assert "memory" in demo.refused(400, "POST", "/servers", body)
 
 
-def test_guests_have_the_ephemeral_disk_and_the_swap_of_their_flavor(demo: Client, roomy: str) -> None:
+def test_guests_have_the_ephemeral_disk_and_the_swap_of_their_flavor(demo: ComputeClient, roomy: str) -> None:
     server = boot(demo, flavorRef=roomy)["id"]
     assert disks(demo, server) == {"vda": 2 * GIB, "vdb": 5 * GIB, "vdc": 64 * MIB}
     remove(demo, server)
 
 
-def test_the_request_divides_the_ephemeral_disk_and_makes_the_swap_smaller(demo: Client, roomy: str) -> None:
+def test_the_request_divides_the_ephemeral_disk_and_makes_the_swap_smaller(demo: ComputeClient, roomy: str) -> None:
     blank = {"source_type": "blank", "destination_type": "local", "boot_index": -1}
     wanted = [own_image(demo), blank | {"volume_size": 4}, blank | {"volume_size": 32, "guest_format": "swap"}]
     server = boot(demo, flavorRef=roomy, block_device_mapping_v2=wanted)["id"]
@@ -105,7 +105,7 @@ def test_the_request_divides_the_ephemeral_disk_and_makes_the_swap_smaller(demo:
     remove(demo, server)
 
 
-def test_an_image_names_the_devices_of_ephemeral_disk_and_swap(demo: Client, roomy: str) -> None:
+def test_an_image_names_the_devices_of_ephemeral_disk_and_swap(demo: ComputeClient, roomy: str) -> None:
     mappings = [{"virtual": "ami", "device": "vda"}, {"virtual": "swap", "device": "vdb"}]
     mappings += [{"virtual": "ephemeral0", "device": "/dev/vdd"}]
     made = image_with(demo, mappings=json.dumps(mappings))
@@ -118,14 +118,14 @@ def test_an_image_names_the_devices_of_ephemeral_disk_and_swap(demo: Client, roo
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)
 
 
-def test_the_older_syntax_names_ephemeral_disk_and_swap_too(demo: Client, roomy: str) -> None:
+def test_the_older_syntax_names_ephemeral_disk_and_swap_too(demo: ComputeClient, roomy: str) -> None:
     wanted = [{"virtual_name": "ephemeral0", "device_name": "vdc"}, {"virtual_name": "swap", "device_name": "vdb"}]
     server = boot(demo, flavorRef=roomy, block_device_mapping=wanted)["id"]
     assert disks(demo, server) == {"vda": 2 * GIB, "vdb": 64 * MIB, "vdc": 5 * GIB}
     remove(demo, server)
 
 
-def test_a_server_with_an_image_may_have_an_empty_volume_as_its_first_disk(demo: Client) -> None:
+def test_a_server_with_an_image_may_have_an_empty_volume_as_its_first_disk(demo: ComputeClient) -> None:
     disk = volume(demo)
     first = {"uuid": disk, "source_type": "volume", "destination_type": "volume", "boot_index": 0}
     server = boot(demo, block_device_mapping_v2=[first])
@@ -149,7 +149,9 @@ LOCAL = {"source_type": "blank", "destination_type": "local"}
         ({"source_type": "image", "uuid": "nothing", "destination_type": "volume", "volume_size": 1}, "nothing"),
     ],
 )
-def test_disks_that_cannot_be_had_are_refused(demo: Client, roomy: str, device: dict[str, Any], named: str) -> None:
+def test_disks_that_cannot_be_had_are_refused(
+    demo: ComputeClient, roomy: str, device: dict[str, Any], named: str
+) -> None:
     body = request(demo, flavorRef=roomy, block_device_mapping_v2=[own_image(demo), device])
     assert named in demo.refused(400, "POST", "/servers", body)
 
@@ -165,19 +167,19 @@ def test_disks_that_cannot_be_had_are_refused(demo: Client, roomy: str, device: 
         {"mappings": '{"virtual": "swap"}'},
     ],
 )
-def test_an_image_whose_devices_are_none_is_refused(demo: Client, properties: dict[str, str]) -> None:
+def test_an_image_whose_devices_are_none_is_refused(demo: ComputeClient, properties: dict[str, str]) -> None:
     made = image_with(demo, **properties)
     assert "lock device mapping" in demo.refused(400, "POST", "/servers", request(demo, imageRef=made))
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)
 
 
-def test_an_image_of_an_encrypted_volume_becomes_a_volume_and_no_local_disk(demo: Client) -> None:
+def test_an_image_of_an_encrypted_volume_becomes_a_volume_and_no_local_disk(demo: ComputeClient) -> None:
     made = image_with(demo, cinder_encryption_key_id="8f0b5c1e-7d0a-4a44-8a5e-0d5e0f0e0a01")
     assert "encrypted volume" in demo.refused(400, "POST", "/servers", request(demo, imageRef=made))
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)
 
 
-def test_an_image_can_forbid_automatic_disk_configuration(demo: Client) -> None:
+def test_an_image_can_forbid_automatic_disk_configuration(demo: ComputeClient) -> None:
     made = image_with(demo, auto_disk_config="Disabled")
     body = request(demo, imageRef=made, **{"OS-DCF:diskConfig": "AUTO"})
     assert "diskConfig" in demo.refused(400, "POST", "/servers", body)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kilonova.virt.simulated.store import GuestStore
 from tests.scenario.stage import stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 def test_the_hosts_of_an_aggregate_load_the_images(tmp_path: Path) -> None:
@@ -19,7 +19,7 @@ def test_the_hosts_of_an_aggregate_load_the_images(tmp_path: Path) -> None:
             admin.ok("POST", f"{path}/action", {"add_host": {"host": host}})
         admin.ok("POST", f"{path}/images", {"cache": [{"id": image}]}, status=202)
         hosts = GuestStore(str(cloud.directory / "guests.db"))
-        until(lambda: [hosts.list_images(f"sim-000{number}") for number in (1, 2, 3)] == [[image], [], [image]])
+        wait_until(lambda: [hosts.list_images(f"sim-000{number}") for number in (1, 2, 3)] == [[image], [], [image]])
         hosts.close()
         twice = {"cache": [{"id": image}, {"id": image}]}
         assert f"Duplicate images in the request: {image}" in admin.refused(400, "POST", f"{path}/images", twice)

@@ -11,9 +11,9 @@ from typing import Any, Final
 import pytest
 
 from kilonova.api.compute.versions import VERSIONS
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.stage import NETWORK, VOLUME
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 EVERY: Final = list(VERSIONS.lines)
 TYPED: Final = ("id", "swap", "cpu_info")
@@ -143,7 +143,7 @@ def _item(document: dict[str, Any]) -> Any:
 
 
 @pytest.fixture(scope="module")
-def made(admin: Client) -> Iterator[dict[str, str]]:
+def made(admin: ComputeClient) -> Iterator[dict[str, str]]:
     """The ids of a server with everything that answers may show, and of other resources."""
     newer = admin.at("2.96")
     newer.at("2.2").ok("POST", "/os-keypairs", {"keypair": {"name": "changes"}})
@@ -158,10 +158,10 @@ def made(admin: Client) -> Iterator[dict[str, str]]:
     ids["server"] = server = boot(
         newer, networks=[{"uuid": network["id"]}], key_name="changes", metadata={"a": "b"}, tags=["t"]
     )["id"]
-    until(lambda: admin.get(f"/volumes/{ids['volume']}", service=VOLUME)["volume"]["status"] == "available")
+    wait_until(lambda: admin.get(f"/volumes/{ids['volume']}", service=VOLUME)["volume"]["status"] == "available")
     attachment = {"volumeAttachment": {"volumeId": ids["volume"]}}
     newer.ok("POST", f"/servers/{server}/os-volume_attachments", attachment)
-    until(lambda: newer.get(f"/servers/{server}")["server"]["os-extended-volumes:volumes_attached"])
+    wait_until(lambda: newer.get(f"/servers/{server}")["server"]["os-extended-volumes:volumes_attached"])
     ids["port"] = newer.get(f"/servers/{server}/os-interface")["interfaceAttachments"][0]["port_id"]
     ids["request"] = newer.get(f"/servers/{server}/os-instance-actions")["instanceActions"][-1]["request_id"]
     yield ids
@@ -172,7 +172,7 @@ def made(admin: Client) -> Iterator[dict[str, str]]:
 
 
 @pytest.mark.parametrize("operation", CHANGES)
-def test_keys_change_at_these_versions_only(admin: Client, made: dict[str, str], operation: str) -> None:
+def test_keys_change_at_these_versions_only(admin: ComputeClient, made: dict[str, str], operation: str) -> None:
     method, path = operation.split()
     body = BODIES[path] if method == "PUT" else None
 

@@ -7,20 +7,20 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.stage import VOLUME
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
-def server(demo: Client) -> Iterator[str]:
+def server(demo: ComputeClient) -> Iterator[str]:
     """A server of demo's that nothing here changes for good."""
     made = boot(demo, name="behaves")["id"]
     yield made
     remove(demo, made)
 
 
-def test_2_2_and_2_92_key_pairs_answer_as_created_and_are_imported_only(demo: Client) -> None:
+def test_2_2_and_2_92_key_pairs_answer_as_created_and_are_imported_only(demo: ComputeClient) -> None:
     for version, created, deleted in ("2.1", 200, 202), ("2.2", 201, 204):
         answer = demo.at(version).ok("POST", "/os-keypairs", {"keypair": {"name": "k"}}, status=created)
         assert answer["keypair"]["private_key"]
@@ -30,7 +30,7 @@ def test_2_2_and_2_92_key_pairs_answer_as_created_and_are_imported_only(demo: Cl
     demo.at("2.92").ok("DELETE", "/os-keypairs/k")
 
 
-def test_2_7_a_public_flavor_is_granted_to_no_project(admin: Client) -> None:
+def test_2_7_a_public_flavor_is_granted_to_no_project(admin: ComputeClient) -> None:
     flavor = {"name": "public", "id": "public", "ram": 1, "vcpus": 1, "disk": 1}
     admin.ok("POST", "/flavors", {"flavor": flavor})
     grant = {"addTenantAccess": {"tenant": admin.project}}
@@ -39,11 +39,11 @@ def test_2_7_a_public_flavor_is_granted_to_no_project(admin: Client) -> None:
     admin.ok("DELETE", "/flavors/public")
 
 
-def test_2_10_administrators_see_the_key_pairs_of_another_user(admin: Client, demo: Client) -> None:
+def test_2_10_administrators_see_the_key_pairs_of_another_user(admin: ComputeClient, demo: ComputeClient) -> None:
     demo.ok("POST", "/os-keypairs", {"keypair": {"name": "theirs"}})
     query = f"/os-keypairs?user_id={demo.user}"
 
-    def names(client: Client) -> list[str]:
+    def names(client: ComputeClient) -> list[str]:
         return [row["keypair"]["name"] for row in client.get(query)["keypairs"]]
 
     assert "theirs" not in names(admin.at("2.9"))
@@ -52,7 +52,7 @@ def test_2_10_administrators_see_the_key_pairs_of_another_user(admin: Client, de
     assert admin.at("2.10").status("DELETE", f"/os-keypairs/theirs?user_id={demo.user}") == 204
 
 
-def test_2_19_a_server_without_a_description_has_none_instead_of_its_name(demo: Client) -> None:
+def test_2_19_a_server_without_a_description_has_none_instead_of_its_name(demo: ComputeClient) -> None:
     for version, described in ("2.18", "named"), ("2.19", None):
         image = demo.get("/images")["images"][0]["id"]
         body = {"server": {"name": "named", "flavorRef": "42", "imageRef": image}}
@@ -61,7 +61,7 @@ def test_2_19_a_server_without_a_description_has_none_instead_of_its_name(demo: 
         demo.ok("DELETE", f"/servers/{made}")
 
 
-def test_2_21_actions_of_a_deleted_server_are_found(demo: Client) -> None:
+def test_2_21_actions_of_a_deleted_server_are_found(demo: ComputeClient) -> None:
     made = boot(demo)["id"]
     remove(demo, made)
     assert demo.at("2.20").status("GET", f"/servers/{made}/os-instance-actions") == 404
@@ -87,7 +87,7 @@ def test_2_21_actions_of_a_deleted_server_are_found(demo: Client) -> None:
     ],
 )
 def test_a_filter_has_an_effect_for_users_from_this_version_on(
-    demo: Client, server: str, query: str, version: str
+    demo: ComputeClient, server: str, query: str, version: str
 ) -> None:
     minor = int(version.partition(".")[2])
     assert server in [row["id"] for row in demo.at(f"2.{minor - 1}").get(f"/servers?{query}")["servers"]]
@@ -103,7 +103,7 @@ def test_a_filter_has_an_effect_for_users_from_this_version_on(
     ],
 )
 def test_a_full_page_has_a_link_to_the_next_from_this_version_on(
-    admin: Client, server: str, path: str, links: str, version: str
+    admin: ComputeClient, server: str, path: str, links: str, version: str
 ) -> None:
     admin.at("2.2").request("POST", "/os-keypairs", {"keypair": {"name": "paged"}})
     minor = int(version.partition(".")[2])
@@ -114,7 +114,7 @@ def test_a_full_page_has_a_link_to_the_next_from_this_version_on(
     admin.request("DELETE", "/os-keypairs/paged")
 
 
-def test_2_51_users_see_the_events_of_actions(demo: Client, admin: Client, server: str) -> None:
+def test_2_51_users_see_the_events_of_actions(demo: ComputeClient, admin: ComputeClient, server: str) -> None:
     path = f"/servers/{server}/os-instance-actions"
     path += "/" + demo.get(path)["instanceActions"][0]["request_id"]
     assert "events" not in demo.at("2.50").get(path)["instanceAction"]
@@ -124,7 +124,7 @@ def test_2_51_users_see_the_events_of_actions(demo: Client, admin: Client, serve
     assert all("traceback" in event for event in admin.at("2.50").get(path)["instanceAction"]["events"])
 
 
-def test_2_60_a_server_takes_a_volume_that_may_be_attached_to_several(admin: Client, server: str) -> None:
+def test_2_60_a_server_takes_a_volume_that_may_be_attached_to_several(admin: ComputeClient, server: str) -> None:
     kind = {"volume_type": {"name": "shared", "extra_specs": {"multiattach": "<is> True"}}}
     made = admin.ok("POST", "/types", kind, service=VOLUME)["volume_type"]["id"]
     volume = admin.ok("POST", "/volumes", {"volume": {"size": 1, "volume_type": made}}, service=VOLUME)["volume"]["id"]
@@ -132,18 +132,18 @@ def test_2_60_a_server_takes_a_volume_that_may_be_attached_to_several(admin: Cli
     def status() -> str:
         return str(admin.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"])
 
-    until(lambda: status() == "available")
+    wait_until(lambda: status() == "available")
     own = boot(admin)["id"]
     path, body = f"/servers/{own}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume}}
     assert "2.60" in admin.at("2.59").refused(400, "POST", path, body)
     admin.at("2.60").ok("POST", path, body)
-    until(lambda: status() == "in-use")
+    wait_until(lambda: status() == "in-use")
     remove(admin, own)
-    until(lambda: status() == "available")
+    wait_until(lambda: status() == "available")
     admin.ok("DELETE", f"/volumes/{volume}", service=VOLUME)
 
 
-def test_2_73_a_lock_has_a_reason(demo: Client, server: str) -> None:
+def test_2_73_a_lock_has_a_reason(demo: ComputeClient, server: str) -> None:
     path = f"/servers/{server}"
     for version, reason in ("2.72", None), ("2.73", "why"):
         demo.at(version).ok("POST", f"{path}/action", {"lock": {"locked_reason": "why"}}, status=202)
@@ -151,7 +151,7 @@ def test_2_73_a_lock_has_a_reason(demo: Client, server: str) -> None:
         demo.ok("POST", f"{path}/action", {"unlock": None}, status=202)
 
 
-def test_2_75_a_hypervisor_without_servers_has_an_empty_list(admin: Client) -> None:
+def test_2_75_a_hypervisor_without_servers_has_an_empty_list(admin: ComputeClient) -> None:
     def lists(version: str) -> list[Any]:
         found = admin.at(version).get("/os-hypervisors?with_servers=true")["hypervisors"]
         return [row.get("servers") for row in found]
@@ -162,7 +162,7 @@ def test_2_75_a_hypervisor_without_servers_has_an_empty_list(admin: Client) -> N
     assert None not in lists("2.75")
 
 
-def test_2_86_extra_specs_that_are_known_have_valid_values(admin: Client) -> None:
+def test_2_86_extra_specs_that_are_known_have_valid_values(admin: ComputeClient) -> None:
     flavor = {"name": "specs", "id": "specs", "ram": 1, "vcpus": 1, "disk": 1}
     admin.ok("POST", "/flavors", {"flavor": flavor})
     wrong = {"extra_specs": {"hw:cpu_policy": "sometimes"}}
@@ -171,20 +171,20 @@ def test_2_86_extra_specs_that_are_known_have_valid_values(admin: Client) -> Non
     admin.ok("DELETE", "/flavors/specs")
 
 
-def test_2_101_attaching_a_volume_answers_at_once(demo: Client) -> None:
+def test_2_101_attaching_a_volume_answers_at_once(demo: ComputeClient) -> None:
     own = boot(demo)["id"]
     path = f"/servers/{own}/os-volume_attachments"
     for version, status in ("2.100", 200), ("2.101", 202):
         volume = demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUME)["volume"]["id"]
-        until(lambda: demo.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"] == "available")  # noqa: B023
+        wait_until(lambda: demo.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"] == "available")  # noqa: B023
         body = {"volumeAttachment": {"volumeId": volume, "delete_on_termination": True}}
         answer = demo.at(version).request("POST", path, body)
         assert (answer.status, answer.body is None) == (status, status == 202)
-        until(lambda: demo.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"] == "in-use")  # noqa: B023
+        wait_until(lambda: demo.get(f"/volumes/{volume}", service=VOLUME)["volume"]["status"] == "in-use")  # noqa: B023
     remove(demo, own)
 
 
-def test_2_102_flavors_are_found_by_name(admin: Client) -> None:
+def test_2_102_flavors_are_found_by_name(admin: ComputeClient) -> None:
     everything = admin.at("2.74").get("/flavors?name=^m1.t")["flavors"]
     assert len(everything) > 1
     assert admin.at("2.101").status("GET", "/flavors?name=^m1.t") == 400
@@ -192,7 +192,7 @@ def test_2_102_flavors_are_found_by_name(admin: Client) -> None:
     assert names == ["m1.tiny"]
 
 
-def test_2_104_a_server_is_pinned_to_its_zone_and_to_no_other(demo: Client) -> None:
+def test_2_104_a_server_is_pinned_to_its_zone_and_to_no_other(demo: ComputeClient) -> None:
     own = boot(demo)["id"]
     zone = demo.get(f"/servers/{own}")["server"]["OS-EXT-AZ:availability_zone"]
     path, newest = f"/servers/{own}", demo.at("2.104")
@@ -208,7 +208,7 @@ def test_2_104_a_server_is_pinned_to_its_zone_and_to_no_other(demo: Client) -> N
     remove(demo, own)
 
 
-def test_2_27_and_2_46_headers_of_later_versions_are_sent_and_heard_at_every_version(demo: Client) -> None:
+def test_2_27_and_2_46_headers_of_later_versions_are_sent_and_heard_at_every_version(demo: ComputeClient) -> None:
     for version in "2.1", "2.26", "2.27", "2.45", "2.46":
         answer = demo.at(version).request("GET", "/flavors")
         assert answer.headers["openstack-api-version"] == f"compute {version}"

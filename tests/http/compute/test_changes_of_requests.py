@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import parse, span
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 EVERY: Final = list(VERSIONS.lines)
 NOBODY: Final = "f2a49c1e-5d1f-4a4e-9a3c-3d5a4b1f0c11"
@@ -166,7 +166,7 @@ def _around(versions: str) -> dict[str, bool]:
     return {version: parse(version) in span(versions) for version in found}
 
 
-def _refused(client: Client, method: str, path: str, body: Any = None) -> bool:
+def _refused(client: ComputeClient, method: str, path: str, body: Any = None) -> bool:
     """Whether the schema refuses a request."""
     answer = client.request(method, path, body)
     return answer.status == 400 and "Keypair data is invalid" not in answer.body["badRequest"]["message"]
@@ -174,7 +174,7 @@ def _refused(client: Client, method: str, path: str, body: Any = None) -> bool:
 
 @pytest.mark.parametrize(("method", "path", "member", "versions"), MEMBERS, ids=str)
 def test_a_member_is_accepted_at_its_versions_only(
-    reader: Client, method: str, path: str, member: dict[str, Any], versions: str
+    reader: ComputeClient, method: str, path: str, member: dict[str, Any], versions: str
 ) -> None:
     for version, accepted in _around(versions).items():
         refused = _refused(reader.at(version), method, path, _body(method, path, member, version))
@@ -182,7 +182,7 @@ def test_a_member_is_accepted_at_its_versions_only(
 
 
 @pytest.mark.parametrize("version", STRICT)
-def test_unknown_query_parameters_are_refused_from_this_version_on(reader: Client, version: str) -> None:
+def test_unknown_query_parameters_are_refused_from_this_version_on(reader: ComputeClient, version: str) -> None:
     before = EVERY[EVERY.index(version) - 1]
     for path in STRICT[version]:
         assert not _refused(reader.at(before), "GET", f"{path}?colour=red"), f"{path} at {before}"
@@ -190,13 +190,13 @@ def test_unknown_query_parameters_are_refused_from_this_version_on(reader: Clien
         assert "'colour'" in message, path
 
 
-def test_some_paths_ignore_unknown_query_parameters_for_ever(reader: Client) -> None:
+def test_some_paths_ignore_unknown_query_parameters_for_ever(reader: ComputeClient) -> None:
     for path in LAX:
         newest = reader.at("2.104")
         assert newest.request("GET", f"{path}?colour=red").status == newest.request("GET", path).status, path
 
 
 @pytest.mark.parametrize("query", _PARAMETERS)
-def test_a_parameter_is_looked_at_from_its_version_on(admin: Client, query: str) -> None:
+def test_a_parameter_is_looked_at_from_its_version_on(admin: ComputeClient, query: str) -> None:
     for version, looked_at in _around(_PARAMETERS[query]).items():
         assert _refused(admin.at(version), "GET", query) == looked_at, f"at {version}"

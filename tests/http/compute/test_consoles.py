@@ -12,10 +12,10 @@ from kilonova.bus.consoles import ConsoleAddress
 from kilonova.db.cell_schema import console_auth_tokens, instances
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.http.compute.cloud import BASE, Client, boot, remove
+from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
 from tests.http.compute.consoles import open_console, token_of
 from tests.scenario.stage import stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,13 @@ from tests.support.waiting import until
     ],
 )
 def test_a_console_has_an_address_with_a_token_that_is_stored_as_a_hash(
-    demo: Client, admin: Client, cell: Database, server: dict[str, Any], protocol: str, console_type: str, begin: str
+    demo: ComputeClient,
+    admin: ComputeClient,
+    cell: Database,
+    server: dict[str, Any],
+    protocol: str,
+    console_type: str,
+    begin: str,
 ) -> None:
     url = open_console(demo, server, protocol, console_type)
     assert url.startswith(begin)
@@ -50,14 +56,14 @@ def test_a_console_has_an_address_with_a_token_that_is_stored_as_a_hash(
     ],
 )
 def test_a_type_that_is_switched_off_or_of_another_protocol_is_refused(
-    demo: Client, server: dict[str, Any], protocol: str, console_type: str, message: str
+    demo: ComputeClient, server: dict[str, Any], protocol: str, console_type: str, message: str
 ) -> None:
     body = {"remote_console": {"protocol": protocol, "type": console_type}}
     path = f"/servers/{server['id']}/remote-consoles"
     assert demo.at("latest").refused(400, "POST", path, body) == message
 
 
-def test_until_2_5_consoles_are_opened_by_actions(demo: Client, server: dict[str, Any]) -> None:
+def test_until_2_5_consoles_are_opened_by_actions(demo: ComputeClient, server: dict[str, Any]) -> None:
     path = f"/servers/{server['id']}/action"
     for action, console_type in (("os-getVNCConsole", "novnc"), ("os-getSerialConsole", "serial")):
         found = demo.at("2.5").ok("POST", path, {action: {"type": console_type}}, status=200)["console"]
@@ -83,17 +89,17 @@ def test_spice_consoles_open_where_the_driver_has_them(tmp_path: Path, monkeypat
         assert here.admin.at("2.99").get(direct)["console"]["tls_port"] == 5901
 
 
-def test_a_server_that_is_off_has_no_console(demo: Client, server: dict[str, Any]) -> None:
+def test_a_server_that_is_off_has_no_console(demo: ComputeClient, server: dict[str, Any]) -> None:
     path = f"/servers/{server['id']}"
     demo.ok("POST", f"{path}/action", {"os-stop": None})
-    until(lambda: demo.get(path)["server"]["status"] == "SHUTOFF")
+    wait_until(lambda: demo.get(path)["server"]["status"] == "SHUTOFF")
     body = {"remote_console": {"protocol": "vnc", "type": "novnc"}}
     assert "is off" in demo.at("latest").refused(409, "POST", f"{path}/remote-consoles", body)
 
 
 @pytest.mark.parametrize("task", ["deleting", "migrating"])
 def test_a_server_that_leaves_its_host_opens_no_console(
-    demo: Client, cell: Database, server: dict[str, Any], task: str
+    demo: ComputeClient, cell: Database, server: dict[str, Any], task: str
 ) -> None:
     def put(task: str | None) -> None:
         with cell.write() as connection:
@@ -106,14 +112,16 @@ def test_a_server_that_leaves_its_host_opens_no_console(
     assert message == f"Cannot 'get_console' instance {server['id']} while it is in task_state {task}"
 
 
-def test_a_token_ends_with_its_server(demo: Client, admin: Client) -> None:
+def test_a_token_ends_with_its_server(demo: ComputeClient, admin: ComputeClient) -> None:
     server = boot(demo)
     token = token_of(open_console(demo, server, "serial", "serial"))
     remove(demo, server["id"])
     assert admin.at("latest").refused(404, "GET", f"/os-console-auth-tokens/{token}") == "Token not found"
 
 
-def test_an_expired_token_is_unknown(demo: Client, admin: Client, cell: Database, server: dict[str, Any]) -> None:
+def test_an_expired_token_is_unknown(
+    demo: ComputeClient, admin: ComputeClient, cell: Database, server: dict[str, Any]
+) -> None:
     path = f"/os-console-auth-tokens/{token_of(open_console(demo, server, 'serial', 'serial'))}"
     admin.at("2.31").get(path)
     assert admin.at("2.30").status("GET", path) == 400

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import IMAGE, NETWORK, image
 
 UNKNOWN = "0e4f9a52-7b3c-4f0e-8a11-5d2f9c7b6a10"
@@ -74,10 +74,10 @@ REFUSED: tuple[tuple[str, str, int, Values], ...] = (
 
 
 @pytest.fixture(scope="module")
-def made(demo: Client, admin: Client) -> Iterator[dict[str, str]]:
+def made(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
     """Ids of resources that the requests name."""
 
-    def new(service: str, path: str, values: Values, client: Client = demo) -> str:
+    def new(service: str, path: str, values: Values, client: ComputeClient = demo) -> str:
         kind = path.rstrip("s").replace("-", "_")
         answer = client.ok("POST", f"/{path}", values if service == IMAGE else {kind: values}, service=service)
         return str((answer if service == IMAGE else answer[kind])["id"])
@@ -129,14 +129,14 @@ def filled(value: Any, ids: dict[str, str]) -> Any:
 def test_a_server_is_refused(
     request: pytest.FixtureRequest, made: dict[str, str], who: str, version: str, status: int, values: Values
 ) -> None:
-    client: Client = request.getfixturevalue(who).at(version)
+    client: ComputeClient = request.getfixturevalue(who).at(version)
     usual = {"name": "refused", "flavorRef": "42", "imageRef": "{image}"}
     usual |= {"networks": "none"} if version != "2.36" else {}
     said = client.refused(status, "POST", "/servers", {"server": filled(usual | values, made)})
     assert "Additional properties" not in said
 
 
-def test_a_group_must_be_there(demo: Client) -> None:
+def test_a_group_must_be_there(demo: ComputeClient) -> None:
     server = {"name": "refused", "flavorRef": "42", "imageRef": image(demo), "networks": "none"}
     body = {"server": server, "os:scheduler_hints": {"group": UNKNOWN}}
     assert UNKNOWN in demo.at("2.37").refused(400, "POST", "/servers", body)

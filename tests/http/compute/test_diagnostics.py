@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import Client, boot, remove
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.waiting import wait_until
 
 ZEROS = ("octets", "errors", "drop", "packets", "rate")
 
 
-def test_a_running_guest_is_described_in_the_form_of_each_version(admin: Client, demo: Client) -> None:
+def test_a_running_guest_is_described_in_the_form_of_each_version(admin: ComputeClient, demo: ComputeClient) -> None:
     network = demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
     server = boot(demo, networks=[{"uuid": network}], config_drive=True)
     path, flavor = f"/servers/{server['id']}/diagnostics", demo.get("/flavors/42")["flavor"]
@@ -42,9 +42,9 @@ def test_a_running_guest_is_described_in_the_form_of_each_version(admin: Client,
     remove(demo, server["id"])
 
 
-def test_a_guest_that_is_off_has_no_counters(admin: Client, demo: Client, server: dict[str, Any]) -> None:
+def test_a_guest_that_is_off_has_no_counters(admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]) -> None:
     path = f"/servers/{server['id']}"
     demo.ok("POST", f"{path}/action", {"os-stop": None})
-    until(lambda: demo.get(path)["server"]["status"] == "SHUTOFF")
+    wait_until(lambda: demo.get(path)["server"]["status"] == "SHUTOFF")
     assert "while it is in power_state shutdown" in admin.refused(409, "GET", f"{path}/diagnostics")
     assert demo.status("GET", f"{path}/diagnostics") == 403

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client, boot, login
+from tests.http.compute.cloud import ComputeClient, boot, login
 from tests.scenario.stage import NETWORK, Stage, stage
 
 CELL = "c1c1c1c1-0000-4000-8000-00000000dead"
@@ -48,7 +48,7 @@ _MOVE = sa.text("UPDATE instance_mappings SET cell_uuid = :uuid WHERE instance_u
 _HIDE = sa.text("UPDATE instances SET hidden = true WHERE uuid = :server")
 
 
-def listed(client: Client, query: str = "") -> dict[str, Any]:
+def listed(client: ComputeClient, query: str = "") -> dict[str, Any]:
     return {server["id"]: server for server in client.get(f"/servers/detail{query}")["servers"]}
 
 

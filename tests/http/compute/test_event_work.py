@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.http.compute.cloud import Client
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient
+from tests.support.waiting import wait_until
 
 
-def events_of(client: Client, server: str) -> list[tuple[str, str]]:
+def events_of(client: ComputeClient, server: str) -> list[tuple[str, str]]:
     """(event, result) of everything that was done to the server."""
     shown = client.at("2.37")
     actions = shown.get(f"/servers/{server}/os-instance-actions")["instanceActions"]
@@ -16,21 +16,23 @@ def events_of(client: Client, server: str) -> list[tuple[str, str]]:
     return [(event["event"], event["result"]) for one in found for event in one["instanceAction"]["events"]]
 
 
-def test_a_volume_that_is_in_use_grows_with_its_guest(admin: Client, demo: Client, server: dict[str, Any]) -> None:
+def test_a_volume_that_is_in_use_grows_with_its_guest(
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]
+) -> None:
     volume = demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service="/volume/v3")["volume"]["id"]
     path, grow = f"/volumes/{volume}", {"os-extend": {"new_size": 3}}
     demo.ok("POST", f"/servers/{server['id']}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume}})
-    until(lambda: demo.get(path, service="/volume/v3")["volume"]["status"] == "in-use")
+    wait_until(lambda: demo.get(path, service="/volume/v3")["volume"]["status"] == "in-use")
     old: dict[str, Any] = {"service": "/volume/v3", "OpenStack_API_Version": "volume 3.41"}
     new: dict[str, Any] = {"service": "/volume/v3", "OpenStack_API_Version": "volume 3.42"}
     demo.refused(400, "POST", f"{path}/action", grow, **old)
     demo.ok("POST", f"{path}/action", grow, status=202, **new)
-    until(lambda: ("compute_extend_volume", "Success") in events_of(admin, server["id"]))
-    until(lambda: demo.get(path, service="/volume/v3")["volume"]["status"] == "in-use")
+    wait_until(lambda: ("compute_extend_volume", "Success") in events_of(admin, server["id"]))
+    wait_until(lambda: demo.get(path, service="/volume/v3")["volume"]["status"] == "in-use")
     assert demo.get(path, service="/volume/v3")["volume"]["size"] == 3
 
 
-def test_a_server_follows_its_machine(admin: Client, demo: Client, server: dict[str, Any]) -> None:
+def test_a_server_follows_its_machine(admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]) -> None:
     def told(tag: str) -> None:
         event = {"name": "power-update", "server_uuid": server["id"], "tag": tag}
         admin.at("2.76").ok("POST", "/os-server-external-events", {"events": [event]})
@@ -40,7 +42,7 @@ def test_a_server_follows_its_machine(admin: Client, demo: Client, server: dict[
 
     told("POWER_ON")  # it runs already
     told("POWER_OFF")
-    until(lambda: state() == "SHUTOFF")
+    wait_until(lambda: state() == "SHUTOFF")
     told("POWER_ON")
-    until(lambda: state() == "ACTIVE")
+    wait_until(lambda: state() == "ACTIVE")
     assert events_of(admin, server["id"]).count(("compute_power_update", "Success")) == 2

@@ -11,10 +11,10 @@ import pytest
 from kilonova.api.compute.rows import OPS
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.op import AnyOp
-from kilonova.http.versions import Version, at, parse, show
+from kilonova.http.versions import Version, at, format_version, parse
 from tests.http.bad_input.bodies import least
 from tests.http.bad_input.services import BY_NAME, Case
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 EVERY = [parse(text) for text in VERSIONS.lines]
 ELSEWHERE = {
@@ -32,7 +32,7 @@ def key(op: AnyOp) -> tuple[str, str, str | None]:
 
 
 def case(op: AnyOp, version: Version) -> Case:
-    return Case(BY_NAME["compute"], op, show(version))
+    return Case(BY_NAME["compute"], op, format_version(version))
 
 
 def body(op: AnyOp, version: Version) -> bytes:
@@ -67,14 +67,14 @@ def ends() -> Iterator[Case]:
 
 
 @pytest.mark.parametrize("asked", edges(), ids=str)
-def test_an_operation_does_not_exist_outside_its_versions(asked: Case, admin: Client) -> None:
+def test_an_operation_does_not_exist_outside_its_versions(asked: Case, admin: ComputeClient) -> None:
     status, document = asked.send(admin, body(asked.op, asked.op.range.first or EVERY[0]))
     assert status == 404
     assert "does not exist at microversion" in document["itemNotFound"]["message"]
 
 
 @pytest.mark.parametrize("asked", ends(), ids=str)
-def test_an_operation_says_that_something_is_unknown(asked: Case, admin: Client) -> None:
+def test_an_operation_says_that_something_is_unknown(asked: Case, admin: ComputeClient) -> None:
     assert asked.number
     status, document = asked.send(admin, body(asked.op, asked.number))
     assert (status, document["itemNotFound"]["code"]) == (404, 404)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 LEGACY = "/compute/v2"
 
 
-def test_the_list_is_sorted_and_the_same_at_every_version(demo: Client) -> None:
+def test_the_list_is_sorted_and_the_same_at_every_version(demo: ComputeClient) -> None:
     found = demo.get("/extensions")["extensions"]
     aliases = [extension["alias"] for extension in found]
     assert len(aliases) == 99
@@ -23,12 +23,12 @@ def test_the_list_is_sorted_and_the_same_at_every_version(demo: Client) -> None:
     }
 
 
-def test_one_by_its_alias(demo: Client) -> None:
+def test_one_by_its_alias(demo: ComputeClient) -> None:
     assert demo.get("/extensions/os-quota-sets")["extension"]["name"] == "Quotas"
     demo.refused(404, "GET", "/extensions/os-magic")
     demo.refused(404, "GET", "/extensions/OS-EXT-VIF-NET")
 
 
-def test_the_legacy_api_has_one_more(demo: Client) -> None:
+def test_the_legacy_api_has_one_more(demo: ComputeClient) -> None:
     assert len(demo.get("/extensions", service=LEGACY)["extensions"]) == 100
     assert demo.get("/extensions/OS-EXT-VIF-NET", service=LEGACY)["extension"]["name"] == "ExtendedVIFNet"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.bus import BrokerAway, NobodyServes
+from kilonova.bus.bus import BrokerUnreachable, NoConsumer
 from kilonova.clients.network import HttpNetwork
 from kilonova.clients.rest import RemoteInvalid, RemoteUnavailable
 from kilonova.compute.servers.fault_text import redact
@@ -14,10 +14,10 @@ from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import HostUnknown, ShareFailed
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 
-def texts(client: Client, server: dict[str, Any]) -> str:
+def texts(client: ComputeClient, server: dict[str, Any]) -> str:
     """All that a client can read about the failures of a server."""
     client, path = client.at("2.84"), f"/servers/{server['id']}"
     actions = client.get(f"{path}/os-instance-actions")["instanceActions"]
@@ -27,7 +27,7 @@ def texts(client: Client, server: dict[str, Any]) -> str:
 
 @pytest.mark.background_errors
 def test_of_an_unexpected_exception_members_read_only_the_class(
-    demo: Client, admin: Client, monkeypatch: pytest.MonkeyPatch
+    demo: ComputeClient, admin: ComputeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def start(*_: object, **__: object) -> None:
         raise KeyError("/etc/private")
@@ -42,7 +42,7 @@ def test_of_an_unexpected_exception_members_read_only_the_class(
 
 
 def test_a_refusal_is_stored_without_a_traceback_and_one_of_an_earlier_release_is_hidden(
-    demo: Client, admin: Client, cell: Database, monkeypatch: pytest.MonkeyPatch
+    demo: ComputeClient, admin: ComputeClient, cell: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def create_port(*_: object, **__: object) -> None:
         raise RemoteInvalid(service="network", reason="No.")
@@ -68,8 +68,8 @@ def test_a_refusal_is_stored_without_a_traceback_and_one_of_an_earlier_release_i
         "start_guest on internal: no report in 600 seconds",
         RemoteUnavailable(service="network", reason="internal:9696 refuses").text,
         RemoteInvalid(service="volume", reason="see http://internal:8776/v3").text,
-        BrokerAway(brokers="internal:5672 /", reason="refused").text,
-        NobodyServes(topic="agent", address="internal").text,
+        BrokerUnreachable(brokers="internal:5672 /", reason="refused").text,
+        NoConsumer(topic="agent", address="internal").text,
         HostUnknown(host="internal").text,
         ShareFailed(share="s", done="mounted", host="internal", reason="no answer").text,
     ],

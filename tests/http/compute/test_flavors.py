@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 
-def test_a_new_private_flavor_is_open_to_no_project(admin: Client) -> None:
+def test_a_new_private_flavor_is_open_to_no_project(admin: ComputeClient) -> None:
     body = {"flavor": {"name": "secret", "ram": 64, "vcpus": 1, "disk": 1, "os-flavor-access:is_public": False}}
     flavor = admin.ok("POST", "/flavors", body)["flavor"]["id"]
     try:

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 NETWORK = "/networking"
 
 
 @pytest.fixture
-def victim(demo: Client) -> Iterator[dict[str, Any]]:
+def victim(demo: ComputeClient) -> Iterator[dict[str, Any]]:
     """A server on the shared network, whose id another project has come to know."""
     made = boot(demo.at("2.42"), networks=[{"uuid": shared(demo)}])
     yield made
@@ -22,7 +22,7 @@ def victim(demo: Client) -> Iterator[dict[str, Any]]:
 
 
 @pytest.fixture
-def foreign(alt: Client, victim: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def foreign(alt: ComputeClient, victim: dict[str, Any]) -> Iterator[dict[str, Any]]:
     """A port of that other project, in a security group of its own, which names the server as its device."""
     group = alt.ok("POST", "/v2.0/security-groups", {"security_group": {"name": "foreign"}}, service=NETWORK)
     group_id = group["security_group"]["id"]
@@ -33,13 +33,13 @@ def foreign(alt: Client, victim: dict[str, Any]) -> Iterator[dict[str, Any]]:
     alt.ok("DELETE", f"/v2.0/security-groups/{group_id}", service=NETWORK)
 
 
-def shared(client: Client) -> str:
+def shared(client: ComputeClient) -> str:
     """The network that every project may use."""
     return str(client.get("/v2.0/networks?name=private", service=NETWORK)["networks"][0]["id"])
 
 
 def test_security_groups_of_a_foreign_port_do_not_show(
-    demo: Client, victim: dict[str, Any], foreign: dict[str, Any]
+    demo: ComputeClient, victim: dict[str, Any], foreign: dict[str, Any]
 ) -> None:
     shown = demo.get(f"/servers/{victim['id']}")["server"]
     assert shown["security_groups"] == [{"name": "default"}]
@@ -48,7 +48,7 @@ def test_security_groups_of_a_foreign_port_do_not_show(
 
 
 def test_a_foreign_port_outlives_the_server_that_it_names(
-    alt: Client, demo: Client, victim: dict[str, Any], foreign: dict[str, Any]
+    alt: ComputeClient, demo: ComputeClient, victim: dict[str, Any], foreign: dict[str, Any]
 ) -> None:
     remove(demo, victim["id"])
     left = alt.get(f"/v2.0/ports/{foreign['id']}", service=NETWORK)["port"]
@@ -56,7 +56,7 @@ def test_a_foreign_port_outlives_the_server_that_it_names(
 
 
 def test_a_port_that_was_made_for_a_server_goes_with_it_whatever_device_it_names_by_now(
-    demo: Client, alt: Client, victim: dict[str, Any]
+    demo: ComputeClient, alt: ComputeClient, victim: dict[str, Any]
 ) -> None:
     own = boot(alt.at("2.42"), networks=[{"uuid": shared(alt)}])["id"]
     (port,) = alt.get(f"/v2.0/ports?device_id={own}", service=NETWORK)["ports"]

@@ -5,18 +5,20 @@ from __future__ import annotations
 from typing import Any
 
 from tests.http.compute.actions import act, becomes
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.http.compute.guest_output import console, newest
 
 
-def test_a_guest_gets_another_password(demo: Client, server: dict[str, Any]) -> None:
+def test_a_guest_gets_another_password(demo: ComputeClient, server: dict[str, Any]) -> None:
     act(demo, server, "changePassword", {"adminPass": "a new one"}, status=202)
     becomes(demo, server, "ACTIVE")
     assert "password was changed" in console(demo, server)
     assert newest(demo, server) == ("changePassword", [("compute_set_admin_password", "Success")])
 
 
-def test_a_guest_that_has_shut_down_keeps_its_password(demo: Client, admin: Client, server: dict[str, Any]) -> None:
+def test_a_guest_that_has_shut_down_keeps_its_password(
+    demo: ComputeClient, admin: ComputeClient, server: dict[str, Any]
+) -> None:
     act(demo, server, "os-stop", status=202)
     becomes(demo, server, "SHUTOFF")
     path, body = f"/servers/{server['id']}/action", {"changePassword": {"adminPass": "a new one"}}
@@ -27,7 +29,7 @@ def test_a_guest_that_has_shut_down_keeps_its_password(demo: Client, admin: Clie
     assert becomes(demo, server, "ACTIVE")["OS-EXT-STS:task_state"] is None
 
 
-def test_a_guest_writes_a_crash_dump(demo: Client, server: dict[str, Any]) -> None:
+def test_a_guest_writes_a_crash_dump(demo: ComputeClient, server: dict[str, Any]) -> None:
     path = f"/servers/{server['id']}/action"
     assert demo.at("2.16").status("POST", path, {"trigger_crash_dump": None}) in (400, 404)
     demo.at("2.17").refused(400, "POST", path, {"trigger_crash_dump": {}})
@@ -36,7 +38,7 @@ def test_a_guest_writes_a_crash_dump(demo: Client, server: dict[str, Any]) -> No
     assert "the kernel has written a crash dump" in console(demo, server)
 
 
-def test_a_guest_that_is_off_cannot_dump(demo: Client, admin: Client, server: dict[str, Any]) -> None:
+def test_a_guest_that_is_off_cannot_dump(demo: ComputeClient, admin: ComputeClient, server: dict[str, Any]) -> None:
     act(demo, server, "os-stop", status=202)
     becomes(demo, server, "SHUTOFF")
     path, body = f"/servers/{server['id']}/action", {"trigger_crash_dump": None}

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 HOST = "/os-hosts/sim-0003"
 
 
-def test_hosts_are_listed_by_service_and_zone(admin: Client) -> None:
+def test_hosts_are_listed_by_service_and_zone(admin: ComputeClient) -> None:
     hosts = admin.get("/os-hosts")["hosts"]
     assert {"host_name": "sim-0003", "service": "compute", "zone": "nova"} in hosts
     assert {host["service"] for host in hosts} >= {"compute", "conductor", "scheduler"}
@@ -20,7 +20,7 @@ def test_hosts_are_listed_by_service_and_zone(admin: Client) -> None:
     assert admin.get("/os-hosts?zone=")["hosts"] == hosts
 
 
-def test_a_host_shows_what_each_project_uses(admin: Client, demo: Client, server: dict[str, Any]) -> None:
+def test_a_host_shows_what_each_project_uses(admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]) -> None:
     host = admin.get(f"/servers/{server['id']}")["server"]["OS-EXT-SRV-ATTR:host"]
     node = next(one for one in admin.get("/os-hypervisors/detail")["hypervisors"] if one["hypervisor_hostname"] == host)
     found = {entry["resource"].pop("project"): entry["resource"] for entry in admin.get(f"/os-hosts/{host}")["host"]}
@@ -36,7 +36,7 @@ def test_a_host_shows_what_each_project_uses(admin: Client, demo: Client, server
     assert found["(used_now)"]["memory_mb"] <= node["memory_mb"]
 
 
-def test_a_host_is_disabled_and_enabled(admin: Client) -> None:
+def test_a_host_is_disabled_and_enabled(admin: ComputeClient) -> None:
     for word, status in (("Disable", "disabled"), ("ENABLE", "enabled")):
         assert admin.ok("PUT", HOST, {"status": word}) == {"host": "sim-0003", "status": status}
         assert admin.get("/os-services?host=sim-0003")["services"][0]["status"] == status
@@ -51,13 +51,13 @@ def test_a_host_is_disabled_and_enabled(admin: Client) -> None:
         ("PUT", "", {"maintenance_mode": "enable", "status": "disable"}),
     ],
 )
-def test_no_driver_controls_its_host(admin: Client, method: str, path: str, body: Any) -> None:
+def test_no_driver_controls_its_host(admin: ComputeClient, method: str, path: str, body: Any) -> None:
     assert "cannot" in admin.refused(501, method, HOST + path, body)
     assert admin.get("/os-services?host=sim-0003")["services"][0]["status"] == "enabled"
     assert "nowhere" in admin.refused(404, method, "/os-hosts/nowhere" + path, body)
 
 
-def test_the_power_of_a_host_that_is_down_is_not_changed(admin: Client) -> None:
+def test_the_power_of_a_host_that_is_down_is_not_changed(admin: ComputeClient) -> None:
     down = {"host": "sim-0003", "binary": "nova-compute", "forced_down": True}
     admin.at("2.11").ok("PUT", "/os-services/force-down", down)
     assert "is down" in admin.refused(400, "GET", f"{HOST}/reboot")
@@ -65,11 +65,11 @@ def test_the_power_of_a_host_that_is_down_is_not_changed(admin: Client) -> None:
 
 
 @pytest.mark.parametrize("body", [{}, {"status": "eNable"}, {"status": "enable", "colour": "red"}])
-def test_a_change_that_is_none_is_refused(admin: Client, body: dict[str, str]) -> None:
+def test_a_change_that_is_none_is_refused(admin: ComputeClient, body: dict[str, str]) -> None:
     assert admin.status("PUT", HOST, body) == 400
 
 
-def test_hosts_end_with_2_42(admin: Client) -> None:
+def test_hosts_end_with_2_42(admin: ComputeClient) -> None:
     for path in ("/os-hosts", HOST):
         assert admin.at("2.42").status("GET", path) == 200
         assert admin.at("2.43").status("GET", path) == 404

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 BASIC = {"id", "hypervisor_hostname", "state", "status"}
 FULL = BASIC | {"hypervisor_type", "hypervisor_version", "host_ip", "service"}
@@ -16,15 +16,15 @@ USAGE = {
 }  # fmt: skip
 
 
-def nodes(client: Client, query: str = "") -> list[dict[str, Any]]:
+def nodes(client: ComputeClient, query: str = "") -> list[dict[str, Any]]:
     return list(client.get(f"/os-hypervisors{query}")["hypervisors"])
 
 
-def one(client: Client, key: object) -> dict[str, Any]:
+def one(client: ComputeClient, key: object) -> dict[str, Any]:
     return dict(client.get(f"/os-hypervisors/{key}")["hypervisor"])
 
 
-def test_ids_are_numbers_and_then_uuids(admin: Client) -> None:
+def test_ids_are_numbers_and_then_uuids(admin: ComputeClient) -> None:
     old, new = admin.at("2.52"), admin.at("2.53")
     number, uuid = nodes(old)[0]["id"], nodes(new)[0]["id"]
     assert isinstance(number, int)
@@ -45,7 +45,7 @@ def test_ids_are_numbers_and_then_uuids(admin: Client) -> None:
         ("2.88", FULL | {"uptime"}),
     ],
 )
-def test_what_a_hypervisor_shows(admin: Client, version: str, keys: set[str]) -> None:
+def test_what_a_hypervisor_shows(admin: ComputeClient, version: str, keys: set[str]) -> None:
     client = admin.at(version)
     listed = nodes(client)[0]
     assert set(listed) == BASIC
@@ -56,13 +56,13 @@ def test_what_a_hypervisor_shows(admin: Client, version: str, keys: set[str]) ->
     assert (shown["state"], shown["status"]) == ("up", "enabled")
 
 
-def test_cpu_info_is_text_and_then_an_object(admin: Client) -> None:
+def test_cpu_info_is_text_and_then_an_object(admin: ComputeClient) -> None:
     assert isinstance(admin.at("2.27").get("/os-hypervisors/detail")["hypervisors"][0]["cpu_info"], str)
     assert isinstance(admin.at("2.28").get("/os-hypervisors/detail")["hypervisors"][0]["cpu_info"], dict)
 
 
 @pytest.mark.parametrize("version", ["2.33", "2.53"])
-def test_pages_follow_their_links(admin: Client, version: str) -> None:
+def test_pages_follow_their_links(admin: ComputeClient, version: str) -> None:
     client = admin.at(version)
     everything = nodes(client)
     seen: list[dict[str, Any]] = []
@@ -77,7 +77,7 @@ def test_pages_follow_their_links(admin: Client, version: str) -> None:
     assert nodes(client, "?limit=0") == []
 
 
-def test_markers_and_queries_that_cannot_be(admin: Client) -> None:
+def test_markers_and_queries_that_cannot_be(admin: ComputeClient) -> None:
     admin.at("2.33").refused(400, "GET", "/os-hypervisors?marker=99999")
     admin.at("2.33").refused(400, "GET", "/os-hypervisors?marker=abc")
     new = admin.at("2.53")
@@ -92,7 +92,7 @@ def test_markers_and_queries_that_cannot_be(admin: Client) -> None:
         new.refused(400, "GET", f"/os-hypervisors?{query}")
 
 
-def test_a_pattern_is_a_part_of_the_name(admin: Client) -> None:
+def test_a_pattern_is_a_part_of_the_name(admin: ComputeClient) -> None:
     new = admin.at("2.53")
     assert [node["hypervisor_hostname"] for node in nodes(new, "?hypervisor_hostname_pattern=m-0002")] == ["sim-0002"]
     new.refused(404, "GET", "/os-hypervisors?hypervisor_hostname_pattern=sim_000")
@@ -106,7 +106,7 @@ def test_a_pattern_is_a_part_of_the_name(admin: Client) -> None:
     new.refused(404, "GET", "/os-hypervisors/0002/servers")
 
 
-def test_servers_on_request(admin: Client, server: dict[str, Any]) -> None:
+def test_servers_on_request(admin: ComputeClient, server: dict[str, Any]) -> None:
     shown = admin.get(f"/servers/{server['id']}")["server"]
     host = shown["OS-EXT-SRV-ATTR:host"]
     entry = {"uuid": server["id"], "name": shown["OS-EXT-SRV-ATTR:instance_name"]}
@@ -121,7 +121,7 @@ def test_servers_on_request(admin: Client, server: dict[str, Any]) -> None:
     assert entry in old["servers"]
 
 
-def test_statistics_are_sums_until_2_87(admin: Client) -> None:
+def test_statistics_are_sums_until_2_87(admin: ComputeClient) -> None:
     every = admin.get("/os-hypervisors/detail")["hypervisors"]
     sums = admin.get("/os-hypervisors/statistics")["hypervisor_statistics"]
     assert set(sums) == (USAGE - {"cpu_info"}) | {"count"}
@@ -130,13 +130,13 @@ def test_statistics_are_sums_until_2_87(admin: Client) -> None:
     admin.at("2.88").refused(404, "GET", "/os-hypervisors/statistics")
 
 
-def test_a_host_tells_its_uptime(admin: Client) -> None:
+def test_a_host_tells_its_uptime(admin: ComputeClient) -> None:
     uuid = nodes(admin.at("2.87"))[0]["id"]
     assert " up 0 days, " in admin.at("2.87").get(f"/os-hypervisors/{uuid}/uptime")["hypervisor"]["uptime"]
     assert " up 0 days, " in one(admin.at("2.88"), uuid)["uptime"]
 
 
-def test_a_driver_need_not_tell_an_uptime(admin: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_driver_need_not_tell_an_uptime(admin: ComputeClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kilonova.compute.hypervisors.Hypervisor.uptime", None)
     old, new = admin.at("2.87"), admin.at("2.88")
     uuid = nodes(old)[0]["id"]
@@ -145,7 +145,7 @@ def test_a_driver_need_not_tell_an_uptime(admin: Client, monkeypatch: pytest.Mon
     new.refused(404, "GET", f"/os-hypervisors/{uuid}/uptime")
 
 
-def test_the_uptime_of_a_host_that_is_down_is_refused(admin: Client) -> None:
+def test_the_uptime_of_a_host_that_is_down_is_refused(admin: ComputeClient) -> None:
     client = admin.at("2.53")
     node = one(client, nodes(client)[0]["id"])
     service = f"/os-services/{node['service']['id']}"
@@ -155,6 +155,6 @@ def test_the_uptime_of_a_host_that_is_down_is_refused(admin: Client) -> None:
     client.ok("PUT", service, {"forced_down": False})
 
 
-def test_only_administrators(demo: Client) -> None:
+def test_only_administrators(demo: ComputeClient) -> None:
     for path in ("", "/detail", "/statistics", "/1", "/1/uptime", "/x/search", "/x/servers"):
         demo.refused(403, "GET", "/os-hypervisors" + path)

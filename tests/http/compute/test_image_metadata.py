@@ -7,25 +7,25 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import IMAGE
 
 
 @pytest.fixture
-def image(demo: Client) -> Iterator[str]:
+def image(demo: ComputeClient) -> Iterator[str]:
     """An image of demo's with one custom property."""
     made = demo.ok("POST", "/images", {"name": "labelled", "colour": "blue"}, service=IMAGE, status=201)["id"]
     yield made
     demo.request("DELETE", f"/images/{made}", service=IMAGE)
 
 
-def stored(demo: Client, image: str) -> dict[str, Any]:
+def stored(demo: ComputeClient, image: str) -> dict[str, Any]:
     """The custom properties that the image service has."""
     record = demo.get(f"/images/{image}", service=IMAGE)
     return {key: record[key] for key in ("colour", "size_class", "shape") if key in record}
 
 
-def test_metadata_are_the_custom_properties_of_the_image_service(demo: Client, image: str) -> None:
+def test_metadata_are_the_custom_properties_of_the_image_service(demo: ComputeClient, image: str) -> None:
     old, path = demo.at("2.38"), f"/images/{image}/metadata"
     assert old.get(path) == {"metadata": {"colour": "blue"}}
     both = {"colour": "red", "shape": "round"}
@@ -41,7 +41,7 @@ def test_metadata_are_the_custom_properties_of_the_image_service(demo: Client, i
     assert old.ok("PUT", path, {"metadata": {"size_class": "big"}}) == {"metadata": {"size_class": "big"}}
 
 
-def test_metadata_that_cannot_be_changed_are_refused(demo: Client, image: str, alt: Client) -> None:
+def test_metadata_that_cannot_be_changed_are_refused(demo: ComputeClient, image: str, alt: ComputeClient) -> None:
     path = f"/images/{image}/metadata"
     assert "'status'" in demo.refused(400, "POST", path, {"metadata": {"status": "killed"}})
     demo.refused(400, "PUT", f"{path}/shape", {"meta": {"colour": "red"}})
@@ -55,7 +55,7 @@ def test_metadata_that_cannot_be_changed_are_refused(demo: Client, image: str, a
     assert stored(demo, image) == {"colour": "blue"}
 
 
-def test_an_image_is_deleted_unless_it_is_protected(demo: Client, image: str, alt: Client) -> None:
+def test_an_image_is_deleted_unless_it_is_protected(demo: ComputeClient, image: str, alt: ComputeClient) -> None:
     path = f"/images/{image}"
     alt.refused(404, "DELETE", path)
     patch = "application/openstack-images-v2.1-json-patch"

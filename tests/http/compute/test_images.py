@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import IMAGE, boot, delete, stage
 
 BASE = "http://127.0.0.1:8774"
 CIRROS = "cirros-0.6.3-x86_64-disk"
 
 
-def test_images_are_listed_and_shown_as_compute_shows_them(demo: Client) -> None:
+def test_images_are_listed_and_shown_as_compute_shows_them(demo: ComputeClient) -> None:
     record = demo.get(f"/images?name={CIRROS}", service=IMAGE)["images"][0]
     path = f"/images/{record['id']}"
     (brief,) = demo.get(f"/images?name={CIRROS}")["images"]
@@ -41,7 +41,7 @@ def test_images_are_listed_and_shown_as_compute_shows_them(demo: Client) -> None
     assert shown in demo.get("/images/detail")["images"]
 
 
-def test_what_is_written_on_an_image_is_its_metadata_and_filters_the_list(demo: Client) -> None:
+def test_what_is_written_on_an_image_is_its_metadata_and_filters_the_list(demo: ComputeClient) -> None:
     server = "11111111-2222-3333-4444-555555555555"
     wanted = {"name": "snapshot", "instance_uuid": server, "auto_disk_config": "true", "colour": "blue"}
     made = demo.ok("POST", "/images", wanted, service=IMAGE, status=201)["id"]
@@ -58,18 +58,18 @@ def test_what_is_written_on_an_image_is_its_metadata_and_filters_the_list(demo: 
 
 
 @pytest.mark.parametrize("name", ["self", "limit", "marker"])
-def test_a_filter_on_a_property_of_any_name_is_no_other_argument(name: str, demo: Client) -> None:
+def test_a_filter_on_a_property_of_any_name_is_no_other_argument(name: str, demo: ComputeClient) -> None:
     assert len(demo.get(f"/images?property-{name}=0&limit=1")["images"]) <= 1
 
 
-def test_a_full_page_has_a_link_to_the_next(demo: Client) -> None:
+def test_a_full_page_has_a_link_to_the_next(demo: ComputeClient) -> None:
     first = demo.get("/images?limit=1")
     assert len(first["images"]) == 1
     following = first["images_links"][0]["href"].removeprefix(f"{BASE}/compute/v2.1")
     assert demo.get(following)["images"][0] != first["images"][0]
 
 
-def test_an_unknown_image_and_a_later_version_are_not_found(demo: Client) -> None:
+def test_an_unknown_image_and_a_later_version_are_not_found(demo: ComputeClient) -> None:
     assert "could not be found" in demo.refused(404, "GET", "/images/nothing")
     demo.refused(404, "GET", "/images/nothing", X_OpenStack_Nova_API_Version="2.36")
 
@@ -83,8 +83,8 @@ def test_links_to_images_begin_as_configured(tmp_path: Path) -> None:
     assert alternate == f"https://images.test/region/image/images/{image['id']}"
 
 
-def test_nobody_boots_with_a_kernel_or_ramdisk_that_they_cannot_see(demo: Client, admin: Client) -> None:
-    def image(owner: Client, **properties: str) -> str:
+def test_nobody_boots_with_a_kernel_or_ramdisk_that_they_cannot_see(demo: ComputeClient, admin: ComputeClient) -> None:
+    def image(owner: ComputeClient, **properties: str) -> str:
         record = {"disk_format": "raw", "container_format": "bare", **properties}
         made: str = owner.ok("POST", "/images", record, service=IMAGE)["id"]
         owner.ok("PUT", f"/images/{made}/file", "data", service=IMAGE, Content_Type="application/octet-stream")

@@ -8,35 +8,35 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.compute.interfaces import attach, detach, listed
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 NET = "/networking/v2.0"
 
 
 @pytest.fixture(scope="module")
-def private(demo: Client) -> str:
+def private(demo: ComputeClient) -> str:
     """The id of the private network."""
     return str(demo.get("/networks?name=private", service=NET)["networks"][0]["id"])
 
 
 @pytest.fixture
-def port(demo: Client, private: str) -> Iterator[dict[str, Any]]:
+def port(demo: ComputeClient, private: str) -> Iterator[dict[str, Any]]:
     """A port of demo's."""
     made = demo.ok("POST", "/ports", {"port": {"network_id": private}}, service=NET)["port"]
     yield made
     demo.ok("DELETE", f"/ports/{made['id']}", service=NET)
 
 
-def macs(admin: Client, server: dict[str, Any]) -> set[str]:
+def macs(admin: ComputeClient, server: dict[str, Any]) -> set[str]:
     """The interfaces that the guest has."""
     found = admin.at("2.48").get(f"/servers/{server['id']}/diagnostics")["nic_details"]
     return {nic["mac_address"] for nic in found}
 
 
 def test_a_port_is_made_on_a_network_and_deleted_with_the_interface(
-    demo: Client, admin: Client, server: dict[str, Any], private: str
+    demo: ComputeClient, admin: ComputeClient, server: dict[str, Any], private: str
 ) -> None:
     made = attach(demo, server, net_id=private)
     assert made.keys() == {"port_id", "net_id", "mac_addr", "port_state", "fixed_ips"}
@@ -46,16 +46,18 @@ def test_a_port_is_made_on_a_network_and_deleted_with_the_interface(
     assert demo.get(f"{path}/os-interface") == {"interfaceAttachments": [made]}
     (address,) = demo.get(path)["server"]["addresses"]["private"]
     assert [address["addr"]] == [fixed["ip_address"] for fixed in made["fixed_ips"]]
-    until(lambda: macs(admin, server) == {made["mac_addr"]})
+    wait_until(lambda: macs(admin, server) == {made["mac_addr"]})
     detach(demo, server, made["port_id"])
     assert macs(admin, server) == set()
-    until(lambda: demo.get(path)["server"]["addresses"] == {})
+    wait_until(lambda: demo.get(path)["server"]["addresses"] == {})
     assert demo.status("GET", f"/ports/{made['port_id']}", service=NET) == 404
     history = [action["action"] for action in demo.get(f"{path}/os-instance-actions")["instanceActions"]]
     assert history[:2] == ["detach_interface", "attach_interface"]
 
 
-def test_a_users_own_port_stays_when_it_is_detached(demo: Client, server: dict[str, Any], port: dict[str, Any]) -> None:
+def test_a_users_own_port_stays_when_it_is_detached(
+    demo: ComputeClient, server: dict[str, Any], port: dict[str, Any]
+) -> None:
     for _ in range(2):
         assert attach(demo, server, port_id=port["id"])["mac_addr"] == port["mac_address"]
         assert "is in use by" in attach(demo, server, 409, port_id=port["id"])
@@ -64,24 +66,28 @@ def test_a_users_own_port_stays_when_it_is_detached(demo: Client, server: dict[s
         assert (shown["device_id"], shown["device_owner"]) == ("", "")
 
 
-def test_an_interface_can_be_detached_at_once(demo: Client, server: dict[str, Any], private: str) -> None:
+def test_an_interface_can_be_detached_at_once(demo: ComputeClient, server: dict[str, Any], private: str) -> None:
     """The guest may not have it yet."""
     for _ in range(5):
         detach(demo, server, attach(demo, server, net_id=private)["port_id"])
     assert demo.get(f"/servers/{server['id']}")["server"]["OS-EXT-STS:task_state"] is None
 
 
-def test_a_server_that_is_off_gets_a_requested_address(demo: Client, server: dict[str, Any], private: str) -> None:
+def test_a_server_that_is_off_gets_a_requested_address(
+    demo: ComputeClient, server: dict[str, Any], private: str
+) -> None:
     path = f"/servers/{server['id']}"
     demo.ok("POST", f"{path}/action", {"os-stop": None})
-    until(lambda: demo.get(path)["server"]["status"] == "SHUTOFF")
+    wait_until(lambda: demo.get(path)["server"]["status"] == "SHUTOFF")
     address = "127.100.77.7"
     made = attach(demo, server, net_id=private, fixed_ips=[{"ip_address": address}])
     assert [fixed["ip_address"] for fixed in made["fixed_ips"]] == [address]
     assert "is in use" in attach(demo, server, 409, net_id=private, fixed_ips=[{"ip_address": address}])
 
 
-def test_tags_are_taken_from_2_49_on_and_shown_from_2_70_on(demo: Client, server: dict[str, Any], private: str) -> None:
+def test_tags_are_taken_from_2_49_on_and_shown_from_2_70_on(
+    demo: ComputeClient, server: dict[str, Any], private: str
+) -> None:
     assert "tag" in attach(demo.at("2.48"), server, 400, net_id=private, tag="front")
     made = attach(demo.at("2.49"), server, net_id=private, tag="front")
     assert "tag" not in made
@@ -95,7 +101,7 @@ def test_tags_are_taken_from_2_49_on_and_shown_from_2_70_on(demo: Client, server
 
 
 def test_what_cannot_be_attached_is_refused_and_leaves_nothing(
-    demo: Client, alt: Client, server: dict[str, Any], private: str, port: dict[str, Any]
+    demo: ComputeClient, alt: ComputeClient, server: dict[str, Any], private: str, port: dict[str, Any]
 ) -> None:
     unknown = ids.new_uuid()
     public = demo.get("/networks?name=public", service=NET)["networks"][0]["id"]
@@ -125,12 +131,12 @@ def test_what_cannot_be_attached_is_refused_and_leaves_nothing(
     assert "is locked" in attach(demo, server, 409, net_id=private)
     demo.ok("POST", f"{path}/action", {"unlock": None})
     demo.ok("POST", f"{path}/action", {"suspend": None}, status=202)
-    until(lambda: demo.get(path)["server"]["status"] == "SUSPENDED")
+    wait_until(lambda: demo.get(path)["server"]["status"] == "SUSPENDED")
     assert "vm_state suspended" in attach(demo, server, 409, net_id=private)
     assert demo.get(f"{path}/os-instance-actions")["instanceActions"][0]["action"] == "suspend"
 
 
-def test_the_port_quota_counts(demo: Client, admin: Client, server: dict[str, Any], private: str) -> None:
+def test_the_port_quota_counts(demo: ComputeClient, admin: ComputeClient, server: dict[str, Any], private: str) -> None:
     quota = f"/quotas/{demo.project}"
     admin.ok("PUT", quota, {"quota": {"port": 0}}, service=NET)
     try:
@@ -140,7 +146,7 @@ def test_the_port_quota_counts(demo: Client, admin: Client, server: dict[str, An
     assert listed(demo, server) == []
 
 
-def test_without_a_network_the_only_one_of_the_project_is_meant(demo: Client, private: str) -> None:
+def test_without_a_network_the_only_one_of_the_project_is_meant(demo: ComputeClient, private: str) -> None:
     server = boot(demo)
     path = f"/servers/{server['id']}/os-interface"
     assert demo.ok("POST", path, {})["interfaceAttachment"]["net_id"] == private

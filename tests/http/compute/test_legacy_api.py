@@ -9,10 +9,10 @@ import pytest
 
 from kilonova.api.compute.rows import OPS
 from kilonova.http.fields import Schema
-from kilonova.http.validate import tolerated
+from kilonova.http.validate import clean_legacy_body
 from kilonova.http.versions import at
-from tests.http.compute.cloud import BASE, Client, remove
-from tests.support.waiting import until
+from tests.http.compute.cloud import BASE, ComputeClient, remove
+from tests.support.waiting import wait_until
 
 LEGACY = "/compute/v2"
 UNKNOWN = "no-such-member"
@@ -48,11 +48,11 @@ BODIES = {
 @pytest.mark.parametrize("operation", BODIES)
 def test_unknown_members_are_dropped_at_every_level_of_every_body(operation: str) -> None:
     for path in closed_objects(BODIES[operation]):
-        assert tolerated(BODIES[operation], holding(path, {UNKNOWN: 1})) == holding(path, {}), path
+        assert clean_legacy_body(BODIES[operation], holding(path, {UNKNOWN: 1})) == holding(path, {}), path
 
 
-def test_the_documents_need_no_token(demo: Client) -> None:
-    nobody = Client(demo.transport, "", "", "")
+def test_the_documents_need_no_token(demo: ComputeClient) -> None:
+    nobody = ComputeClient(demo.transport, "", "", "")
     versions = nobody.get("/", service="/compute")["versions"]
     assert [(row["id"], row["status"], row["version"]) for row in versions] == [
         ("v2.0", "DEPRECATED", ""),
@@ -65,7 +65,7 @@ def test_the_documents_need_no_token(demo: Client) -> None:
         assert (document["id"], document["links"][0]["href"]) == (name, f"{BASE}/compute{href}")
 
 
-def test_a_microversion_is_not_heard_and_not_named(demo: Client) -> None:
+def test_a_microversion_is_not_heard_and_not_named(demo: ComputeClient) -> None:
     header = {"OpenStack_API_Version": "compute 2.104", "X_OpenStack_Nova_API_Version": "9.9"}
     for prefix in "", f"/{demo.project}":
         answer = demo.request("GET", f"{prefix}/flavors/42", service=LEGACY, **header)
@@ -79,20 +79,20 @@ def test_a_microversion_is_not_heard_and_not_named(demo: Client) -> None:
     assert demo.status("GET", f"/{'0' * 32}/flavors", service=LEGACY) == 400
 
 
-def test_a_server_is_made_from_a_body_that_the_newer_api_refuses(demo: Client) -> None:
+def test_a_server_is_made_from_a_body_that_the_newer_api_refuses(demo: ComputeClient) -> None:
     image = demo.get("/images")["images"][0]["id"]
     server = {"name": " spaced ", "flavorRef": "42", "imageRef": image, "user_data": None, "metadata": {"a": "b"}}
     body = {"server": server | {"description": "unknown"}, "colour": "red"}
     assert demo.status("POST", "/servers", body) == 400
     made = demo.ok("POST", "/servers?colour=red", body, service=LEGACY, status=202)["server"]["id"]
-    until(lambda: demo.get(f"/servers/{made}", service=LEGACY)["server"]["status"] == "ACTIVE")
+    wait_until(lambda: demo.get(f"/servers/{made}", service=LEGACY)["server"]["status"] == "ACTIVE")
     assert demo.get(f"/servers/{made}")["server"]["name"] == "spaced"
     wrong = {"metadata": {"no/slash": "b"}}
     assert demo.status("POST", f"/servers/{made}/metadata", wrong, service=LEGACY) == 400
     remove(demo, made)
 
 
-def test_the_quota_of_a_class_and_an_action_ignore_unknown_members(admin: Client) -> None:
+def test_the_quota_of_a_class_and_an_action_ignore_unknown_members(admin: ComputeClient) -> None:
     body = {"quota_class_set": {"colour": 1}}
     assert admin.status("PUT", "/os-quota-class-sets/default", body) == 400
     admin.ok("PUT", "/os-quota-class-sets/default", body, service=LEGACY)

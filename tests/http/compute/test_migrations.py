@@ -11,7 +11,7 @@ import pytest
 from kilonova.core import ids
 from kilonova.db.cell_schema import migrations
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import PASSWORD, Client, boot, login, remove
+from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login, remove
 
 Record = dict[str, Any]
 HOSTS = {
@@ -21,7 +21,7 @@ HOSTS = {
 
 
 @pytest.fixture(scope="module")
-def moved(demo: Client) -> Iterator[str]:
+def moved(demo: ComputeClient) -> Iterator[str]:
     """A server of demo's."""
     server = boot(demo)["id"]
     yield server
@@ -29,7 +29,7 @@ def moved(demo: Client) -> Iterator[str]:
 
 
 @pytest.fixture(scope="module")
-def records(demo: Client, alt: Client, moved: str, cell: Database) -> Iterator[list[Record]]:
+def records(demo: ComputeClient, alt: ComputeClient, moved: str, cell: Database) -> Iterator[list[Record]]:
     """A finished resize of demo's server, its running live migration, a resize of another project, a hidden one."""
     rows: list[Record] = [
         {"migration_type": "resize", "status": "confirmed", "old_instance_type_id": 1, "new_instance_type_id": 2},
@@ -52,7 +52,7 @@ def records(demo: Client, alt: Client, moved: str, cell: Database) -> Iterator[l
 
 
 @pytest.fixture(scope="module")
-def manager(admin: Client, demo: Client) -> Client:
+def manager(admin: ComputeClient, demo: ComputeClient) -> ComputeClient:
     """Somebody who manages the project demo."""
     identity = "/identity"
     user = {"user": {"name": "demo-manager", "domain_id": "default", "password": PASSWORD}}
@@ -62,13 +62,13 @@ def manager(admin: Client, demo: Client) -> Client:
     return login(admin.transport, "demo-manager", "demo")
 
 
-def listed(client: Client, query: str = "") -> list[str]:
+def listed(client: ComputeClient, query: str = "") -> list[str]:
     """The uuids in a list."""
     return [row["uuid"] for row in client.get(f"/os-migrations?{query}")["migrations"]]
 
 
 def test_a_migration_is_shown_with_what_each_version_knows_of_it(
-    admin: Client, demo: Client, records: list[Record]
+    admin: ComputeClient, demo: ComputeClient, records: list[Record]
 ) -> None:
     resize, live = records[0], records[1]
     oldest = {
@@ -100,7 +100,7 @@ def test_a_migration_is_shown_with_what_each_version_knows_of_it(
 
 
 def test_filters_choose_migrations_and_hidden_ones_never_appear(
-    admin: Client, demo: Client, records: list[Record]
+    admin: ComputeClient, demo: ComputeClient, records: list[Record]
 ) -> None:
     resize, live, foreign = (row["uuid"] for row in records[:3])
     latest = admin.at("2.80")
@@ -120,7 +120,7 @@ def test_filters_choose_migrations_and_hidden_ones_never_appear(
     assert "changes-since" in latest.refused(400, "GET", f"/os-migrations?{wrong}")
 
 
-def test_pages_begin_after_a_marker_from_2_59_on(admin: Client, records: list[Record]) -> None:
+def test_pages_begin_after_a_marker_from_2_59_on(admin: ComputeClient, records: list[Record]) -> None:
     resize, live, foreign = (row["uuid"] for row in records[:3])
     page = admin.at("2.59").get("/os-migrations?limit=2")
     assert [row["uuid"] for row in page["migrations"]] == [foreign, live]
@@ -131,7 +131,7 @@ def test_pages_begin_after_a_marker_from_2_59_on(admin: Client, records: list[Re
 
 
 def test_managers_list_those_of_their_project_without_hosts(
-    manager: Client, demo: Client, records: list[Record]
+    manager: ComputeClient, demo: ComputeClient, records: list[Record]
 ) -> None:
     assert manager.status("GET", "/os-migrations") == 403
     assert manager.at("2.80").status("GET", "/os-migrations?project_id=another") == 403
@@ -141,7 +141,9 @@ def test_managers_list_those_of_their_project_without_hosts(
     assert {row[name] for row in shown for name in HOSTS} == {None}
 
 
-def test_a_server_shows_its_live_migration_in_progress(admin: Client, manager: Client, records: list[Record]) -> None:
+def test_a_server_shows_its_live_migration_in_progress(
+    admin: ComputeClient, manager: ComputeClient, records: list[Record]
+) -> None:
     live = records[1]
     path = f"/servers/{live['instance_uuid']}/migrations"
     assert admin.at("2.22").status("GET", path) == 404
@@ -174,12 +176,12 @@ def test_a_server_shows_its_live_migration_in_progress(admin: Client, manager: C
 
 
 @pytest.mark.parametrize("which", ["0", "9" * 40, "x"])
-def test_another_id_is_not_found(admin: Client, records: list[Record], which: str) -> None:
+def test_another_id_is_not_found(admin: ComputeClient, records: list[Record], which: str) -> None:
     number = str(records[int(which)]["id"]) if which == "0" else which
     refusal = admin.at("2.23").refused(404, "GET", f"/servers/{records[0]['instance_uuid']}/migrations/{number}")
     assert "no live migration" in refusal
 
 
-def test_servers_refuse_unknown_parameters_from_2_102_on(admin: Client, moved: str) -> None:
+def test_servers_refuse_unknown_parameters_from_2_102_on(admin: ComputeClient, moved: str) -> None:
     assert admin.at("2.101").status("GET", f"/servers/{moved}/migrations?colour=red") == 200
     assert admin.at("2.102").status("GET", f"/servers/{moved}/migrations?colour=red") == 400

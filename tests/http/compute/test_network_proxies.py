@@ -8,19 +8,19 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 NET = "/networking/v2.0"
 
 
 @pytest.fixture
-def old(demo: Client) -> Client:
+def old(demo: ComputeClient) -> ComputeClient:
     """The member, at the last version that has these operations."""
     return demo.at("2.35")
 
 
 @pytest.fixture
-def group(old: Client) -> Iterator[dict[str, Any]]:
+def group(old: ComputeClient) -> Iterator[dict[str, Any]]:
     """A security group that was created through the Compute API."""
     body = {"security_group": {"name": "proxied", "description": "old"}}
     made: dict[str, Any] = old.ok("POST", "/os-security-groups", body)["security_group"]
@@ -28,7 +28,9 @@ def group(old: Client) -> Iterator[dict[str, Any]]:
     old.request("DELETE", f"/os-security-groups/{made['id']}")
 
 
-def test_networks_are_those_that_the_caller_may_see(old: Client, admin: Client, alt: Client) -> None:
+def test_networks_are_those_that_the_caller_may_see(
+    old: ComputeClient, admin: ComputeClient, alt: ComputeClient
+) -> None:
     own = {"network": {"name": "mine", "shared": False}}
     mine = old.ok("POST", "/networks", own, service=NET)["network"]["id"]
     try:
@@ -49,7 +51,9 @@ def test_networks_are_those_that_the_caller_may_see(old: Client, admin: Client, 
         old.refused(404, "GET", f"{path}/{mine}")
 
 
-def test_a_security_group_is_created_changed_and_deleted(old: Client, group: dict[str, Any], alt: Client) -> None:
+def test_a_security_group_is_created_changed_and_deleted(
+    old: ComputeClient, group: dict[str, Any], alt: ComputeClient
+) -> None:
     path = f"/os-security-groups/{group['id']}"
     assert group == {
         "id": group["id"],
@@ -71,7 +75,7 @@ def test_a_security_group_is_created_changed_and_deleted(old: Client, group: dic
         old.refused(400, method, "/os-security-groups/7", sent)
 
 
-def test_the_default_group_stays_as_it_is(old: Client) -> None:
+def test_the_default_group_stays_as_it_is(old: ComputeClient) -> None:
     groups = {row["name"]: row["id"] for row in old.get("/os-security-groups")["security_groups"]}
     path = f"/os-security-groups/{groups['default']}"
     old.refused(400, "DELETE", path)
@@ -80,7 +84,7 @@ def test_the_default_group_stays_as_it_is(old: Client) -> None:
 
 
 def test_security_groups_come_in_pages_and_for_administrators_from_all_projects(
-    old: Client, group: dict[str, Any], admin: Client
+    old: ComputeClient, group: dict[str, Any], admin: ComputeClient
 ) -> None:
     every = old.get("/os-security-groups")["security_groups"]
     assert old.get("/os-security-groups?offset=1&limit=1")["security_groups"] == every[1:2]
@@ -90,7 +94,7 @@ def test_security_groups_come_in_pages_and_for_administrators_from_all_projects(
     assert old.get("/os-security-groups?all_tenants=1")["security_groups"] == every
 
 
-def test_rules_for_addresses_and_for_members_are_created_and_deleted(old: Client, group: dict[str, Any]) -> None:
+def test_rules_for_addresses_and_for_members_are_created_and_deleted(old: ComputeClient, group: dict[str, Any]) -> None:
     path, parent = "/os-security-group-rules", {"parent_group_id": group["id"]}
     web = {"ip_protocol": "TCP", "from_port": "80", "to_port": 81, "cidr": "192.0.2.7/24"}
     made = old.ok("POST", path, {"security_group_rule": parent | web})["security_group_rule"]
@@ -137,19 +141,19 @@ def test_rules_for_addresses_and_for_members_are_created_and_deleted(old: Client
         ({"parent_group_id": "7"}, "parent_group_id"),
     ],
 )
-def test_a_rule_that_cannot_be_meant_is_refused(old: Client, wrong: dict[str, Any], said: str) -> None:
+def test_a_rule_that_cannot_be_meant_is_refused(old: ComputeClient, wrong: dict[str, Any], said: str) -> None:
     rule = {"parent_group_id": ids.new_uuid(), "ip_protocol": "tcp", "from_port": 80, "to_port": 80}
     assert said in old.refused(400, "POST", "/os-security-group-rules", {"security_group_rule": rule | wrong})
 
 
-def test_a_rule_needs_groups_that_exist(old: Client, group: dict[str, Any]) -> None:
+def test_a_rule_needs_groups_that_exist(old: ComputeClient, group: dict[str, Any]) -> None:
     for wrong in ({"parent_group_id": ids.new_uuid()}, {"group_id": ids.new_uuid()}):
         rule = {"parent_group_id": group["id"], "group_id": group["id"]} | wrong
         old.refused(404, "POST", "/os-security-group-rules", {"security_group_rule": rule})
     old.refused(400, "DELETE", "/os-security-group-rules/7")
 
 
-def test_a_floating_ip_is_allocated_from_a_pool_and_released(old: Client, alt: Client) -> None:
+def test_a_floating_ip_is_allocated_from_a_pool_and_released(old: ComputeClient, alt: ComputeClient) -> None:
     path = "/os-floating-ips"
     assert old.get("/os-floating-ip-pools") == {"floating_ip_pools": [{"name": "public"}]}
     for body in (None, {"pool": None}, {"pool": "public"}):
@@ -173,7 +177,7 @@ def test_a_floating_ip_is_allocated_from_a_pool_and_released(old: Client, alt: C
     assert "These exist: public" in old.refused(404, "POST", path, {"pool": "private"})
 
 
-def test_the_quotas_of_the_network_service_hold(old: Client, admin: Client) -> None:
+def test_the_quotas_of_the_network_service_hold(old: ComputeClient, admin: ComputeClient) -> None:
     quotas, limits = f"/quotas/{old.project}", {"quota": {"security_group": 0, "floatingip": 0}}
     admin.ok("PUT", quotas, limits, service=NET)
     try:

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.compute.interfaces import attach, detach
 from tests.http.compute.qos_policies import NET, PLACEMENT, guarantee
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 BANDWIDTH = "NET_BW_EGR_KILOBIT_PER_SEC"
 ALL = 10_000_000
@@ -20,7 +20,7 @@ MakePort = Callable[[int], str]
 
 
 @pytest.fixture(scope="module")
-def network(admin: Client) -> Iterator[str]:
+def network(admin: ComputeClient) -> Iterator[str]:
     """A network that every project may use, on a physical network of its own."""
     flat = {"provider:network_type": "flat", "provider:physical_network": "data", "shared": True}
     made = admin.ok("POST", "/networks", {"network": flat}, service=NET)["network"]["id"]
@@ -31,7 +31,7 @@ def network(admin: Client) -> Iterator[str]:
 
 
 @pytest.fixture
-def make_port(admin: Client, demo: Client, network: str) -> Iterator[MakePort]:
+def make_port(admin: ComputeClient, demo: ComputeClient, network: str) -> Iterator[MakePort]:
     """Makes a port of demo's with so much guaranteed bandwidth."""
     made: list[tuple[str, str]] = []
 
@@ -47,13 +47,15 @@ def make_port(admin: Client, demo: Client, network: str) -> Iterator[MakePort]:
         admin.ok("DELETE", f"/qos/policies/{policy}", service=NET)
 
 
-def reserved(admin: Client, server: dict[str, Any]) -> int:
+def reserved(admin: ComputeClient, server: dict[str, Any]) -> int:
     """The bandwidth that Placement has reserved for a server."""
     found = admin.get(f"/allocations/{server['id']}", service=PLACEMENT)["allocations"].values()
     return sum(row["resources"].get(BANDWIDTH, 0) for row in found)
 
 
-def test_a_server_is_created_with_the_bandwidth_of_its_port(admin: Client, demo: Client, make_port: MakePort) -> None:
+def test_a_server_is_created_with_the_bandwidth_of_its_port(
+    admin: ComputeClient, demo: ComputeClient, make_port: MakePort
+) -> None:
     port = make_port(4000)
     body = {"server": {"name": "s", "flavorRef": "42", "imageRef": "", "networks": [{"port": port}]}}
     body["server"]["imageRef"] = demo.get("/v2/images?status=active", service="/image")["images"][0]["id"]
@@ -68,7 +70,7 @@ def test_a_server_is_created_with_the_bandwidth_of_its_port(admin: Client, demo:
 
 
 def test_ports_bring_their_bandwidth_to_a_server_and_take_it_away(
-    admin: Client, demo: Client, server: dict[str, Any], make_port: MakePort
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], make_port: MakePort
 ) -> None:
     first, second = make_port(1000), make_port(500)
     attach(demo, server, port_id=first)
@@ -82,19 +84,19 @@ def test_ports_bring_their_bandwidth_to_a_server_and_take_it_away(
 
 
 def test_a_port_that_is_deleted_reserves_nothing_for_a_server_that_cannot_detach_it(
-    admin: Client, demo: Client, server: dict[str, Any], make_port: MakePort
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], make_port: MakePort
 ) -> None:
     port, path = make_port(1000), f"/servers/{server['id']}"
     attach(demo, server, port_id=port)
-    until(lambda: demo.get(path)["server"]["addresses"])
+    wait_until(lambda: demo.get(path)["server"]["addresses"])
     demo.ok("POST", f"{path}/action", {"suspend": None}, status=202)
-    until(lambda: demo.get(path)["server"]["status"] == "SUSPENDED")
+    wait_until(lambda: demo.get(path)["server"]["status"] == "SUSPENDED")
     admin.ok("DELETE", f"/ports/{port}", service=NET)
-    until(lambda: reserved(admin, server) == 0)
+    wait_until(lambda: reserved(admin, server) == 0)
 
 
 def test_a_port_is_refused_that_needs_more_than_the_host_has_left(
-    admin: Client, demo: Client, server: dict[str, Any], make_port: MakePort
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], make_port: MakePort
 ) -> None:
     most, more = make_port(ALL), make_port(1)
     attach(demo, server, port_id=most)
@@ -106,7 +108,7 @@ def test_a_port_is_refused_that_needs_more_than_the_host_has_left(
 
 
 def test_a_port_cannot_be_made_for_a_server_on_a_network_with_guarantees(
-    admin: Client, demo: Client, server: dict[str, Any]
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]
 ) -> None:
     policy = guarantee(admin, 5)
     network = demo.ok("POST", "/networks", {"network": {"qos_policy_id": policy}}, service=NET)["network"]["id"]
@@ -122,7 +124,7 @@ def test_a_port_cannot_be_made_for_a_server_on_a_network_with_guarantees(
 
 
 def test_a_guarantee_does_not_change_while_a_host_reserves_it(
-    admin: Client, demo: Client, server: dict[str, Any], make_port: MakePort
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], make_port: MakePort
 ) -> None:
     port = make_port(1000)
     attach(demo, server, port_id=port)

@@ -5,19 +5,19 @@ from __future__ import annotations
 import re
 
 from kilonova.api.compute import proxies
-from kilonova.http.registration import operations_in
-from kilonova.http.versions import parse, show
-from tests.http.compute.cloud import Client
+from kilonova.http.registration import collect_operations
+from kilonova.http.versions import format_version, parse
+from tests.http.compute.cloud import ComputeClient
 
 
-def test_a_proxied_operation_is_not_found_after_its_last_version(demo: Client) -> None:
-    rows = operations_in(proxies)
+def test_a_proxied_operation_is_not_found_after_its_last_version(demo: ComputeClient) -> None:
+    rows = collect_operations(proxies)
     assert rows
     for op in rows:
         major, minor = parse(op.until or "")
         body = {op.action: None} if op.action else {} if op.method in ("POST", "PUT") else None
         path = re.sub(r"\{.*?\}", "1", op.path)
-        after = show((major, minor + 1))
+        after = format_version((major, minor + 1))
         message = demo.at(after).refused(404, op.method, path, body)
         name = op.action or f"{op.method} {op.path}"
         assert message == f"{name} does not exist at microversion {after}. It exists up to {op.until}."

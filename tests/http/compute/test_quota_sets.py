@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 LASTING = {"cores", "instances", "key_pairs", "metadata_items", "ram"}
 GROUPS = {"server_groups", "server_group_members"}
@@ -16,14 +16,14 @@ FILES = {"injected_files", "injected_file_content_bytes", "injected_file_path_by
 
 
 @pytest.fixture
-def path(admin: Client, demo: Client) -> Iterator[str]:
+def path(admin: ComputeClient, demo: ComputeClient) -> Iterator[str]:
     """Demo's quotas, which are the defaults again afterwards."""
     yield f"/os-quota-sets/{demo.project}"
     admin.ok("DELETE", f"/os-quota-sets/{demo.project}", status=202)
     admin.ok("DELETE", f"/os-quota-sets/{demo.project}?user_id={demo.user}", status=202)
 
 
-def change(admin: Client, path: str, **values: Any) -> dict[str, Any]:
+def change(admin: ComputeClient, path: str, **values: Any) -> dict[str, Any]:
     return dict(admin.ok("PUT", path, {"quota_set": values}, status=200)["quota_set"])
 
 
@@ -36,7 +36,7 @@ def change(admin: Client, path: str, **values: Any) -> dict[str, Any]:
     ],
 )
 def test_resources_of_a_quota_set_by_version(
-    admin: Client, demo: Client, path: str, version: str, keys: set[str]
+    admin: ComputeClient, demo: ComputeClient, path: str, version: str, keys: set[str]
 ) -> None:
     for tail in ("", "/detail", "/defaults"):
         assert set(demo.at(version).get(path + tail)["quota_set"]) == keys | {"id"}
@@ -53,14 +53,14 @@ def test_resources_of_a_quota_set_by_version(
         ("2.57", LASTING | GROUPS),
     ],
 )
-def test_resources_of_a_class_by_version(admin: Client, version: str, keys: set[str]) -> None:
+def test_resources_of_a_class_by_version(admin: ComputeClient, version: str, keys: set[str]) -> None:
     client = admin.at(version)
     assert set(client.get("/os-quota-class-sets/default")["quota_class_set"]) == keys | {"id"}
     body = {"quota_class_set": {"metadata_items": 128}}
     assert set(client.ok("PUT", "/os-quota-class-sets/default", body)["quota_class_set"]) == keys
 
 
-def test_a_project_s_own_limits_come_before_the_class_s(admin: Client, demo: Client, path: str) -> None:
+def test_a_project_s_own_limits_come_before_the_class_s(admin: ComputeClient, demo: ComputeClient, path: str) -> None:
     admin.ok("PUT", "/os-quota-class-sets/default", {"quota_class_set": {"cores": "40", "injected_file_path_bytes": 9}})
     shown = demo.get(path)["quota_set"]
     assert (shown["cores"], shown["injected_file_path_bytes"]) == (40, 9)
@@ -74,7 +74,7 @@ def test_a_project_s_own_limits_come_before_the_class_s(admin: Client, demo: Cli
     admin.ok("PUT", "/os-quota-class-sets/default", defaults)
 
 
-def test_usage_is_shown_and_is_the_least_limit(admin: Client, demo: Client, path: str) -> None:
+def test_usage_is_shown_and_is_the_least_limit(admin: ComputeClient, demo: ComputeClient, path: str) -> None:
     server = boot(demo)
     detail = demo.get(path + "/detail")["quota_set"]
     assert detail["instances"] == {"limit": 10, "in_use": 1, "reserved": 0}
@@ -103,12 +103,12 @@ def test_usage_is_shown_and_is_the_least_limit(admin: Client, demo: Client, path
         {"force": "x"},
     ],
 )
-def test_limits_that_are_none(admin: Client, path: str, values: dict[str, Any]) -> None:
+def test_limits_that_are_none(admin: ComputeClient, path: str, values: dict[str, Any]) -> None:
     admin.refused(400, "PUT", path, {"quota_set": values})
     admin.refused(400, "PUT", "/os-quota-class-sets/default", {"quota_class_set": values})
 
 
-def test_a_user_has_at_most_what_the_project_has(admin: Client, demo: Client, path: str) -> None:
+def test_a_user_has_at_most_what_the_project_has(admin: ComputeClient, demo: ComputeClient, path: str) -> None:
     mine = f"{path}?user_id={demo.user}"
     assert change(admin, mine, instances=3)["instances"] == 3
     assert demo.get(mine)["quota_set"]["instances"] == 3
@@ -119,7 +119,9 @@ def test_a_user_has_at_most_what_the_project_has(admin: Client, demo: Client, pa
     assert demo.get(mine)["quota_set"]["instances"] == 10
 
 
-def test_who_may_look_and_change(admin: Client, demo: Client, alt: Client, reader: Client, path: str) -> None:
+def test_who_may_look_and_change(
+    admin: ComputeClient, demo: ComputeClient, alt: ComputeClient, reader: ComputeClient, path: str
+) -> None:
     assert reader.get(path)["quota_set"]["id"] == demo.project
     alt.refused(403, "GET", path)
     alt.refused(403, "GET", path + "/detail")
@@ -130,13 +132,13 @@ def test_who_may_look_and_change(admin: Client, demo: Client, alt: Client, reade
     demo.refused(403, "PUT", "/os-quota-class-sets/default", {"quota_class_set": {"cores": 1}})
 
 
-def test_a_project_must_be_one(admin: Client) -> None:
+def test_a_project_must_be_one(admin: ComputeClient) -> None:
     for tail in ("", "/detail", "/defaults"):
         admin.refused(400, "GET", "/os-quota-sets/no-such-project" + tail)
     admin.refused(400, "PUT", "/os-quota-sets/no-such-project", {"quota_set": {"cores": 1}})
 
 
-def test_class_names_have_an_end(admin: Client) -> None:
+def test_class_names_have_an_end(admin: ComputeClient) -> None:
     body = {"quota_class_set": {"cores": 1}}
     admin.refused(400, "PUT", "/os-quota-class-sets/" + "c" * 256, body)
     assert admin.ok("PUT", "/os-quota-class-sets/gold", body)["quota_class_set"]["cores"] == 1
@@ -144,7 +146,7 @@ def test_class_names_have_an_end(admin: Client) -> None:
     assert admin.get("/os-quota-class-sets/default")["quota_class_set"]["cores"] == 20
 
 
-def test_limits_by_version(demo: Client) -> None:
+def test_limits_by_version(demo: ComputeClient) -> None:
     oldest = set(demo.get("/limits")["limits"]["absolute"])
     gone = {
         "2.36": {
@@ -165,14 +167,16 @@ def test_limits_by_version(demo: Client) -> None:
     assert demo.get("/limits")["limits"]["rate"] == []
 
 
-def test_limits_of_another_project_are_the_administrators_to_see(admin: Client, demo: Client, alt: Client) -> None:
+def test_limits_of_another_project_are_the_administrators_to_see(
+    admin: ComputeClient, demo: ComputeClient, alt: ComputeClient
+) -> None:
     alt.refused(403, "GET", f"/limits?tenant_id={demo.project}")
     assert alt.get(f"/limits?tenant_id={alt.project}")
     assert admin.get(f"/limits?tenant_id={demo.project}")
     demo.at("2.75").refused(400, "GET", "/limits?reserved=1")
 
 
-def server_with(demo: Client, **values: Any) -> dict[str, Any]:
+def server_with(demo: ComputeClient, **values: Any) -> dict[str, Any]:
     """A request for a server of the smallest flavor."""
     image = demo.get("/v2/images?status=active", service="/image")["images"][0]["id"]
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image} | values}
@@ -191,7 +195,7 @@ FILE = {"path": "/etc/motd", "contents": "aGVsbG8="}
     ],
 )
 def test_the_limits_of_class_project_and_user_hold_for_what_comes_with_a_new_server(
-    admin: Client, demo: Client, path: str, resource: str, limit: int, values: dict[str, Any]
+    admin: ComputeClient, demo: ComputeClient, path: str, resource: str, limit: int, values: dict[str, Any]
 ) -> None:
     default = demo.get(path)["quota_set"][resource]
     too_much = server_with(demo, **values)
@@ -205,7 +209,7 @@ def test_the_limits_of_class_project_and_user_hold_for_what_comes_with_a_new_ser
 
 
 def test_a_refusal_names_the_limit_that_was_hit_the_users_or_the_projects(
-    admin: Client, demo: Client, path: str
+    admin: ComputeClient, demo: ComputeClient, path: str
 ) -> None:
     change(admin, f"{path}?user_id={demo.user}", instances=0)
     said = demo.refused(403, "POST", "/servers", server_with(demo))

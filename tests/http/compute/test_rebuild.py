@@ -10,13 +10,13 @@ import pytest
 
 from kilonova.core import ids
 from tests.http.compute.actions import IMAGE, act, becomes
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.compute.guest_output import console, newest
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 
 
-def image_with(client: Client, **properties: Any) -> str:
+def image_with(client: ComputeClient, **properties: Any) -> str:
     """A new active image of the caller's."""
     values = {"name": "other", "disk_format": "raw", "container_format": "bare"} | properties
     made: str = client.ok("POST", "/images", values, service=IMAGE)["id"]
@@ -26,14 +26,16 @@ def image_with(client: Client, **properties: Any) -> str:
 
 
 @pytest.fixture
-def other(demo: Client) -> Iterator[str]:
+def other(demo: ComputeClient) -> Iterator[str]:
     """Another image than that of the test's server."""
     made = image_with(demo, os_type="linux")
     yield made
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
 
 
-def test_a_server_gets_a_new_root_disk_from_another_image(demo: Client, server: dict[str, Any], other: str) -> None:
+def test_a_server_gets_a_new_root_disk_from_another_image(
+    demo: ComputeClient, server: dict[str, Any], other: str
+) -> None:
     act(demo, server, "reboot", {"type": "HARD"}, status=202)
     becomes(demo, server, "ACTIVE")
     assert "boot 2 at" in console(demo, server)
@@ -47,7 +49,7 @@ def test_a_server_gets_a_new_root_disk_from_another_image(demo: Client, server: 
     assert newest(demo, server) == ("rebuild", [("compute_rebuild_instance", "Success"), ("rebuild_server", "Success")])
 
 
-def test_a_stopped_server_is_stopped_afterwards(demo: Client, server: dict[str, Any]) -> None:
+def test_a_stopped_server_is_stopped_afterwards(demo: ComputeClient, server: dict[str, Any]) -> None:
     act(demo, server, "os-stop", status=202)
     becomes(demo, server, "SHUTOFF")
     act(demo, server, "rebuild", {"imageRef": server["image"]["id"]}, status=202)
@@ -56,13 +58,15 @@ def test_a_stopped_server_is_stopped_afterwards(demo: Client, server: dict[str, 
     becomes(demo, server, "ACTIVE")
 
 
-def test_a_server_in_error_is_active_afterwards(demo: Client, admin: Client, server: dict[str, Any]) -> None:
+def test_a_server_in_error_is_active_afterwards(
+    demo: ComputeClient, admin: ComputeClient, server: dict[str, Any]
+) -> None:
     act(admin, server, "os-resetState", {"state": "error"}, status=202)
     act(demo, server, "rebuild", {"imageRef": server["image"]["id"]}, status=202)
     becomes(demo, server, "ACTIVE")
 
 
-def test_every_attribute_changes_in_its_version(demo: Client, server: dict[str, Any]) -> None:
+def test_every_attribute_changes_in_its_version(demo: ComputeClient, server: dict[str, Any]) -> None:
     key = f"key-{server['id']}"
     demo.ok("POST", "/os-keypairs", {"keypair": {"name": key, "public_key": KEY}})
     script = base64.b64encode(b"#!/bin/sh").decode()
@@ -112,7 +116,7 @@ def test_every_attribute_changes_in_its_version(demo: Client, server: dict[str, 
     ],
 )
 def test_an_attribute_is_unknown_in_other_versions(
-    demo: Client, server: dict[str, Any], version: str, name: str, value: Any
+    demo: ComputeClient, server: dict[str, Any], version: str, name: str, value: Any
 ) -> None:
     body = {"rebuild": {"imageRef": server["image"]["id"], name: value}}
     demo.at(version).refused(400, "POST", f"/servers/{server['id']}/action", body)
@@ -132,7 +136,7 @@ def test_an_attribute_is_unknown_in_other_versions(
     ],
 )
 def test_what_does_not_fit_is_refused_and_changes_nothing(
-    demo: Client, server: dict[str, Any], status: int, values: dict[str, Any], message: str
+    demo: ComputeClient, server: dict[str, Any], status: int, values: dict[str, Any], message: str
 ) -> None:
     asked = {"imageRef": server["image"]["id"], "name": "never"} | values
     made = image_with(demo, **asked["imageRef"]) if isinstance(asked["imageRef"], dict) else None
@@ -146,7 +150,7 @@ def test_what_does_not_fit_is_refused_and_changes_nothing(
 
 
 def test_an_image_that_the_host_cannot_run_leads_to_an_error_and_the_old_disk_stays(
-    demo: Client, server: dict[str, Any]
+    demo: ComputeClient, server: dict[str, Any]
 ) -> None:
     made = image_with(demo, hw_architecture="aarch64")
     act(demo, server, "rebuild", {"imageRef": made}, status=202)
@@ -159,14 +163,14 @@ def test_an_image_that_the_host_cannot_run_leads_to_an_error_and_the_old_disk_st
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
 
 
-def test_a_trait_that_the_host_does_not_have_is_refused_as_well(demo: Client, server: dict[str, Any]) -> None:
+def test_a_trait_that_the_host_does_not_have_is_refused_as_well(demo: ComputeClient, server: dict[str, Any]) -> None:
     made = image_with(demo, **{"trait:HW_GPU_API_VULKAN": "required"})
     act(demo, server, "rebuild", {"imageRef": made}, status=202)
     assert "HW_GPU_API_VULKAN" in becomes(demo, server, "ERROR")["fault"]["message"]
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
 
 
-def test_a_server_on_a_volume_gets_another_image_from_2_93_on(demo: Client, other: str) -> None:
+def test_a_server_on_a_volume_gets_another_image_from_2_93_on(demo: ComputeClient, other: str) -> None:
     image = next(one["id"] for one in demo.get("/images", service=IMAGE)["images"] if one["id"] != other)
     disk = {
         "uuid": image,

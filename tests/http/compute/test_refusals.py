@@ -13,7 +13,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import requests, servers
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.stage import VOLUME, image, network, volume, volume_becomes, volume_gone
 from tests.unit.db.rows import server as stored_server
 
@@ -60,7 +60,7 @@ REFUSED: tuple[tuple[str, str, int, str, Any, str], ...] = (
 
 
 @pytest.fixture(scope="module")
-def ids(demo: Client, admin: Client) -> Iterator[dict[str, str]]:
+def ids(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
     """A server with a volume, another volume, and a private flavor."""
     attached, other = volume(demo), volume(demo)
     server = boot(demo)["id"]
@@ -99,7 +99,7 @@ def test_a_request_is_refused(
     body: Any,
     part: str,
 ) -> None:
-    client: Client = request.getfixturevalue(who).at(version)
+    client: ComputeClient = request.getfixturevalue(who).at(version)
     method, path = filled(asked, ids).split()
     assert part in client.refused(status, method, path, filled(body, ids))
 
@@ -107,13 +107,13 @@ def test_a_request_is_refused(
 # -- a new server ----------------------------------------------------------------------------------------------------
 
 
-def wanted(client: Client, **values: Any) -> dict[str, Any]:
+def wanted(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """The body of a request for a server."""
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image(client), "networks": "none"} | values}
 
 
 @pytest.fixture
-def flavor(admin: Client, request: pytest.FixtureRequest) -> Iterator[str]:
+def flavor(admin: ComputeClient, request: pytest.FixtureRequest) -> Iterator[str]:
     """A flavor with the extra specs of the test's parameter."""
     admin.ok("POST", "/flavors", {"flavor": {"name": "special", "id": "special", "ram": 64, "vcpus": 1, "disk": 1}})
     admin.ok("POST", "/flavors/special/os-extra_specs", {"extra_specs": request.param})
@@ -130,11 +130,11 @@ def flavor(admin: Client, request: pytest.FixtureRequest) -> Iterator[str]:
     indirect=["flavor"],
     ids=str,
 )
-def test_a_flavor_can_ask_for_what_is_impossible(demo: Client, flavor: str, part: str) -> None:
+def test_a_flavor_can_ask_for_what_is_impossible(demo: ComputeClient, flavor: str, part: str) -> None:
     assert part in demo.at("2.37").refused(400, "POST", "/servers", wanted(demo, flavorRef=flavor))
 
 
-def test_one_request_creates_a_thousand_servers_at_most(demo: Client, admin: Client) -> None:
+def test_one_request_creates_a_thousand_servers_at_most(demo: ComputeClient, admin: ComputeClient) -> None:
     quota = f"/os-quota-sets/{demo.project}"
     admin.ok("PUT", quota, {"quota_set": {"instances": -1, "cores": -1, "ram": -1}})
     said = demo.at("2.37").refused(400, "POST", "/servers", wanted(demo, min_count=1001))
@@ -145,14 +145,16 @@ def test_one_request_creates_a_thousand_servers_at_most(demo: Client, admin: Cli
 # -- the state of a server -------------------------------------------------------------------------------------------
 
 
-def test_a_user_does_not_unlock_what_an_administrator_has_locked(demo: Client, admin: Client, server: Row) -> None:
+def test_a_user_does_not_unlock_what_an_administrator_has_locked(
+    demo: ComputeClient, admin: ComputeClient, server: Row
+) -> None:
     path = f"/servers/{server['id']}/action"
     admin.ok("POST", path, {"lock": None})
     assert "os-lock-server:unlock:unlock_override" in demo.refused(403, "POST", path, {"unlock": None})
     admin.ok("POST", path, {"unlock": None})
 
 
-def test_a_server_without_a_host_refuses_what_a_host_does(demo: Client, admin: Client) -> None:
+def test_a_server_without_a_host_refuses_what_a_host_does(demo: ComputeClient, admin: ComputeClient) -> None:
     huge = {"name": "huge", "id": "huge", "ram": 40_000, "vcpus": 1, "disk": 900_000}
     admin.ok("POST", "/flavors", {"flavor": huge})
     server = boot(demo, flavorRef="huge")
@@ -166,7 +168,7 @@ def test_a_server_without_a_host_refuses_what_a_host_does(demo: Client, admin: C
 
 @pytest.mark.parametrize("state", ["shelved", "shelved_offloaded"])
 def test_volumes_of_shelved_servers_change_from_2_20_on(
-    demo: Client, ids: dict[str, str], cell: Database, state: str
+    demo: ComputeClient, ids: dict[str, str], cell: Database, state: str
 ) -> None:
     """The state is written to the database, because servers cannot be shelved yet."""
     path = f"/servers/{ids['server']}/os-volume_attachments"
@@ -182,7 +184,7 @@ def test_volumes_of_shelved_servers_change_from_2_20_on(
 
 
 def test_a_server_is_not_rescued_while_one_of_its_volumes_is_changed(
-    demo: Client, admin: Client, ids: dict[str, str]
+    demo: ComputeClient, admin: ComputeClient, ids: dict[str, str]
 ) -> None:
     path = f"/volumes/{ids['volume']}/action"
     admin.ok("POST", path, {"os-begin_detaching": None}, service=VOLUME)
@@ -191,7 +193,7 @@ def test_a_server_is_not_rescued_while_one_of_its_volumes_is_changed(
     admin.ok("POST", path, {"os-roll_detaching": None}, service=VOLUME)
 
 
-def test_an_interface_is_detached_once(demo: Client, cell: Database) -> None:
+def test_an_interface_is_detached_once(demo: ComputeClient, cell: Database) -> None:
     """The first request is written to the database, because a simulated guest lets go at once."""
     server = boot(demo, networks=[{"uuid": network(demo)}])["id"]
     with cell.read() as connection:
@@ -205,7 +207,7 @@ def test_an_interface_is_detached_once(demo: Client, cell: Database) -> None:
     remove(demo, server)
 
 
-def test_a_snapshot_is_not_taken_by_several_servers(demo: Client, admin: Client) -> None:
+def test_a_snapshot_is_not_taken_by_several_servers(demo: ComputeClient, admin: ComputeClient) -> None:
     shared = volume(demo, volume_type="multiattach")
     newer = demo.at("2.60")
     both = [boot(demo)["id"] for _ in range(2)]
@@ -222,7 +224,7 @@ def test_a_snapshot_is_not_taken_by_several_servers(demo: Client, admin: Client)
     demo.ok("DELETE", f"/volumes/{shared}", service=VOLUME)
 
 
-def test_a_server_that_is_being_scheduled_is_not_changed(demo: Client, state_dir: Path) -> None:
+def test_a_server_that_is_being_scheduled_is_not_changed(demo: ComputeClient, state_dir: Path) -> None:
     """Its request is written to the database, because a server is scheduled within milliseconds."""
     flavor = FlavorSpec(id=1, flavorid="42", name="f", memory_mb=64, vcpus=1, root_gb=1)
     waiting = stored_server("waiting", project_id=demo.project, user_id=demo.user, flavor=msgspec.to_builtins(flavor))

@@ -8,12 +8,12 @@ import pytest
 
 from kilonova.core import ids
 from tests.http.compute.actions import IMAGE, act, becomes
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 
 @pytest.mark.parametrize("first", [None, "os-stop"])
 def test_a_server_starts_from_the_rescue_image_and_back_from_its_own_disk(
-    demo: Client, server: dict[str, Any], first: str | None
+    demo: ComputeClient, server: dict[str, Any], first: str | None
 ) -> None:
     if first is not None:
         act(demo, server, first, status=202)
@@ -30,19 +30,19 @@ def test_a_server_starts_from_the_rescue_image_and_back_from_its_own_disk(
     becomes(demo, server, "ACTIVE")
 
 
-def test_without_a_password_one_is_made(demo: Client, server: dict[str, Any]) -> None:
+def test_without_a_password_one_is_made(demo: ComputeClient, server: dict[str, Any]) -> None:
     assert len(act(demo, server, "rescue")["adminPass"]) == 12
     becomes(demo, server, "RESCUE")
 
 
-def test_a_rescued_server_can_be_deleted(demo: Client) -> None:
+def test_a_rescued_server_can_be_deleted(demo: ComputeClient) -> None:
     server = boot(demo)
     act(demo, server, "rescue")
     becomes(demo, server, "RESCUE")
     remove(demo, server["id"])
 
 
-def test_an_unusable_image_is_refused_and_the_server_is_as_before(demo: Client, server: dict[str, Any]) -> None:
+def test_an_unusable_image_is_refused_and_the_server_is_as_before(demo: ComputeClient, server: dict[str, Any]) -> None:
     path, unknown = f"/servers/{server['id']}/action", ids.new_uuid()
     assert f"image {unknown} could not be found" in demo.refused(
         400, "POST", path, {"rescue": {"rescue_image_ref": unknown}}
@@ -53,7 +53,7 @@ def test_an_unusable_image_is_refused_and_the_server_is_as_before(demo: Client, 
     becomes(demo, server, "ACTIVE")
 
 
-def test_an_emulated_tpm_cannot_be_rescued(demo: Client, admin: Client) -> None:
+def test_an_emulated_tpm_cannot_be_rescued(demo: ComputeClient, admin: ComputeClient) -> None:
     flavor = {"flavor": {"name": "tpm", "ram": 64, "vcpus": 1, "disk": 1, "id": "tpm"}}
     admin.ok("POST", "/flavors", flavor)
     admin.ok("POST", "/flavors/tpm/os-extra_specs", {"extra_specs": {"hw:tpm_version": "2.0"}})
@@ -65,7 +65,7 @@ def test_an_emulated_tpm_cannot_be_rescued(demo: Client, admin: Client) -> None:
     admin.ok("DELETE", "/flavors/tpm")
 
 
-def test_a_server_on_a_volume_needs_a_new_microversion_and_an_image_for_it(demo: Client) -> None:
+def test_a_server_on_a_volume_needs_a_new_microversion_and_an_image_for_it(demo: ComputeClient) -> None:
     image = demo.get("/images", service=IMAGE)["images"][0]["id"]
     disk = {
         "uuid": image,

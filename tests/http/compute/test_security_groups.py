@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.support.api_client import Response
 
 NET = "/networking/v2.0"
 
 
 @pytest.fixture(scope="module")
-def connected(demo: Client) -> Iterator[str]:
+def connected(demo: ComputeClient) -> Iterator[str]:
     """A server with a port on the private network."""
     network = demo.get("/networks?name=private", service=NET)["networks"][0]["id"]
     server = boot(demo, networks=[{"uuid": network}])["id"]
@@ -24,7 +24,7 @@ def connected(demo: Client) -> Iterator[str]:
 
 
 @pytest.fixture
-def web(demo: Client) -> Iterator[dict[str, Any]]:
+def web(demo: ComputeClient) -> Iterator[dict[str, Any]]:
     """A security group that lets HTTP in, from everywhere and from its own members."""
     group: dict[str, Any] = demo.ok("POST", "/security-groups", {"security_group": {"name": "web"}}, service=NET)
     group = group["security_group"]
@@ -36,15 +36,17 @@ def web(demo: Client) -> Iterator[dict[str, Any]]:
     demo.ok("DELETE", f"/security-groups/{group['id']}", service=NET)
 
 
-def act(client: Client, server: str, name: str, group: str) -> Response:
+def act(client: ComputeClient, server: str, name: str, group: str) -> Response:
     return client.request("POST", f"/servers/{server}/action", {name: {"name": group}})
 
 
-def names(client: Client, server: str) -> list[str]:
+def names(client: ComputeClient, server: str) -> list[str]:
     return [group["name"] for group in client.get(f"/servers/{server}/os-security-groups")["security_groups"]]
 
 
-def test_a_group_is_added_and_removed_by_name_and_by_id(demo: Client, connected: str, web: dict[str, Any]) -> None:
+def test_a_group_is_added_and_removed_by_name_and_by_id(
+    demo: ComputeClient, connected: str, web: dict[str, Any]
+) -> None:
     assert names(demo, connected) == ["default"]
     for key in ("web", web["id"]):
         for _ in range(2):
@@ -57,7 +59,7 @@ def test_a_group_is_added_and_removed_by_name_and_by_id(demo: Client, connected:
 
 
 def test_groups_are_shown_with_their_rules_for_incoming_traffic(
-    demo: Client, connected: str, web: dict[str, Any]
+    demo: ComputeClient, connected: str, web: dict[str, Any]
 ) -> None:
     act(demo, connected, "addSecurityGroup", "web")
     default, shown = demo.get(f"/servers/{connected}/os-security-groups")["security_groups"]
@@ -73,7 +75,7 @@ def test_groups_are_shown_with_their_rules_for_incoming_traffic(
 
 
 def test_what_cannot_be_added_is_refused(
-    demo: Client, connected: str, web: dict[str, Any], server: dict[str, Any]
+    demo: ComputeClient, connected: str, web: dict[str, Any], server: dict[str, Any]
 ) -> None:
     path, unknown = f"/servers/{connected}/action", ids.new_uuid()
     for name in ("nothing", unknown):
@@ -90,6 +92,6 @@ def test_what_cannot_be_added_is_refused(
     assert names(demo, server["id"]) == []
 
 
-def test_queries_are_refused_from_2_102(demo: Client, connected: str) -> None:
+def test_queries_are_refused_from_2_102(demo: ComputeClient, connected: str) -> None:
     demo.at("2.101").get(f"/servers/{connected}/os-security-groups?x=1")
     demo.at("2.102").refused(400, "GET", f"/servers/{connected}/os-security-groups?x=1")

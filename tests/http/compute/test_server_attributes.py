@@ -9,12 +9,12 @@ import pytest
 from kilonova.core.context import service_context
 from kilonova.db.queries import actions
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 LONG, SHORT = "2001:0DB8:0:0:0:0:0:0001", "2001:db8::1"
 
 
-def test_addresses_for_access_are_shown_in_their_short_form(demo: Client) -> None:
+def test_addresses_for_access_are_shown_in_their_short_form(demo: ComputeClient) -> None:
     server = boot(demo, accessIPv6=LONG)
     assert server["accessIPv6"] == SHORT
     changed = demo.ok("PUT", f"/servers/{server['id']}", {"server": {"accessIPv6": "FE80:0::00A"}})
@@ -24,13 +24,13 @@ def test_addresses_for_access_are_shown_in_their_short_form(demo: Client) -> Non
     remove(demo, server["id"])
 
 
-def test_the_host_name_of_a_guest_is_one_label_without_dots(demo: Client) -> None:
+def test_the_host_name_of_a_guest_is_one_label_without_dots(demo: ComputeClient) -> None:
     server = boot(demo.at("2.90"), name="Web_1.example.com")
     assert server["OS-EXT-SRV-ATTR:hostname"] == "web-1-example-com"
     remove(demo, server["id"])
 
 
-def test_a_server_has_not_changed_after_the_second_that_its_updated_at_shows(demo: Client) -> None:
+def test_a_server_has_not_changed_after_the_second_that_its_updated_at_shows(demo: ComputeClient) -> None:
     server = boot(demo)
     newer = demo.at("2.66")
     updated = newer.get(f"/servers/{server['id']}")["server"]["updated"]
@@ -40,19 +40,19 @@ def test_a_server_has_not_changed_after_the_second_that_its_updated_at_shows(dem
     remove(demo, server["id"])
 
 
-def test_the_console_log_has_as_many_lines_as_were_asked_for(demo: Client, server: dict[str, object]) -> None:
+def test_the_console_log_has_as_many_lines_as_were_asked_for(demo: ComputeClient, server: dict[str, object]) -> None:
     action = {"os-getConsoleOutput": {"length": 3}}
     output = demo.ok("POST", f"/servers/{server['id']}/action", action)["output"]
     assert len(output.split("\n")) == 3
 
 
 @pytest.mark.parametrize("path", ["/servers", "/servers/detail", "/flavors", "/os-keypairs", "/os-hypervisors"])
-def test_an_unknown_marker_is_refused_with_the_text_that_clients_look_for(admin: Client, path: str) -> None:
+def test_an_unknown_marker_is_refused_with_the_text_that_clients_look_for(admin: ComputeClient, path: str) -> None:
     said = admin.at("2.96").refused(400, "GET", f"{path}?marker=nowhere")
     assert said == "marker [nowhere] not found"
 
 
-def test_servers_are_numbered_unless_the_quota_leaves_one(demo: Client, admin: Client) -> None:
+def test_servers_are_numbered_unless_the_quota_leaves_one(demo: ComputeClient, admin: ComputeClient) -> None:
     quota, used = f"/os-quota-sets/{demo.project}", demo.get("/limits")["limits"]["absolute"]["totalInstancesUsed"]
     image = demo.get("/images")["images"][0]["id"]
     body = {"server": {"name": "web", "flavorRef": "42", "imageRef": image, "min_count": 1, "max_count": 2}}
@@ -67,7 +67,7 @@ def test_servers_are_numbered_unless_the_quota_leaves_one(demo: Client, admin: C
 
 
 def test_an_action_that_is_not_finished_has_a_time_of_change(
-    demo: Client, server: dict[str, Any], cell: Database
+    demo: ComputeClient, server: dict[str, Any], cell: Database
 ) -> None:
     with cell.write() as connection:
         actions.start(connection, server["id"], "reboot", service_context())

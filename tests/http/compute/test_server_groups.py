@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, remove
+from tests.http.compute.cloud import ComputeClient, remove
 
 Make = Callable[..., dict[str, Any]]
 
 
 @pytest.fixture
-def make(demo: Client) -> Iterator[Make]:
+def make(demo: ComputeClient) -> Iterator[Make]:
     """Makes groups of demo's, and takes them away."""
     made: list[str] = []
 
@@ -28,7 +28,7 @@ def make(demo: Client) -> Iterator[Make]:
         demo.status("DELETE", f"/os-server-groups/{uuid}")
 
 
-def test_what_a_group_shows_by_version(make: Make, demo: Client) -> None:
+def test_what_a_group_shows_by_version(make: Make, demo: ComputeClient) -> None:
     path = f"/os-server-groups/{make(policy='anti-affinity', rules={'max_server_per_host': '3'})['id']}"
     new = demo.at("2.64").get(path)["server_group"]
     assert (new["policy"], new["rules"], new["members"]) == ("anti-affinity", {"max_server_per_host": 3}, [])
@@ -61,11 +61,13 @@ def test_a_group_without_rules_has_an_empty_object(make: Make) -> None:
         ("2.64", {"name": "", "policy": "affinity"}),
     ],
 )
-def test_create_refuses(demo: Client, version: str, group: dict[str, Any]) -> None:
+def test_create_refuses(demo: ComputeClient, version: str, group: dict[str, Any]) -> None:
     demo.at(version).refused(400, "POST", "/os-server-groups", {"server_group": {"name": "g"} | group})
 
 
-def test_a_group_is_its_projects(make: Make, demo: Client, alt: Client, admin: Client, reader: Client) -> None:
+def test_a_group_is_its_projects(
+    make: Make, demo: ComputeClient, alt: ComputeClient, admin: ComputeClient, reader: ComputeClient
+) -> None:
     made = make()
     path = f"/os-server-groups/{made['id']}"
     alt.refused(403, "GET", path)
@@ -81,11 +83,11 @@ def test_a_group_is_its_projects(make: Make, demo: Client, alt: Client, admin: C
     demo.refused(404, "GET", "/os-server-groups/abc")
 
 
-def ids_of(client: Client, query: str = "") -> list[str]:
+def ids_of(client: ComputeClient, query: str = "") -> list[str]:
     return [group["id"] for group in client.get(f"/os-server-groups{query}")["server_groups"]]
 
 
-def test_lists_are_cut_by_offset_and_limit(make: Make, demo: Client) -> None:
+def test_lists_are_cut_by_offset_and_limit(make: Make, demo: ComputeClient) -> None:
     first, second, third = (make()["id"] for _ in range(3))
     every = ids_of(demo)
     assert every[-3:] == [first, second, third]
@@ -95,7 +97,7 @@ def test_lists_are_cut_by_offset_and_limit(make: Make, demo: Client) -> None:
     demo.at("2.75").refused(400, "GET", "/os-server-groups?marker=x")
 
 
-def test_members_are_the_servers_that_are_there(make: Make, demo: Client) -> None:
+def test_members_are_the_servers_that_are_there(make: Make, demo: ComputeClient) -> None:
     group = make(policy="affinity")["id"]
     image = demo.get("/v2/images", service="/image")["images"][0]["id"]
     body = {
@@ -109,7 +111,9 @@ def test_members_are_the_servers_that_are_there(make: Make, demo: Client) -> Non
     assert demo.get(path)["server_group"]["members"] == []
 
 
-def test_the_quota_counts_groups_and_comes_before_the_rules(make: Make, demo: Client, admin: Client) -> None:
+def test_the_quota_counts_groups_and_comes_before_the_rules(
+    make: Make, demo: ComputeClient, admin: ComputeClient
+) -> None:
     make()
     count = len(ids_of(demo))
     admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"server_groups": count}})
@@ -119,7 +123,7 @@ def test_the_quota_counts_groups_and_comes_before_the_rules(make: Make, demo: Cl
     make()
 
 
-def test_a_server_needs_a_group_of_its_project(make: Make, alt: Client) -> None:
+def test_a_server_needs_a_group_of_its_project(make: Make, alt: ComputeClient) -> None:
     group = make()["id"]
     image = alt.get("/v2/images", service="/image")["images"][0]["id"]
     body = {
@@ -129,7 +133,7 @@ def test_a_server_needs_a_group_of_its_project(make: Make, alt: Client) -> None:
     alt.at("2.37").refused(400, "POST", "/servers", body)
 
 
-def test_a_deleted_server_counts_no_more_as_a_member(make: Make, demo: Client, admin: Client) -> None:
+def test_a_deleted_server_counts_no_more_as_a_member(make: Make, demo: ComputeClient, admin: ComputeClient) -> None:
     image = demo.get("/v2/images", service="/image")["images"][0]["id"]
     body = {
         "server": {"name": "m", "flavorRef": "42", "imageRef": image, "networks": "none"},

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from kilonova.api.compute.server_fields import SORTED_BY
-from tests.http.compute.cloud import Client, boot, remove
+from kilonova.api.compute.server_fields import EFFECTIVE_SORT_KEYS
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.stage import NETWORK
 
 
 @pytest.fixture(scope="module")
-def fixed(demo: Client) -> Iterator[dict[str, str]]:
+def fixed(demo: ComputeClient) -> Iterator[dict[str, str]]:
     """Three servers with a port, by their address."""
     (network,) = demo.get("/networks?name=private", service=NETWORK)["networks"]
     made = [boot(demo.at("2.96"), name=name, networks=[{"uuid": network["id"]}])["id"] for name in ("b", "a", "b")]
@@ -22,12 +22,12 @@ def fixed(demo: Client) -> Iterator[dict[str, str]]:
         remove(demo, server)
 
 
-def listed(client: Client, query: str) -> list[str]:
+def listed(client: ComputeClient, query: str) -> list[str]:
     return [row["id"] for row in client.get(f"/servers?{query}")["servers"]]
 
 
 def test_an_address_finds_its_server_whole_in_part_and_as_an_expression(
-    demo: Client, alt: Client, fixed: dict[str, str]
+    demo: ComputeClient, alt: ComputeClient, fixed: dict[str, str]
 ) -> None:
     for address, server in fixed.items():
         assert server in listed(demo, f"ip={address}")
@@ -40,7 +40,7 @@ def test_an_address_finds_its_server_whole_in_part_and_as_an_expression(
     assert "regular expression" in demo.refused(400, "GET", "/servers?ip=(")
 
 
-def test_an_address_that_a_server_gives_up_no_longer_finds_it(demo: Client) -> None:
+def test_an_address_that_a_server_gives_up_no_longer_finds_it(demo: ComputeClient) -> None:
     (network,) = demo.get("/networks?name=private", service=NETWORK)["networks"]
     server = boot(demo.at("2.96"), networks=[{"uuid": network["id"]}])["id"]
     (port,) = demo.get(f"/ports?device_id={server}", service=NETWORK)["ports"]
@@ -52,10 +52,10 @@ def test_an_address_that_a_server_gives_up_no_longer_finds_it(demo: Client) -> N
 
 @pytest.mark.parametrize("direction", ["asc", "desc"])
 def test_pages_in_the_order_of_any_sort_key_have_each_server_once(
-    admin: Client, fixed: dict[str, str], direction: str
+    admin: ComputeClient, fixed: dict[str, str], direction: str
 ) -> None:
     newer = admin.at("2.96")
-    for key in SORTED_BY.since:
+    for key in EFFECTIVE_SORT_KEYS.since:
         query = f"all_tenants=1&sort_key={key}&sort_dir={direction}"
         everything = listed(newer, query)
         found: list[str] = []
@@ -65,7 +65,7 @@ def test_pages_in_the_order_of_any_sort_key_have_each_server_once(
         assert set(fixed.values()) <= set(found)
 
 
-def test_servers_with_the_same_value_are_sorted_by_time(demo: Client, fixed: dict[str, str]) -> None:
+def test_servers_with_the_same_value_are_sorted_by_time(demo: ComputeClient, fixed: dict[str, str]) -> None:
     first, second, third = fixed.values()
     assert listed(demo, "sort_key=display_name&sort_dir=asc&name=^[ab]$") == [second, first, third]
     assert listed(demo, "sort_key=display_name&sort_dir=desc&name=^[ab]$") == [third, first, second]

@@ -7,32 +7,32 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient, boot, remove
+from tests.support.waiting import wait_until
 
 HOST, DOOMED = "sim-0002", "sim-0005"
 
 
-def service(client: Client, host: str = HOST) -> dict[str, Any]:
+def service(client: ComputeClient, host: str = HOST) -> dict[str, Any]:
     (found,) = client.get(f"/os-services?host={host}&binary=nova-compute")["services"]
     return dict(found)
 
 
-def traits(admin: Client, host: str) -> list[str]:
+def traits(admin: ComputeClient, host: str) -> list[str]:
     (provider,) = admin.get(f"/resource_providers?name={host}", service="/placement")["resource_providers"]
     path = f"/resource_providers/{provider['uuid']}/traits"
     return list(admin.get(path, service="/placement", OpenStack_API_Version="placement 1.6")["traits"])
 
 
 @pytest.fixture
-def enabled(admin: Client) -> Iterator[str]:
+def enabled(admin: ComputeClient) -> Iterator[str]:
     """The UUID of a compute service that is put back in use afterwards."""
     uuid = str(service(admin.at("2.53"))["id"])
     yield uuid
     admin.at("2.53").ok("PUT", f"/os-services/{uuid}", {"status": "enabled", "forced_down": False})
 
 
-def test_the_list_has_every_process_with_its_zone(admin: Client) -> None:
+def test_the_list_has_every_process_with_its_zone(admin: ComputeClient) -> None:
     found = admin.at("2.53").get("/os-services")["services"]
     zones = {one["binary"]: one["zone"] for one in found}
     assert zones == {"nova-conductor": "internal", "nova-scheduler": "internal", "nova-compute": "nova"}
@@ -40,7 +40,7 @@ def test_the_list_has_every_process_with_its_zone(admin: Client) -> None:
     assert {one["status"] for one in found} == {"enabled"}
 
 
-def test_what_a_service_shows_by_version(admin: Client) -> None:
+def test_what_a_service_shows_by_version(admin: ComputeClient) -> None:
     keys = {"id", "binary", "host", "zone", "status", "state", "updated_at", "disabled_reason"}
     assert set(service(admin.at("2.10"))) == keys
     assert set(service(admin.at("2.11"))) == keys | {"forced_down"}
@@ -48,7 +48,7 @@ def test_what_a_service_shows_by_version(admin: Client) -> None:
     assert len(service(admin.at("2.53"))["id"]) == 36
 
 
-def test_filters_are_exact(admin: Client) -> None:
+def test_filters_are_exact(admin: ComputeClient) -> None:
     assert admin.get("/os-services?host=sim")["services"] == []
     assert admin.get("/os-services?binary=nova")["services"] == []
     assert admin.get("/os-services?nonsense=1")["services"]
@@ -56,17 +56,17 @@ def test_filters_are_exact(admin: Client) -> None:
 
 
 @pytest.mark.parametrize(("number", "status"), [("abc", 400), ("-1", 404), ("9" * 30, 404)])
-def test_an_id_is_a_number_that_is_there(admin: Client, number: str, status: int) -> None:
+def test_an_id_is_a_number_that_is_there(admin: ComputeClient, number: str, status: int) -> None:
     assert number in admin.refused(status, "DELETE", f"/os-services/{number}")
 
 
-def test_only_administrators(demo: Client) -> None:
+def test_only_administrators(demo: ComputeClient) -> None:
     demo.refused(403, "GET", "/os-services")
     demo.refused(403, "PUT", "/os-services/enable", {"host": HOST, "binary": "nova-compute"})
     demo.refused(403, "DELETE", "/os-services/999")
 
 
-def test_a_disabled_host_gets_no_servers(admin: Client, enabled: str) -> None:
+def test_a_disabled_host_gets_no_servers(admin: ComputeClient, enabled: str) -> None:
     latest = admin.at("2.53")
     answer = latest.ok("PUT", f"/os-services/{enabled}", {"status": "disabled", "disabled_reason": "new disk"})
     assert answer["service"]["status"] == "disabled"
@@ -76,16 +76,16 @@ def test_a_disabled_host_gets_no_servers(admin: Client, enabled: str) -> None:
     assert (refused["status"], refused["fault"]["code"]) == ("ERROR", 500)
     assert "No valid host" in refused["fault"]["message"]
     remove(admin, refused["id"])
-    until(lambda: "COMPUTE_STATUS_DISABLED" in traits(admin, HOST))
+    wait_until(lambda: "COMPUTE_STATUS_DISABLED" in traits(admin, HOST))
     again = latest.ok("PUT", f"/os-services/{enabled}", {"status": "enabled"})["service"]
     assert (again["status"], again["disabled_reason"]) == ("enabled", None)
-    until(lambda: "COMPUTE_STATUS_DISABLED" not in traits(admin, HOST))
+    wait_until(lambda: "COMPUTE_STATUS_DISABLED" not in traits(admin, HOST))
     server = boot(admin.at("2.74"), host=HOST)
     assert server["OS-EXT-SRV-ATTR:host"] == HOST
     remove(admin, server["id"])
 
 
-def test_a_fenced_host_counts_as_down(admin: Client, enabled: str) -> None:
+def test_a_fenced_host_counts_as_down(admin: ComputeClient, enabled: str) -> None:
     latest = admin.at("2.53")
     fenced = latest.ok("PUT", f"/os-services/{enabled}", {"forced_down": True})["service"]
     assert (fenced["state"], fenced["forced_down"], fenced["status"]) == ("down", True, "enabled")
@@ -105,11 +105,11 @@ def test_a_fenced_host_counts_as_down(admin: Client, enabled: str) -> None:
         {"host": "h", "binary": "b"},
     ],
 )
-def test_an_update_by_uuid_refuses(admin: Client, enabled: str, body: dict[str, Any]) -> None:
+def test_an_update_by_uuid_refuses(admin: ComputeClient, enabled: str, body: dict[str, Any]) -> None:
     admin.at("2.53").refused(400, "PUT", f"/os-services/{enabled}", body)
 
 
-def test_an_update_by_uuid_needs_one_of_a_compute_service(admin: Client) -> None:
+def test_an_update_by_uuid_needs_one_of_a_compute_service(admin: ComputeClient) -> None:
     latest = admin.at("2.53")
     latest.refused(400, "PUT", "/os-services/enable", {"status": "enabled"})
     latest.refused(404, "PUT", "/os-services/5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c", {"status": "enabled"})
@@ -117,7 +117,7 @@ def test_an_update_by_uuid_needs_one_of_a_compute_service(admin: Client) -> None
     latest.refused(400, "PUT", f"/os-services/{conductor['id']}", {"status": "disabled"})
 
 
-def test_the_actions_by_host(admin: Client, enabled: str) -> None:
+def test_the_actions_by_host(admin: ComputeClient, enabled: str) -> None:
     named = {"host": HOST, "binary": "nova-compute"}
     answer = admin.ok("PUT", "/os-services/disable", named)
     assert answer == {"service": named | {"status": "disabled"}}
@@ -130,7 +130,7 @@ def test_the_actions_by_host(admin: Client, enabled: str) -> None:
     assert service(admin)["state"] == "down"
 
 
-def test_the_actions_by_host_refuse(admin: Client) -> None:
+def test_the_actions_by_host_refuse(admin: ComputeClient) -> None:
     named = {"host": HOST, "binary": "nova-compute"}
     admin.refused(404, "PUT", "/os-services/enable", named | {"host": "nowhere"})
     admin.refused(404, "PUT", "/os-services/destroy", named)
@@ -151,11 +151,11 @@ def test_the_actions_by_host_refuse(admin: Client) -> None:
         ("2.53", "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c", 404),
     ],
 )
-def test_delete_needs_an_id_of_the_version(admin: Client, version: str, key: str, status: int) -> None:
+def test_delete_needs_an_id_of_the_version(admin: ComputeClient, version: str, key: str, status: int) -> None:
     admin.at(version).refused(status, "DELETE", f"/os-services/{key}")
 
 
-def test_a_host_leaves_with_all_that_belongs_to_it_and_not_while_it_has_servers(admin: Client) -> None:
+def test_a_host_leaves_with_all_that_belongs_to_it_and_not_while_it_has_servers(admin: ComputeClient) -> None:
     latest = admin.at("2.53")
     for left in latest.get(f"/servers?all_tenants=1&host={DOOMED}")["servers"]:  # by other tests
         remove(admin, left["id"])

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.stage import stage
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.http.listening import listening
 from tests.workflows.manila import Manila, share
 
@@ -22,7 +22,7 @@ def manila() -> Manila:
 
 
 @pytest.fixture(scope="module")
-def clients(manila: Manila, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Client, Client]]:
+def clients(manila: Manila, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ComputeClient, ComputeClient]]:
     """An administrator and a member in a cloud with shares."""
     with ExitStack() as stack:
         port = stack.enter_context(listening(manila))
@@ -34,12 +34,12 @@ def clients(manila: Manila, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 @pytest.fixture(scope="module")
-def member(clients: tuple[Client, Client]) -> Client:
+def member(clients: tuple[ComputeClient, ComputeClient]) -> ComputeClient:
     return clients[1]
 
 
 @pytest.fixture
-def server(member: Client) -> Iterator[str]:
+def server(member: ComputeClient) -> Iterator[str]:
     """The path of a server that is off."""
     made = boot(member)
     path = f"/servers/{made['id']}"
@@ -56,23 +56,25 @@ def data(manila: Manila) -> str:
     return str(manila.shares[-1]["id"])
 
 
-def power(client: Client, server: str, action: str, status: str) -> None:
+def power(client: ComputeClient, server: str, action: str, status: str) -> None:
     client.ok("POST", f"{server}/action", {action: None}, status=202)
-    until(lambda: client.get(server)["server"]["status"] == status)
+    wait_until(lambda: client.get(server)["server"]["status"] == status)
 
 
-def attach(client: Client, server: str, data: str, **more: str) -> dict[str, Any]:
+def attach(client: ComputeClient, server: str, data: str, **more: str) -> dict[str, Any]:
     body = {"share": {"share_id": data, **more}}
     made: dict[str, Any] = client.ok("POST", f"{server}/shares", body, status=201)["share"]
-    until(lambda: status_of(client, server, data) != "attaching")
+    wait_until(lambda: status_of(client, server, data) != "attaching")
     return made
 
 
-def status_of(client: Client, server: str, data: str) -> str:
+def status_of(client: ComputeClient, server: str, data: str) -> str:
     return str(client.get(f"{server}/shares/{data}")["share"]["status"])
 
 
-def test_a_share_is_mounted_while_its_server_runs(member: Client, manila: Manila, server: str, data: str) -> None:
+def test_a_share_is_mounted_while_its_server_runs(
+    member: ComputeClient, manila: Manila, server: str, data: str
+) -> None:
     assert attach(member, server, data) == {"share_id": data, "status": "attaching", "tag": data}
     assert member.get(f"{server}/shares") == {"shares": [{"share_id": data, "status": "inactive", "tag": data}]}
     assert manila.hosts(data) == ["10.8.8.8"]
@@ -81,12 +83,12 @@ def test_a_share_is_mounted_while_its_server_runs(member: Client, manila: Manila
     power(member, server, "os-stop", "SHUTOFF")
     assert status_of(member, server, data) == "inactive"
     assert member.ok("DELETE", f"{server}/shares/{data}", status=200) is None
-    until(lambda: member.get(f"{server}/shares") == {"shares": []})
+    wait_until(lambda: member.get(f"{server}/shares") == {"shares": []})
     assert manila.hosts(data) == []
 
 
 def test_administrators_see_where_a_share_comes_from(
-    clients: tuple[Client, Client], manila: Manila, server: str, data: str
+    clients: tuple[ComputeClient, ComputeClient], manila: Manila, server: str, data: str
 ) -> None:
     admin, member = clients
     attach(member, server, data, tag="music")
@@ -95,7 +97,7 @@ def test_administrators_see_where_a_share_comes_from(
     assert shown == {"share_id": data, "status": "inactive", "tag": "music", "export_location": f"10.9.9.9:/{data}"}
 
 
-def test_servers_of_a_host_share_its_access(member: Client, manila: Manila, server: str, data: str) -> None:
+def test_servers_of_a_host_share_its_access(member: ComputeClient, manila: Manila, server: str, data: str) -> None:
     other = boot(member)
     power(member, f"/servers/{other['id']}", "os-stop", "SHUTOFF")
     for path in (server, f"/servers/{other['id']}"):
@@ -103,10 +105,10 @@ def test_servers_of_a_host_share_its_access(member: Client, manila: Manila, serv
     remove(member, other["id"])
     assert manila.hosts(data) == ["10.8.8.8"]
     member.ok("DELETE", f"{server}/shares/{data}")
-    until(lambda: member.get(f"{server}/shares") == {"shares": []})
+    wait_until(lambda: member.get(f"{server}/shares") == {"shares": []})
 
 
-def test_a_deleted_server_loses_its_access(member: Client, manila: Manila, server: str) -> None:
+def test_a_deleted_server_loses_its_access(member: ComputeClient, manila: Manila, server: str) -> None:
     manila.shares.append(share("CEPHFS"))
     data = manila.shares[-1]["id"]
     attach(member, server, data)
@@ -117,7 +119,7 @@ def test_a_deleted_server_loses_its_access(member: Client, manila: Manila, serve
     assert rule["state"] == "queued_to_deny"
 
 
-def test_servers_with_shares_cannot_be_suspended(member: Client, server: str, data: str) -> None:
+def test_servers_with_shares_cannot_be_suspended(member: ComputeClient, server: str, data: str) -> None:
     attach(member, server, data)
     power(member, server, "os-start", "ACTIVE")
     assert "has shares" in member.refused(409, "POST", f"{server}/action", {"suspend": None})
@@ -125,7 +127,7 @@ def test_servers_with_shares_cannot_be_suspended(member: Client, server: str, da
 
 
 def test_shares_that_cannot_be_attached_are_refused_with_the_reason(
-    member: Client, manila: Manila, server: str, data: str
+    member: ComputeClient, manila: Manila, server: str, data: str
 ) -> None:
     def refused(status: int, wanted: str, **more: str) -> str:
         return member.refused(status, "POST", f"{server}/shares", {"share": {"share_id": wanted, **more}})
@@ -146,7 +148,7 @@ def test_shares_that_cannot_be_attached_are_refused_with_the_reason(
     member.refused(404, "DELETE", f"{server}/shares/{nobody}")
 
 
-def test_a_cloud_without_shares_says_so(demo: Client, server_without_shares: str) -> None:
+def test_a_cloud_without_shares_says_so(demo: ComputeClient, server_without_shares: str) -> None:
     client = demo.at("2.97")
     assert client.get(f"{server_without_shares}/shares") == {"shares": []}
     body = {"share": {"share_id": ids.new_uuid()}}
@@ -156,7 +158,7 @@ def test_a_cloud_without_shares_says_so(demo: Client, server_without_shares: str
 
 
 @pytest.fixture
-def server_without_shares(demo: Client) -> Iterator[str]:
+def server_without_shares(demo: ComputeClient) -> Iterator[str]:
     made = boot(demo)
     power(demo, f"/servers/{made['id']}", "os-stop", "SHUTOFF")
     yield f"/servers/{made['id']}"

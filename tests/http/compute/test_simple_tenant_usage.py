@@ -9,14 +9,14 @@ import pytest
 
 from kilonova.db.queries import servers
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 
 USAGE = "/os-simple-tenant-usage"
 DAY = "start=2020-01-01T06:00:00&end=2020-01-02T06:00:00"
 
 
 @pytest.fixture(scope="module")
-def ran(demo: Client, alt: Client, cell: Database) -> Iterator[list[str]]:
+def ran(demo: ComputeClient, alt: ComputeClient, cell: Database) -> Iterator[list[str]]:
     """Servers that ran for 24, 12 and 0 hours of DAY, and one of alt's that ran for 6."""
     times = [
         (demo, datetime(2020, 1, 1), None),
@@ -33,7 +33,7 @@ def ran(demo: Client, alt: Client, cell: Database) -> Iterator[list[str]]:
         remove(client, uuid)
 
 
-def test_the_usage_of_a_project_is_that_of_its_servers_in_the_period(demo: Client, ran: list[str]) -> None:
+def test_the_usage_of_a_project_is_that_of_its_servers_in_the_period(demo: ComputeClient, ran: list[str]) -> None:
     usage = demo.get(f"{USAGE}/{demo.project}?{DAY}")["tenant_usage"]
     flavor = demo.get("/flavors/42")["flavor"]
     first, second = usage.pop("server_usages")
@@ -64,7 +64,7 @@ def test_the_usage_of_a_project_is_that_of_its_servers_in_the_period(demo: Clien
 
 
 def test_administrators_list_the_usage_of_all_projects(
-    demo: Client, alt: Client, admin: Client, ran: list[str]
+    demo: ComputeClient, alt: ComputeClient, admin: ComputeClient, ran: list[str]
 ) -> None:
     sums = admin.get(f"{USAGE}?{DAY}&detailed=0")["tenant_usages"]
     assert {usage["tenant_id"]: usage["total_hours"] for usage in sums} == {demo.project: 36.0, alt.project: 6.0}
@@ -73,7 +73,9 @@ def test_administrators_list_the_usage_of_all_projects(
     assert [len(usage["server_usages"]) for usage in detailed] == [2, 1]
 
 
-def test_pages_are_numbers_of_servers_from_2_40_on(demo: Client, alt: Client, admin: Client, ran: list[str]) -> None:
+def test_pages_are_numbers_of_servers_from_2_40_on(
+    demo: ComputeClient, alt: ComputeClient, admin: ComputeClient, ran: list[str]
+) -> None:
     query = f"{USAGE}?{DAY}&detailed=1&limit=2"
     assert "tenant_usages_links" not in admin.at("2.39").get(query)
     assert len(admin.at("2.39").get(query)["tenant_usages"]) == 2
@@ -90,13 +92,13 @@ def test_pages_are_numbers_of_servers_from_2_40_on(demo: Client, alt: Client, ad
     assert demo.at("2.40").get(f"{USAGE}/{demo.project}?{DAY}&limit=0") == {"tenant_usage": {}}
 
 
-def test_a_marker_of_another_project_looks_like_an_unknown_one(demo: Client, ran: list[str]) -> None:
+def test_a_marker_of_another_project_looks_like_an_unknown_one(demo: ComputeClient, ran: list[str]) -> None:
     path = f"{USAGE}/{demo.project}?{DAY}&marker={ran[3]}"
     assert demo.at("2.40").refused(400, "GET", path) == f"marker [{ran[3]}] not found"
     assert demo.at("2.39").status("GET", path) == 200
 
 
-def test_without_a_period_the_usage_is_empty(demo: Client, admin: Client) -> None:
+def test_without_a_period_the_usage_is_empty(demo: ComputeClient, admin: ComputeClient) -> None:
     assert admin.status("GET", USAGE) == 200
     assert demo.get(f"{USAGE}/{demo.project}?start=2001-01-01T00:00:00&end=2001-01-02 00:00:00.5") == {
         "tenant_usage": {}
@@ -104,10 +106,10 @@ def test_without_a_period_the_usage_is_empty(demo: Client, admin: Client) -> Non
 
 
 @pytest.mark.parametrize("period", ["start=2020-01-01", "end=never", DAY.replace("2020-01-02", "2019-01-02")])
-def test_a_period_that_cannot_be_is_refused(admin: Client, period: str) -> None:
+def test_a_period_that_cannot_be_is_refused(admin: ComputeClient, period: str) -> None:
     assert admin.refused(400, "GET", f"{USAGE}?{period}").startswith("Invalid ")
 
 
-def test_unknown_parameters_are_refused_from_2_75_on(admin: Client) -> None:
+def test_unknown_parameters_are_refused_from_2_75_on(admin: ComputeClient) -> None:
     assert admin.at("2.74").status("GET", f"{USAGE}?colour=red") == 200
     assert admin.at("2.75").status("GET", f"{USAGE}?colour=red") == 400

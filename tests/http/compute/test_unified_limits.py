@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.stage import stage
 
 REGISTERED = {"servers": 2, "class:VCPU": 3, "server_key_pairs": 1, "server_groups": 0, "server_metadata_items": 1}
 
 
 @pytest.fixture(scope="module")
-def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Client, Client]]:
+def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ComputeClient, ComputeClient]]:
     """An administrator and a member in a cloud with these limits."""
     config = "[quota]\ndriver = nova.quota.UnifiedLimitsDriver\n"
     with stage(tmp_path_factory.mktemp("state"), hosts=1, config=config) as cloud:
@@ -26,17 +26,17 @@ def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Client, 
         yield cloud.admin, cloud.demo
 
 
-def compute(admin: Client) -> str:
+def compute(admin: ComputeClient) -> str:
     """The id of the compute service."""
     return str(admin.get("/v3/services?type=compute", service="/identity")["services"][0]["id"])
 
 
-def new_server(client: Client, **values: Any) -> dict[str, Any]:
+def new_server(client: ComputeClient, **values: Any) -> dict[str, Any]:
     image = client.get("/v2/images?status=active", service="/image")["images"][0]["id"]
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image} | values}
 
 
-def test_servers_are_counted_with_their_resources(clients: tuple[Client, Client]) -> None:
+def test_servers_are_counted_with_their_resources(clients: tuple[ComputeClient, ComputeClient]) -> None:
     _, member = clients
     first = boot(member)
     refused = member.refused(403, "POST", "/servers", new_server(member, min_count=2))
@@ -46,7 +46,7 @@ def test_servers_are_counted_with_their_resources(clients: tuple[Client, Client]
     remove(member, first["id"])
 
 
-def test_a_project_has_limits_of_its_own(clients: tuple[Client, Client]) -> None:
+def test_a_project_has_limits_of_its_own(clients: tuple[ComputeClient, ComputeClient]) -> None:
     admin, member = clients
     row = {"service_id": compute(admin), "resource_name": "server_groups", "resource_limit": 1}
     group = {"server_group": {"name": "g", "policies": ["affinity"]}}
@@ -57,14 +57,14 @@ def test_a_project_has_limits_of_its_own(clients: tuple[Client, Client]) -> None
     member.refused(403, "POST", "/os-server-groups", group)
 
 
-def test_other_resources_have_limits_too(clients: tuple[Client, Client]) -> None:
+def test_other_resources_have_limits_too(clients: tuple[ComputeClient, ComputeClient]) -> None:
     _, member = clients
     member.ok("POST", "/os-keypairs", {"keypair": {"name": "one"}})
     member.refused(403, "POST", "/os-keypairs", {"keypair": {"name": "two"}})
     member.refused(403, "POST", "/servers", new_server(member, metadata={"a": "1", "b": "2"}))
 
 
-def test_quota_sets_show_the_limits_and_cannot_change_them(clients: tuple[Client, Client]) -> None:
+def test_quota_sets_show_the_limits_and_cannot_change_them(clients: tuple[ComputeClient, ComputeClient]) -> None:
     admin, member = clients
     path = f"/os-quota-sets/{member.project}"
     shown = member.get(path)["quota_set"]

@@ -16,11 +16,11 @@ from kilonova.core.audit_period import AuditPeriod
 from kilonova.db.cell_schema import instances, usage_audits
 from kilonova.db.queries import usage_audits as queries
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client
+from tests.http.compute.cloud import ComputeClient
 
 PATH = "/os-instance_usage_audit_log"
 MONTH = AuditPeriod()
-START, END = MONTH.last_before(clock.utcnow())
+START, END = MONTH.get_last_completed(clock.utcnow())
 
 
 class Listener:
@@ -70,17 +70,17 @@ def old(server: dict[str, Any], cell: Database) -> Iterator[str]:
 
 
 @pytest.fixture
-def hosts(admin: Client) -> list[str]:
+def hosts(admin: ComputeClient) -> list[str]:
     """The hosts that there are; another test may have removed one."""
     return sorted(one["host"] for one in admin.get("/os-services?binary=nova-compute")["services"])
 
 
-def log(admin: Client, moment: str = "") -> dict[str, Any]:
+def log(admin: ComputeClient, moment: str = "") -> dict[str, Any]:
     (found,) = admin.get(f"{PATH}/{moment}" if moment else PATH).values()
     return dict(found)
 
 
-def test_before_the_audit_no_host_has_run(admin: Client, hosts: list[str]) -> None:
+def test_before_the_audit_no_host_has_run(admin: ComputeClient, hosts: list[str]) -> None:
     assert log(admin) == {
         "period_beginning": f"{START:%Y-%m-%d} 00:00:00",
         "period_ending": f"{END:%Y-%m-%d} 00:00:00",
@@ -97,7 +97,7 @@ def test_before_the_audit_no_host_has_run(admin: Client, hosts: list[str]) -> No
 
 
 def test_each_server_of_the_period_is_notified_once_in_both_formats(
-    admin: Client, auditor: UsageAuditor, listener: Listener, old: str
+    admin: ComputeClient, auditor: UsageAuditor, listener: Listener, old: str
 ) -> None:
     for _ in range(2):
         auditor.audit()
@@ -114,7 +114,7 @@ def test_each_server_of_the_period_is_notified_once_in_both_formats(
 
 
 def test_a_notification_that_cannot_be_sent_is_counted(
-    admin: Client, auditor: UsageAuditor, listener: Listener, old: str
+    admin: ComputeClient, auditor: UsageAuditor, listener: Listener, old: str
 ) -> None:
     listener.broken.add(old)
     auditor.audit()
@@ -123,7 +123,7 @@ def test_a_notification_that_cannot_be_sent_is_counted(
 
 
 def test_a_conductor_continues_the_work_of_another_that_has_stopped(
-    admin: Client, auditor: UsageAuditor, listener: Listener, old: str, cell: Database, hosts: list[str]
+    admin: ComputeClient, auditor: UsageAuditor, listener: Listener, old: str, cell: Database, hosts: list[str]
 ) -> None:
     assert queries.begin(cell, "sim-0001", START, END) is not None
     assert queries.begin(cell, "sim-0001", START, END) is None
@@ -137,12 +137,12 @@ def test_a_conductor_continues_the_work_of_another_that_has_stopped(
     assert len(listener.heard) == 2
 
 
-def test_a_time_selects_the_period_that_ended_before(admin: Client) -> None:
+def test_a_time_selects_the_period_that_ended_before(admin: ComputeClient) -> None:
     assert log(admin, "2026-03-14%2005:10:00")["period_beginning"] == "2026-02-01 00:00:00"
     assert log(admin, "2026-03-01%2000:00:00.5")["period_ending"] == "2026-03-01 00:00:00"
     for wrong in ("2026-03-14", "yesterday", "2026-02-30%2000:00:00"):
         assert "Invalid timestamp for date" in admin.refused(400, "GET", f"{PATH}/{wrong}")
 
 
-def test_only_administrators_see_the_log(demo: Client) -> None:
+def test_only_administrators_see_the_log(demo: ComputeClient) -> None:
     assert demo.status("GET", PATH) == demo.status("GET", f"{PATH}/2026-03-14%2005:10:00") == 403

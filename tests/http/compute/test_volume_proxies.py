@@ -8,32 +8,32 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.cloud import BASE, COMPUTE, Client
-from tests.support.waiting import until
+from tests.http.compute.cloud import BASE, COMPUTE, ComputeClient
+from tests.support.waiting import wait_until
 
 VOLUMES = "/os-volumes"
 
 
 @pytest.fixture
-def old(demo: Client) -> Client:
+def old(demo: ComputeClient) -> ComputeClient:
     """The member, at the last version that has these operations."""
     return demo.at("2.35")
 
 
 @pytest.fixture
-def volume(old: Client) -> Iterator[str]:
+def volume(old: ComputeClient) -> Iterator[str]:
     """A volume that was created through the Compute API."""
     made = old.ok("POST", VOLUMES, {"volume": {"size": "1", "display_name": "proxied"}})["volume"]["id"]
     yield made
     old.request("DELETE", f"{VOLUMES}/{made}")
 
 
-def stored(client: Client, path: str) -> Any:
+def stored(client: ComputeClient, path: str) -> Any:
     """The answer of the volume service."""
     return client.get(f"/v3/{client.project}{path}", service="/volume")
 
 
-def test_a_volume_is_created_shown_and_deleted(old: Client, alt: Client) -> None:
+def test_a_volume_is_created_shown_and_deleted(old: ComputeClient, alt: ComputeClient) -> None:
     asked = {"size": 2, "display_name": "data", "display_description": "old", "metadata": {"colour": "blue"}}
     answer = old.request("POST", VOLUMES, {"volume": asked | {"availability_zone": "nova"}})
     made = answer.body["volume"]
@@ -64,11 +64,11 @@ def test_a_volume_is_created_shown_and_deleted(old: Client, alt: Client) -> None
         old.refused(404, method, path)
 
 
-def test_an_attached_volume_names_its_server_and_stays(old: Client, volume: str, server: dict[str, Any]) -> None:
+def test_an_attached_volume_names_its_server_and_stays(old: ComputeClient, volume: str, server: dict[str, Any]) -> None:
     attachments = f"/servers/{server['id']}/os-volume_attachments"
     old.ok("POST", attachments, {"volumeAttachment": {"volumeId": volume}})
     path = f"{VOLUMES}/{volume}"
-    until(lambda: old.get(path)["volume"]["status"] == "in-use")
+    wait_until(lambda: old.get(path)["volume"]["status"] == "in-use")
     (attached,) = old.get(path)["volume"]["attachments"]
     assert attached == {"id": volume, "volumeId": volume, "serverId": server["id"], "device": attached["device"]}
     old.refused(400, "DELETE", path)
@@ -77,10 +77,10 @@ def test_an_attached_volume_names_its_server_and_stays(old: Client, volume: str,
     forced = old.ok("POST", "/os-snapshots", {"snapshot": body})["snapshot"]["id"]
     old.ok("DELETE", f"/os-snapshots/{forced}", status=202)
     old.ok("DELETE", f"{attachments}/{volume}", status=202)
-    until(lambda: old.get(path)["volume"]["status"] == "available")
+    wait_until(lambda: old.get(path)["volume"]["status"] == "available")
 
 
-def test_a_snapshot_is_created_shown_used_and_deleted(old: Client, volume: str, alt: Client) -> None:
+def test_a_snapshot_is_created_shown_used_and_deleted(old: ComputeClient, volume: str, alt: ComputeClient) -> None:
     asked = {"volume_id": volume, "display_name": "monday", "display_description": "old"}
     made = old.ok("POST", "/os-snapshots", {"snapshot": asked})["snapshot"]
     path = f"/os-snapshots/{made['id']}"
@@ -108,7 +108,7 @@ def test_a_snapshot_is_created_shown_used_and_deleted(old: Client, volume: str, 
         old.refused(404, method, path)
 
 
-def test_lists_come_in_pages(old: Client, volume: str) -> None:
+def test_lists_come_in_pages(old: ComputeClient, volume: str) -> None:
     other = old.ok("POST", VOLUMES, {"volume": {"size": 1}})["volume"]["id"]
     every = [row["id"] for row in old.get(VOLUMES)["volumes"]]
     assert {volume, other} <= set(every)
@@ -117,7 +117,7 @@ def test_lists_come_in_pages(old: Client, volume: str) -> None:
     old.ok("DELETE", f"{VOLUMES}/{other}")
 
 
-def test_what_the_volume_service_refuses_is_refused(old: Client, admin: Client) -> None:
+def test_what_the_volume_service_refuses_is_refused(old: ComputeClient, admin: ComputeClient) -> None:
     unknown = ids.new_uuid()
     for wrong in ({}, {"size": 0}, {"size": 1, "volume_type": "nothing"}, {"size": 1, "availability_zone": "moon"}):
         assert old.status("POST", VOLUMES, {"volume": wrong}) in (400, 404)
@@ -132,6 +132,6 @@ def test_what_the_volume_service_refuses_is_refused(old: Client, admin: Client) 
 
 
 @pytest.mark.parametrize("name", ["detail", ".."])
-def test_the_name_of_a_list_is_no_id(name: str, old: Client) -> None:
+def test_the_name_of_a_list_is_no_id(name: str, old: ComputeClient) -> None:
     body = {"volume": {"size": 1, "snapshot_id": name}}
     assert "could not be found" in old.refused(404, "POST", VOLUMES, body)

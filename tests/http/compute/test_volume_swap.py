@@ -10,54 +10,56 @@ import pytest
 
 from kilonova.embedded.volumes.tables import VOLUMES
 from kilonova.sql.engine import Database
-from tests.http.compute.cloud import Client
-from tests.support.waiting import until
+from tests.http.compute.cloud import ComputeClient
+from tests.support.waiting import wait_until
 
 VOLUME: dict[str, Any] = {"service": "/volume/v3"}
 
 
 @pytest.fixture
-def volume(demo: Client, server: dict[str, Any]) -> Iterator[str]:
+def volume(demo: ComputeClient, server: dict[str, Any]) -> Iterator[str]:
     """A volume that the server has."""
     made = str(demo.ok("POST", "/volumes", {"volume": {"size": 1}}, **VOLUME)["volume"]["id"])
     path = f"/servers/{server['id']}/os-volume_attachments"
     demo.ok("POST", path, {"volumeAttachment": {"volumeId": made}})
-    until(lambda: demo.get(f"/volumes/{made}", **VOLUME)["volume"]["status"] == "in-use")
+    wait_until(lambda: demo.get(f"/volumes/{made}", **VOLUME)["volume"]["status"] == "in-use")
     yield made
     demo.ok("DELETE", f"{path}/{made}", status=202)
-    until(lambda: demo.get(f"/volumes/{made}", **VOLUME)["volume"]["status"] == "available")
+    wait_until(lambda: demo.get(f"/volumes/{made}", **VOLUME)["volume"]["status"] == "available")
     demo.ok("DELETE", f"/volumes/{made}", **VOLUME)
 
 
 def test_a_volume_in_use_migrates_to_another_pool(
-    admin: Client, demo: Client, server: dict[str, Any], volume: str
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], volume: str
 ) -> None:
     now, other = (one["name"] for one in admin.get("/scheduler-stats/get_pools", **VOLUME)["pools"])
     assert admin.get(f"/volumes/{volume}", **VOLUME)["volume"]["os-vol-host-attr:host"] == now
     admin.ok("POST", f"/volumes/{volume}/action", {"os-migrate_volume": {"host": other}}, status=202, **VOLUME)
-    until(lambda: admin.get(f"/volumes/{volume}", **VOLUME)["volume"]["migration_status"] == "success")
+    wait_until(lambda: admin.get(f"/volumes/{volume}", **VOLUME)["volume"]["migration_status"] == "success")
     shown = admin.get(f"/volumes/{volume}", **VOLUME)["volume"]
     assert (shown["os-vol-host-attr:host"], shown["status"]) == (other, "in-use")
-    until(lambda: len(admin.get(f"/volumes/{volume}", **VOLUME)["volume"]["attachments"]) == 1)
+    wait_until(lambda: len(admin.get(f"/volumes/{volume}", **VOLUME)["volume"]["attachments"]) == 1)
     (attached,) = demo.get(f"/servers/{server['id']}/os-volume_attachments")["volumeAttachments"]
     assert attached["volumeId"] == volume
 
 
-def test_only_a_migrating_volume_is_replaced(admin: Client, demo: Client, server: dict[str, Any], volume: str) -> None:
+def test_only_a_migrating_volume_is_replaced(
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], volume: str
+) -> None:
     path, body = f"/servers/{server['id']}/os-volume_attachments/{volume}", {"volumeAttachment": {"volumeId": "a" * 32}}
     assert "not being migrated" in admin.refused(409, "PUT", path, body)
     demo.refused(403, "PUT", path, body)
     assert "not attached" not in admin.refused(404, "PUT", path.replace(volume, "b" * 32), body)
 
 
-def test_a_volume_migrates_only_where_it_can(admin: Client, volume: str) -> None:
+def test_a_volume_migrates_only_where_it_can(admin: ComputeClient, volume: str) -> None:
     for host in ("nowhere", "kilonova@simulated#simulated"):
         body = {"os-migrate_volume": {"host": host}}
         assert host in admin.refused(400, "POST", f"/volumes/{volume}/action", body, **VOLUME)
 
 
 def test_a_volume_is_not_replaced_by_itself_or_by_one_that_is_not_there(
-    admin: Client, server: dict[str, Any], volume: str, state_dir: Path
+    admin: ComputeClient, server: dict[str, Any], volume: str, state_dir: Path
 ) -> None:
     """The migration is written to the database, because a real one would choose the new volume itself."""
     database = Database(f"sqlite:///{state_dir}/databases/volumes.db")

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from kilonova.api.compute.volumes_boot import OPS
-from tests.http.compute.cloud import BASE, COMPUTE, Client
-from tests.support.waiting import until
+from tests.http.compute.cloud import BASE, COMPUTE, ComputeClient
+from tests.support.waiting import wait_until
 
 PATH = "/os-volumes_boot"
 
 
-def test_a_server_lives_at_both_addresses(demo: Client) -> None:
+def test_a_server_lives_at_both_addresses(demo: ComputeClient) -> None:
     old = demo.at("2.102")
     image = demo.get("/images")["images"][0]["id"]
     disk = {"uuid": image, "source_type": "image", "destination_type": "volume", "volume_size": 1, "boot_index": 0}
@@ -21,7 +21,7 @@ def test_a_server_lives_at_both_addresses(demo: Client) -> None:
     one, same = f"{PATH}/{made}", f"/servers/{made}"
 
     def becomes(status: str) -> None:
-        until(lambda: old.get(same)["server"]["status"] == status)
+        wait_until(lambda: old.get(same)["server"]["status"] == status)
 
     becomes("ACTIVE")
     assert old.get(one) == old.get(same)
@@ -44,18 +44,18 @@ def test_a_server_lives_at_both_addresses(demo: Client) -> None:
         old.ok("POST", f"{one}/action", asked)
     assert old.get(same)["server"]["flavor"]["original_name"] == old.get("/flavors/84")["flavor"]["name"]
     old.ok("DELETE", one, status=204)
-    until(lambda: old.status("GET", same) == 404)
+    wait_until(lambda: old.status("GET", same) == 404)
 
 
-def test_the_address_is_gone_after_2_102(demo: Client) -> None:
+def test_the_address_is_gone_after_2_102(demo: ComputeClient) -> None:
     assert len(OPS) >= 9
     for op in OPS:
         body = {op.action: None} if op.action else {} if op.method in ("POST", "PUT") else None
         demo.at("2.103").refused(404, op.method, op.path.replace("{id}", "1"), body)
 
 
-def test_an_image_is_created_at_the_old_address(demo: Client, server: dict[str, object]) -> None:
+def test_an_image_is_created_at_the_old_address(demo: ComputeClient, server: dict[str, object]) -> None:
     made = demo.at("2.45").ok("POST", f"{PATH}/{server['id']}/action", {"createImage": {"name": "aliased"}})
     image = f"/images/{made['image_id']}"
-    until(lambda: demo.get(image)["image"]["status"] == "ACTIVE")
+    wait_until(lambda: demo.get(image)["image"]["status"] == "ACTIVE")
     demo.ok("DELETE", image)

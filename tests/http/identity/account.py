@@ -12,7 +12,7 @@ PASSWORD, SERVICE_PASSWORD = "opensesame", "service-secret"
 
 
 @dataclass(frozen=True)
-class Client(ApiClient):
+class IdentityClient(ApiClient):
     """Requests with one token, or none, from one address."""
 
     app: Any
@@ -34,10 +34,10 @@ class Client(ApiClient):
         made: dict[str, Any] = answer.body[noun]
         return made
 
-    def with_token(self, token: str) -> Client:
+    def with_token(self, token: str) -> IdentityClient:
         return replace(self, token=token)
 
-    def at(self, address: str) -> Client:
+    def at(self, address: str) -> IdentityClient:
         """The same client at another address."""
         return replace(self, address=address)
 
@@ -56,14 +56,14 @@ def password_login(user: str, password: str = PASSWORD, scope: Any = None) -> di
     return {"auth": auth}
 
 
-def login(client: Client, user: str, password: str = PASSWORD, scope: Any = None) -> Client:
+def login(client: IdentityClient, user: str, password: str = PASSWORD, scope: Any = None) -> IdentityClient:
     """The client as that user."""
     answer = client.request("POST", "/v3/auth/tokens", password_login(user, password, scope))
     assert answer.status == 201, answer.body
     return client.with_token(answer.headers["X-Subject-Token"])
 
 
-def id_of(client: Client, plural: str, name: str) -> str:
+def id_of(client: IdentityClient, plural: str, name: str) -> str:
     """The id of a thing by its name."""
     found = client.get(f"/v3/{plural}?name={name}")[plural]
     assert len(found) == 1

@@ -11,7 +11,7 @@ from kilonova.embedded.identity.app import make_app, make_identity
 from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.model import Identity
 from kilonova.sql.engine import Database
-from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, Client, login
+from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, login
 
 
 @pytest.fixture
@@ -29,20 +29,20 @@ def identity(database: Database) -> Identity:
 
 
 @pytest.fixture
-def nobody(identity: Identity) -> Client:
-    return Client(make_app(identity))
+def nobody(identity: Identity) -> IdentityClient:
+    return IdentityClient(make_app(identity))
 
 
 @pytest.fixture
-def admin(nobody: Client) -> Client:
+def admin(nobody: IdentityClient) -> IdentityClient:
     return login(nobody, "admin", scope="admin")
 
 
 @pytest.fixture
-def demo(nobody: Client) -> Client:
+def demo(nobody: IdentityClient) -> IdentityClient:
     return login(nobody, "demo", scope="demo")
 
 
 @pytest.fixture
-def service(nobody: Client) -> Client:
+def service(nobody: IdentityClient) -> IdentityClient:
     return login(nobody, "glance", SERVICE_PASSWORD, scope="service")

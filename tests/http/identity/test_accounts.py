@@ -11,11 +11,11 @@ from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.model import Identity
 from kilonova.embedded.identity.tables import USERS
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
-from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, Client, id_of, login, password_login
+from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, id_of, login, password_login
 
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/v3", 200), ("/v3/", 200)])
-def test_versions_are_told_to_everybody(nobody: Client, path: str, status: int) -> None:
+def test_versions_are_told_to_everybody(nobody: IdentityClient, path: str, status: int) -> None:
     answer = nobody.request("GET", path)
     assert answer.status == status
     version = answer.body["version"] if status == 200 else answer.body["versions"]["values"][0]
@@ -24,7 +24,7 @@ def test_versions_are_told_to_everybody(nobody: Client, path: str, status: int) 
     assert version["links"] == [{"rel": "self", "href": f"{BASE}/identity/v3/"}]
 
 
-def test_a_new_deployment_has_its_accounts(admin: Client) -> None:
+def test_a_new_deployment_has_its_accounts(admin: IdentityClient) -> None:
     assert {row["name"] for row in admin.get("/v3/projects")["projects"]} == {"admin", "demo", "alt_demo", "service"}
     assert {row["name"] for row in admin.get("/v3/users")["users"]} == {
         "admin",
@@ -50,7 +50,7 @@ def test_a_new_deployment_has_its_accounts(admin: Client) -> None:
     assert len(admin.get(f"/v3/endpoints?service_id={service}&interface=public")["endpoints"]) == 1
 
 
-def test_starting_again_changes_nothing_but_the_addresses(identity: Identity, admin: Client) -> None:
+def test_starting_again_changes_nothing_but_the_addresses(identity: Identity, admin: IdentityClient) -> None:
     def state() -> list[Any]:
         return [
             admin.get(f"/v3/{noun}")[noun]
@@ -73,7 +73,9 @@ def test_starting_again_changes_nothing_but_the_addresses(identity: Identity, ad
     assert all(row["url"].startswith("https://other:1/") for row in after if row["service_id"] != image)
 
 
-def test_a_start_sets_the_service_password_always_and_admins_when_told(identity: Identity, nobody: Client) -> None:
+def test_a_start_sets_the_service_password_always_and_admins_when_told(
+    identity: Identity, nobody: IdentityClient
+) -> None:
     bootstrap(identity, admin_password="new", service_password="changed", base_url=BASE, reset_admin=True)
     login(nobody, "nova", "changed", scope="service")
     login(nobody, "admin", "new", scope="admin")
@@ -81,7 +83,7 @@ def test_a_start_sets_the_service_password_always_and_admins_when_told(identity:
     assert nobody.request("POST", "/v3/auth/tokens", password_login("nova", SERVICE_PASSWORD)).status == 401
 
 
-def test_a_user_is_created_shown_changed_and_deleted(admin: Client, nobody: Client) -> None:
+def test_a_user_is_created_shown_changed_and_deleted(admin: IdentityClient, nobody: IdentityClient) -> None:
     user = admin.make("user", name="bob", password="pw", domain_id="default", email="bob@example.org")
     assert len(user["id"]) == 32
     assert (user["name"], user["domain_id"], user["enabled"], user["email"]) == (
@@ -102,7 +104,7 @@ def test_a_user_is_created_shown_changed_and_deleted(admin: Client, nobody: Clie
     assert admin.request("DELETE", f"/v3/users/{user['id']}").status == 404
 
 
-def test_a_project_is_created_shown_changed_and_deleted(admin: Client) -> None:
+def test_a_project_is_created_shown_changed_and_deleted(admin: IdentityClient) -> None:
     project = admin.make("project", name="p", description=None, enabled=True)
     assert (project["domain_id"], project["parent_id"], project["description"]) == ("default", "default", "")
     changed = admin.request(
@@ -115,7 +117,7 @@ def test_a_project_is_created_shown_changed_and_deleted(admin: Client) -> None:
     assert admin.request("GET", f"/v3/projects/{project['id']}").status == 404
 
 
-def test_projects_are_found_by_all_of_some_tags(admin: Client) -> None:
+def test_projects_are_found_by_all_of_some_tags(admin: IdentityClient) -> None:
     admin.make("project", name="p", tags=["a", "b"])
     for query, names in (("tags=a", ["p"]), ("tags=a,b", ["p"]), ("tags=a,c", []), ("enabled=true&tags=b", ["p"])):
         assert [row["name"] for row in admin.get(f"/v3/projects?{query}")["projects"]] == names
@@ -123,7 +125,7 @@ def test_projects_are_found_by_all_of_some_tags(admin: Client) -> None:
 
 
 @pytest.mark.parametrize("noun", ["project", "user", "role", "domain"])
-def test_a_name_is_no_id_and_is_taken_only_once(admin: Client, noun: str) -> None:
+def test_a_name_is_no_id_and_is_taken_only_once(admin: IdentityClient, noun: str) -> None:
     admin.make(noun, name="twice")
     other = admin.make(noun, name="other")
     assert admin.request("GET", f"/v3/{noun}s/twice").status == 404
@@ -135,7 +137,7 @@ def test_a_name_is_no_id_and_is_taken_only_once(admin: Client, noun: str) -> Non
 
 
 @pytest.mark.parametrize("noun", ["project", "user"])
-def test_a_name_may_be_taken_in_each_domain(admin: Client, noun: str) -> None:
+def test_a_name_may_be_taken_in_each_domain(admin: IdentityClient, noun: str) -> None:
     domain = admin.make("domain", name="elsewhere")
     admin.make(noun, name="same", domain_id=domain["id"])
     admin.make(noun, name="same", domain_id="default")
@@ -152,13 +154,13 @@ BAD = [
 
 
 @pytest.mark.parametrize(("plural", "body"), BAD)
-def test_a_malformed_body_is_400_and_makes_nothing(admin: Client, plural: str, body: Any) -> None:
+def test_a_malformed_body_is_400_and_makes_nothing(admin: IdentityClient, plural: str, body: Any) -> None:
     before = admin.get(f"/v3/{plural}")[plural]
     assert admin.request("POST", f"/v3/{plural}", body).status == 400
     assert admin.get(f"/v3/{plural}")[plural] == before
 
 
-def test_a_domain_must_be_off_before_it_goes_and_takes_all_with_it(admin: Client) -> None:
+def test_a_domain_must_be_off_before_it_goes_and_takes_all_with_it(admin: IdentityClient) -> None:
     domain = admin.make("domain", name="d")
     user = admin.make("user", name="u", domain_id=domain["id"])
     project = admin.make("project", name="p", domain_id=domain["id"])
@@ -169,7 +171,7 @@ def test_a_domain_must_be_off_before_it_goes_and_takes_all_with_it(admin: Client
         assert admin.request("GET", f"/v3/{path}").status == 404
 
 
-def test_users_see_themselves_and_nothing_else(admin: Client, demo: Client) -> None:
+def test_users_see_themselves_and_nothing_else(admin: IdentityClient, demo: IdentityClient) -> None:
     own, other = id_of(admin, "users", "demo"), id_of(admin, "users", "alt_demo")
     assert demo.get(f"/v3/users/{own}")["user"]["name"] == "demo"
     assert [row["name"] for row in demo.get(f"/v3/users/{own}/projects")["projects"]] == ["demo"]
@@ -195,7 +197,7 @@ def test_users_see_themselves_and_nothing_else(admin: Client, demo: Client) -> N
         assert "the role admin" in refused.body["error"]["message"]
 
 
-def test_only_administrators_change_anything(admin: Client, demo: Client) -> None:
+def test_only_administrators_change_anything(admin: IdentityClient, demo: IdentityClient) -> None:
     user, project, role = (
         id_of(admin, f"{noun}s", name) for noun, name in (("user", "demo"), ("project", "demo"), ("role", "admin"))
     )
@@ -215,7 +217,7 @@ def test_only_administrators_change_anything(admin: Client, demo: Client) -> Non
         assert demo.request(method, f"/v3/{path}", body).status == 403, path
 
 
-def test_a_system_reader_looks_at_everything_and_changes_nothing(admin: Client, nobody: Client) -> None:
+def test_a_system_reader_looks_at_everything_and_changes_nothing(admin: IdentityClient, nobody: IdentityClient) -> None:
     user = admin.make("user", name="auditor", password="pw")
     admin.request("PUT", f"/v3/system/users/{user['id']}/roles/{id_of(admin, 'roles', 'reader')}")
     auditor = login(nobody, "auditor", "pw", scope={"system": {"all": True}})
@@ -224,7 +226,7 @@ def test_a_system_reader_looks_at_everything_and_changes_nothing(admin: Client, 
 
 
 @pytest.mark.parametrize("target", ["projects/{project}", "domains/default", "system"])
-def test_a_grant_is_given_once_checked_listed_and_taken(admin: Client, target: str) -> None:
+def test_a_grant_is_given_once_checked_listed_and_taken(admin: IdentityClient, target: str) -> None:
     user, role = id_of(admin, "users", "demo"), id_of(admin, "roles", "reader")
     roles = f"/v3/{target.format(project=id_of(admin, 'projects', 'admin'))}/users/{user}/roles"
     assert admin.request("HEAD", f"{roles}/{role}").status == 404
@@ -244,7 +246,7 @@ def test_a_grant_is_given_once_checked_listed_and_taken(admin: Client, target: s
         "system/users/none/roles/{role}",
     ],
 )
-def test_a_grant_needs_everything_it_names(admin: Client, path: str) -> None:
+def test_a_grant_needs_everything_it_names(admin: IdentityClient, path: str) -> None:
     ids = {
         "user": id_of(admin, "users", "demo"),
         "role": id_of(admin, "roles", "reader"),
@@ -253,7 +255,7 @@ def test_a_grant_needs_everything_it_names(admin: Client, path: str) -> None:
     assert admin.request("PUT", f"/v3/{path.format(**ids)}").status == 404
 
 
-def test_assignments_are_filtered_expanded_and_named(admin: Client) -> None:
+def test_assignments_are_filtered_expanded_and_named(admin: IdentityClient) -> None:
     user, project = id_of(admin, "users", "demo"), id_of(admin, "projects", "demo")
     path = f"/v3/role_assignments?user.id={user}&scope.project.id={project}"
     plain = admin.get(path)["role_assignments"]
@@ -270,7 +272,9 @@ def test_assignments_are_filtered_expanded_and_named(admin: Client) -> None:
     }
 
 
-def test_changing_ones_password_needs_the_old_one_and_ends_the_tokens(admin: Client, demo: Client) -> None:
+def test_changing_ones_password_needs_the_old_one_and_ends_the_tokens(
+    admin: IdentityClient, demo: IdentityClient
+) -> None:
     path = f"/v3/users/{id_of(admin, 'users', 'demo')}/password"
     body = {"user": {"password": "fresh", "original_password": "wrong"}}
     assert demo.request("POST", path, body).status == 401
@@ -281,7 +285,7 @@ def test_changing_ones_password_needs_the_old_one_and_ends_the_tokens(admin: Cli
     login(demo, "demo", "fresh", scope="demo")
 
 
-def test_passwords_are_kept_as_hashes_and_shown_to_nobody(admin: Client, identity: Identity) -> None:
+def test_passwords_are_kept_as_hashes_and_shown_to_nobody(admin: IdentityClient, identity: Identity) -> None:
     with identity.database.read() as connection:
         hashes = [row["password_hash"] for row in USERS.find(connection)]
     assert all(value.startswith("scrypt$") for value in hashes)
@@ -290,7 +294,9 @@ def test_passwords_are_kept_as_hashes_and_shown_to_nobody(admin: Client, identit
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Client, row: UnimplementedApi) -> None:
+def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(
+    admin: IdentityClient, row: UnimplementedApi
+) -> None:
     path = row.path.replace("{user_id}", id_of(admin, "users", "demo"))
     shown = admin.get(path)
     assert (shown[row.key], shown["links"]["next"]) == ([], None)
@@ -300,7 +306,7 @@ def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Cli
 
 
 @pytest.mark.parametrize("path", [row.path for row in NOT_SERVED if " " not in row.path and not row.key])
-def test_what_is_not_served_is_a_clear_404(admin: Client, path: str) -> None:
+def test_what_is_not_served_is_a_clear_404(admin: IdentityClient, path: str) -> None:
     answer = admin.request("GET", path.replace("{id}", "x"))
     assert answer.status == 404
     assert "not a path that this embedded service serves" in answer.body["error"]["message"]

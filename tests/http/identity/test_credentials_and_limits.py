@@ -5,21 +5,23 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.core import clock
-from tests.http.identity.account import Client, id_of, login
+from tests.http.identity.account import IdentityClient, id_of, login
 
 
-def make(client: Client, admin: Client, **values: Any) -> tuple[str, Any]:
+def make(client: IdentityClient, admin: IdentityClient, **values: Any) -> tuple[str, Any]:
     """(path of the collection, answer) of making a credential for demo."""
     path = f"/v3/users/{id_of(admin, 'users', 'demo')}/application_credentials"
     return path, client.request("POST", path, {"application_credential": {"name": "mine", **values}})
 
 
-def use(nobody: Client, **how: Any) -> Any:
+def use(nobody: IdentityClient, **how: Any) -> Any:
     body = {"auth": {"identity": {"methods": ["application_credential"], "application_credential": how}}}
     return nobody.request("POST", "/v3/auth/tokens", body)
 
 
-def test_a_credential_logs_in_to_its_project_with_its_roles(admin: Client, demo: Client, nobody: Client) -> None:
+def test_a_credential_logs_in_to_its_project_with_its_roles(
+    admin: IdentityClient, demo: IdentityClient, nobody: IdentityClient
+) -> None:
     _, answer = make(demo, admin, roles=[{"name": "reader"}])
     assert answer.status == 201
     made = answer.body["application_credential"]
@@ -35,7 +37,7 @@ def test_a_credential_logs_in_to_its_project_with_its_roles(admin: Client, demo:
     assert use(nobody, secret="x").status == 400
 
 
-def test_the_secret_is_shown_once(admin: Client, demo: Client) -> None:
+def test_the_secret_is_shown_once(admin: IdentityClient, demo: IdentityClient) -> None:
     path, answer = make(demo, admin, secret="chosen")
     made = answer.body["application_credential"]
     assert made.pop("secret") == "chosen"
@@ -47,7 +49,7 @@ def test_the_secret_is_shown_once(admin: Client, demo: Client) -> None:
     assert again.body["error"]["message"] == "The application credential mine of the user already exists."
 
 
-def test_a_credential_cannot_have_more_than_its_maker(admin: Client, demo: Client) -> None:
+def test_a_credential_cannot_have_more_than_its_maker(admin: IdentityClient, demo: IdentityClient) -> None:
     assert make(demo, admin, roles=[{"name": "admin"}])[1].status == 400
     assert make(admin, admin)[1].status == 403
     unscoped = login(demo, "demo", scope="unscoped")
@@ -58,7 +60,7 @@ def test_a_credential_cannot_have_more_than_its_maker(admin: Client, demo: Clien
 
 
 def test_a_restricted_credential_makes_no_others_and_cannot_be_rescoped(
-    admin: Client, demo: Client, nobody: Client
+    admin: IdentityClient, demo: IdentityClient, nobody: IdentityClient
 ) -> None:
     path, answer = make(demo, admin)
     made = answer.body["application_credential"]
@@ -69,8 +71,10 @@ def test_a_restricted_credential_makes_no_others_and_cannot_be_rescoped(
     assert nobody.request("POST", "/v3/auth/tokens", body).status == 401
 
 
-def test_tokens_of_a_credential_end_with_it(admin: Client, demo: Client, nobody: Client) -> None:
-    expires = clock.raw(clock.after(60))
+def test_tokens_of_a_credential_end_with_it(
+    admin: IdentityClient, demo: IdentityClient, nobody: IdentityClient
+) -> None:
+    expires = clock.iso_micro(clock.after(60))
     path, answer = make(demo, admin, expires_at=expires)
     made = answer.body["application_credential"]
     token = use(nobody, id=made["id"], secret=made["secret"])
@@ -83,7 +87,7 @@ def test_tokens_of_a_credential_end_with_it(admin: Client, demo: Client, nobody:
     assert demo.request("GET", f"{path}/{made['id']}").status == 404
 
 
-def test_limits_stand_on_registered_ones(admin: Client, demo: Client) -> None:
+def test_limits_stand_on_registered_ones(admin: IdentityClient, demo: IdentityClient) -> None:
     service, project = id_of(admin, "services", "nova"), id_of(admin, "projects", "demo")
     place = {"service_id": service, "region_id": "RegionOne", "resource_name": "servers"}
     limit = {"limits": [{**place, "project_id": project, "resource_limit": 5}]}
@@ -106,7 +110,7 @@ def test_limits_stand_on_registered_ones(admin: Client, demo: Client) -> None:
     assert admin.get("/v3/limits/model")["model"]["name"] == "flat"
 
 
-def test_a_limit_of_something_unknown_is_refused_whole(admin: Client) -> None:
+def test_a_limit_of_something_unknown_is_refused_whole(admin: IdentityClient) -> None:
     service = id_of(admin, "services", "nova")
     rows = [
         {"service_id": service, "resource_name": "a", "default_limit": 1},

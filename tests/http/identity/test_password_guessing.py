@@ -10,23 +10,23 @@ from kilonova.core import clock, json
 from kilonova.embedded.identity.app import make_app
 from kilonova.embedded.identity.model import Identity
 from kilonova.http.transport import WsgiTransport
-from tests.http.identity.account import PASSWORD, Client, id_of, login, password_login
+from tests.http.identity.account import PASSWORD, IdentityClient, id_of, login, password_login
 
 TOKENS = "/v3/auth/tokens"
 
 
-def attempt(client: Client, password: str = "wrong", **user: Any) -> int:
+def attempt(client: IdentityClient, password: str = "wrong", **user: Any) -> int:
     """The status of a login as the user with these fields; `name="admin"` is of the default domain."""
     who = user if "id" in user or "domain" in user else {**user, "domain": {"id": "default"}}
     body = {"auth": {"identity": {"methods": ["password"], "password": {"user": {**who, "password": password}}}}}
     return client.request("POST", TOKENS, body).status
 
 
-def guess(client: Client, **user: Any) -> list[int]:
+def guess(client: IdentityClient, **user: Any) -> list[int]:
     return [attempt(client, **user) for _ in range(10)]
 
 
-def test_the_address_of_ten_wrong_passwords_waits_even_with_the_right_one(nobody: Client) -> None:
+def test_the_address_of_ten_wrong_passwords_waits_even_with_the_right_one(nobody: IdentityClient) -> None:
     assert guess(nobody, name="admin") == [401] * 10
     refused = nobody.request("POST", TOKENS, password_login("admin", PASSWORD))
     assert refused.status == 429
@@ -34,14 +34,14 @@ def test_the_address_of_ten_wrong_passwords_waits_even_with_the_right_one(nobody
     assert refused.body["error"]["code"] == 429
 
 
-def test_tokens_other_users_and_other_addresses_go_on(nobody: Client, admin: Client) -> None:
+def test_tokens_other_users_and_other_addresses_go_on(nobody: IdentityClient, admin: IdentityClient) -> None:
     guess(nobody, name="admin")
     assert admin.request("GET", "/v3/users").status == 200
     assert attempt(nobody, PASSWORD, name="demo") == 201
     assert attempt(nobody.at("192.0.2.2"), PASSWORD, name="admin") == 201
 
 
-def test_a_name_that_nobody_has_is_answered_like_one_that_somebody_has(nobody: Client) -> None:
+def test_a_name_that_nobody_has_is_answered_like_one_that_somebody_has(nobody: IdentityClient) -> None:
     known = [nobody.request("POST", TOKENS, password_login("admin", "wrong")) for _ in range(11)]
     unknown = [nobody.request("POST", TOKENS, password_login("nobody", "wrong")) for _ in range(11)]
     assert [(one.status, one.body) for one in known] == [(one.status, one.body) for one in unknown]
@@ -49,7 +49,7 @@ def test_a_name_that_nobody_has_is_answered_like_one_that_somebody_has(nobody: C
 
 
 @pytest.mark.integration
-def test_one_user_is_one_however_user_and_domain_are_named(nobody: Client, admin: Client) -> None:
+def test_one_user_is_one_however_user_and_domain_are_named(nobody: IdentityClient, admin: IdentityClient) -> None:
     named: list[dict[str, Any]] = [
         {"id": id_of(admin, "users", "demo")},
         {"name": "demo", "domain": {"id": "default"}},
@@ -60,7 +60,7 @@ def test_one_user_is_one_however_user_and_domain_are_named(nobody: Client, admin
 
 
 def test_the_wait_ends_and_a_right_password_forgives_the_wrong_ones(
-    nobody: Client, monkeypatch: pytest.MonkeyPatch
+    nobody: IdentityClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     guess(nobody, name="admin")
     later = clock.monotonic() + 301
@@ -70,7 +70,7 @@ def test_the_wait_ends_and_a_right_password_forgives_the_wrong_ones(
         assert attempt(nobody, PASSWORD, name="admin") == 201
 
 
-def test_the_old_password_of_a_change_cannot_be_guessed_either(nobody: Client) -> None:
+def test_the_old_password_of_a_change_cannot_be_guessed_either(nobody: IdentityClient) -> None:
     demo = login(nobody, "demo")
     path = f"/v3/users/{id_of(login(nobody, 'admin', scope='admin'), 'users', 'demo')}/password"
     change = {"user": {"password": "new", "original_password": "wrong"}}
@@ -81,7 +81,7 @@ def test_the_old_password_of_a_change_cannot_be_guessed_either(nobody: Client) -
     assert attempt(nobody, PASSWORD, name="demo") == 429
 
 
-def test_the_secret_of_an_application_credential_cannot_be_guessed(nobody: Client) -> None:
+def test_the_secret_of_an_application_credential_cannot_be_guessed(nobody: IdentityClient) -> None:
     demo = login(nobody, "demo", scope="demo")
     user = demo.request("GET", TOKENS, X_Subject_Token=str(demo.token)).body["token"]["user"]["id"]
     wanted = {"application_credential": {"name": "robot", "secret": "easy"}}

@@ -14,7 +14,7 @@ from kilonova.core import clock
 from kilonova.embedded.identity.app import make_app
 from kilonova.embedded.identity.model import Identity, IdentitySettings, Revocation
 from kilonova.embedded.identity.tables import TOKENS
-from tests.http.identity.account import PASSWORD, Client, id_of, login, password_login
+from tests.http.identity.account import PASSWORD, IdentityClient, id_of, login, password_login
 
 TOKENS_PATH = "/v3/auth/tokens"
 
@@ -38,11 +38,11 @@ def shifted() -> Iterator[ShiftedClock]:
         yield shifted
 
 
-def validate(asking: Client, token: str | None, query: str = "") -> Any:
+def validate(asking: IdentityClient, token: str | None, query: str = "") -> Any:
     return asking.request("GET", TOKENS_PATH + query, X_Subject_Token=token or "")
 
 
-def subject(client: Client) -> dict[str, Any]:
+def subject(client: IdentityClient) -> dict[str, Any]:
     """What a client's own token says."""
     answer = validate(client, client.token)
     assert answer.status == 200
@@ -50,7 +50,7 @@ def subject(client: Client) -> dict[str, Any]:
     return token
 
 
-def test_a_project_token_names_user_project_roles_and_catalogue(nobody: Client) -> None:
+def test_a_project_token_names_user_project_roles_and_catalogue(nobody: IdentityClient) -> None:
     answer = nobody.request("POST", TOKENS_PATH, password_login("admin", scope="admin"))
     token = answer.body["token"]
     assert answer.status == 201
@@ -70,7 +70,7 @@ def test_a_project_token_names_user_project_roles_and_catalogue(nobody: Client) 
     assert {place["region"] == place["region_id"] == "RegionOne" for place in compute["endpoints"]} == {True}
 
 
-def test_nocatalog_leaves_the_catalogue_out(nobody: Client) -> None:
+def test_nocatalog_leaves_the_catalogue_out(nobody: IdentityClient) -> None:
     answer = nobody.request("POST", f"{TOKENS_PATH}?nocatalog", password_login("admin", scope="admin"))
     assert answer.status == 201
     assert "catalog" not in answer.body["token"]
@@ -80,7 +80,7 @@ def test_nocatalog_leaves_the_catalogue_out(nobody: Client) -> None:
 @pytest.mark.parametrize(
     ("scope", "key"), [({"system": {"all": True}}, "system"), ({"domain": {"name": "Default"}}, "domain")]
 )
-def test_system_and_domain_scopes_need_a_grant_there(nobody: Client, scope: Any, key: str) -> None:
+def test_system_and_domain_scopes_need_a_grant_there(nobody: IdentityClient, scope: Any, key: str) -> None:
     token = subject(login(nobody, "admin", scope=scope))
     assert key in token
     assert "project" not in token
@@ -88,12 +88,12 @@ def test_system_and_domain_scopes_need_a_grant_there(nobody: Client, scope: Any,
 
 
 @pytest.mark.parametrize("scope", [None, "unscoped", {"unscoped": {}}])
-def test_without_a_scope_a_token_has_neither_roles_nor_catalogue(nobody: Client, scope: Any) -> None:
+def test_without_a_scope_a_token_has_neither_roles_nor_catalogue(nobody: IdentityClient, scope: Any) -> None:
     token = subject(login(nobody, "demo", scope=scope))
     assert not {"project", "domain", "system", "roles", "catalog"} & token.keys()
 
 
-def test_without_a_scope_the_default_project_is_taken(admin: Client, nobody: Client) -> None:
+def test_without_a_scope_the_default_project_is_taken(admin: IdentityClient, nobody: IdentityClient) -> None:
     project = id_of(admin, "projects", "demo")
     user = id_of(admin, "users", "demo")
     admin.request("PATCH", f"/v3/users/{user}", {"user": {"default_project_id": project}})
@@ -114,7 +114,7 @@ WRONG = [
 
 
 @pytest.mark.parametrize("body", WRONG)
-def test_whatever_is_wrong_with_a_login_the_answer_is_the_same(nobody: Client, body: Any) -> None:
+def test_whatever_is_wrong_with_a_login_the_answer_is_the_same(nobody: IdentityClient, body: Any) -> None:
     answer = nobody.request("POST", TOKENS_PATH, body)
     assert answer.status == 401
     assert answer.body == {
@@ -136,11 +136,11 @@ INCOMPLETE: list[Any] = [
 
 
 @pytest.mark.parametrize("body", INCOMPLETE)
-def test_a_login_that_says_too_little_is_refused_as_invalid(nobody: Client, body: Any) -> None:
+def test_a_login_that_says_too_little_is_refused_as_invalid(nobody: IdentityClient, body: Any) -> None:
     assert nobody.request("POST", TOKENS_PATH, body).status == 400
 
 
-def test_a_token_buys_a_token_of_another_scope_that_ends_no_later(nobody: Client) -> None:
+def test_a_token_buys_a_token_of_another_scope_that_ends_no_later(nobody: IdentityClient) -> None:
     first = login(nobody, "admin", scope="admin")
     body = {
         "auth": {"identity": {"methods": ["token"], "token": {"id": first.token}}, "scope": {"system": {"all": True}}}
@@ -152,7 +152,9 @@ def test_a_token_buys_a_token_of_another_scope_that_ends_no_later(nobody: Client
     assert answer.body["token"]["system"] == {"all": True}
 
 
-def test_a_service_validates_any_token_and_a_user_only_their_own(service: Client, demo: Client, admin: Client) -> None:
+def test_a_service_validates_any_token_and_a_user_only_their_own(
+    service: IdentityClient, demo: IdentityClient, admin: IdentityClient
+) -> None:
     answer = validate(service, demo.token)
     assert answer.status == 200
     assert answer.headers["X-Subject-Token"] == demo.token
@@ -164,18 +166,18 @@ def test_a_service_validates_any_token_and_a_user_only_their_own(service: Client
     assert validate(service, None).status == 404
 
 
-def test_asking_without_a_good_token_is_401(nobody: Client, demo: Client) -> None:
+def test_asking_without_a_good_token_is_401(nobody: IdentityClient, demo: IdentityClient) -> None:
     assert validate(nobody, demo.token).status == 401
     assert validate(nobody.with_token("forged"), demo.token).status == 401
 
 
-def test_a_revoked_token_is_refused_at_once(service: Client, demo: Client) -> None:
+def test_a_revoked_token_is_refused_at_once(service: IdentityClient, demo: IdentityClient) -> None:
     assert demo.request("DELETE", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 204
     assert validate(service, demo.token).status == 404
     assert demo.request("GET", "/v3/auth/projects").status == 401
 
 
-def test_a_user_cannot_revoke_anothers_token(demo: Client, admin: Client) -> None:
+def test_a_user_cannot_revoke_anothers_token(demo: IdentityClient, admin: IdentityClient) -> None:
     assert demo.request("DELETE", TOKENS_PATH, X_Subject_Token=str(admin.token)).status == 403
     assert admin.request("DELETE", TOKENS_PATH, X_Subject_Token=str(demo.token)).status == 204
     assert demo.request("GET", "/v3/auth/projects").status == 401
@@ -195,7 +197,7 @@ CHANGES: list[tuple[str, str, Any]] = [
 
 @pytest.mark.parametrize(("method", "path", "body"), CHANGES)
 def test_a_token_ends_with_what_it_was_given_for(
-    admin: Client, demo: Client, identity: Identity, method: str, path: str, body: Any
+    admin: IdentityClient, demo: IdentityClient, identity: Identity, method: str, path: str, body: Any
 ) -> None:
     told: list[Revocation] = []
     identity.on_revoke(told.append)
@@ -210,7 +212,7 @@ def test_a_token_ends_with_what_it_was_given_for(
     assert told
 
 
-def test_switching_a_user_on_again_does_not_bring_old_tokens_back(admin: Client, demo: Client) -> None:
+def test_switching_a_user_on_again_does_not_bring_old_tokens_back(admin: IdentityClient, demo: IdentityClient) -> None:
     path = f"/v3/users/{id_of(admin, 'users', 'demo')}"
     for enabled in (False, True):
         assert admin.request("PATCH", path, {"user": {"enabled": enabled}}).status == 200
@@ -218,7 +220,7 @@ def test_switching_a_user_on_again_does_not_bring_old_tokens_back(admin: Client,
     assert login(demo, "demo", scope="demo").request("GET", "/v3/auth/projects").status == 200
 
 
-def test_a_new_grant_shows_in_living_tokens_at_once(admin: Client, demo: Client) -> None:
+def test_a_new_grant_shows_in_living_tokens_at_once(admin: IdentityClient, demo: IdentityClient) -> None:
     path = "/v3/projects/{}/users/{}/roles/{}".format(
         id_of(admin, "projects", "demo"), id_of(admin, "users", "demo"), id_of(admin, "roles", "manager")
     )
@@ -228,7 +230,7 @@ def test_a_new_grant_shows_in_living_tokens_at_once(admin: Client, demo: Client)
 
 
 def test_an_expired_token_is_refused_but_a_service_may_still_look_it_up(
-    nobody: Client, demo: Client, shifted: ShiftedClock
+    nobody: IdentityClient, demo: IdentityClient, shifted: ShiftedClock
 ) -> None:
     shifted.ahead = timedelta(hours=1, seconds=1)
     assert demo.request("GET", "/v3/auth/projects").status == 401
@@ -240,7 +242,7 @@ def test_an_expired_token_is_refused_but_a_service_may_still_look_it_up(
 
 
 def test_tokens_that_nobody_can_use_any_more_leave_the_database(
-    nobody: Client, demo: Client, identity: Identity, shifted: ShiftedClock
+    nobody: IdentityClient, demo: IdentityClient, identity: Identity, shifted: ShiftedClock
 ) -> None:
     shifted.ahead = timedelta(hours=50)
     login(nobody, "admin", scope="admin")
@@ -248,7 +250,7 @@ def test_tokens_that_nobody_can_use_any_more_leave_the_database(
         assert connection.execute(sa.select(sa.func.count()).select_from(TOKENS.table)).scalar() == 1
 
 
-def test_the_database_does_not_hold_a_token_that_works(demo: Client, identity: Identity) -> None:
+def test_the_database_does_not_hold_a_token_that_works(demo: IdentityClient, identity: Identity) -> None:
     with identity.database.read() as connection:
         rows = TOKENS.find(connection)
     assert rows
@@ -256,7 +258,7 @@ def test_the_database_does_not_hold_a_token_that_works(demo: Client, identity: I
     assert demo.with_token(rows[0]["id"]).request("GET", "/v3/auth/projects").status == 401
 
 
-def test_auth_lists_say_where_the_caller_may_go(admin: Client, demo: Client) -> None:
+def test_auth_lists_say_where_the_caller_may_go(admin: IdentityClient, demo: IdentityClient) -> None:
     assert [row["name"] for row in demo.get("/v3/auth/projects")["projects"]] == ["demo"]
     assert demo.get("/v3/auth/domains")["domains"] == []
     assert demo.get("/v3/auth/system")["system"] == []
@@ -265,20 +267,20 @@ def test_auth_lists_say_where_the_caller_may_go(admin: Client, demo: Client) -> 
     assert len(demo.get("/v3/auth/catalog")["catalog"]) == 8
 
 
-def test_an_unscoped_token_has_no_catalogue(nobody: Client) -> None:
+def test_an_unscoped_token_has_no_catalogue(nobody: IdentityClient) -> None:
     assert login(nobody, "demo", scope="unscoped").request("GET", "/v3/auth/catalog").status == 403
 
 
-def test_only_the_newest_tokens_of_a_user_are_kept(identity: Identity, admin: Client) -> None:
+def test_only_the_newest_tokens_of_a_user_are_kept(identity: Identity, admin: IdentityClient) -> None:
     few = make_app(replace(identity, settings=IdentitySettings(tokens=10)))
-    made = [login(Client(few), "demo", scope="demo") for _ in range(15)]
+    made = [login(IdentityClient(few), "demo", scope="demo") for _ in range(15)]
     identity.apply_revocation(Revocation())  # nothing is remembered
     held = [client.request("GET", "/v3/auth/projects").status == 200 for client in made]
     assert held == [False] * 5 + [True] * 10
     assert admin.request("GET", "/v3/auth/projects").status == 200
 
 
-def test_projects_of_an_account_are_in_the_order_of_their_names(admin: Client, nobody: Client) -> None:
+def test_projects_of_an_account_are_in_the_order_of_their_names(admin: IdentityClient, nobody: IdentityClient) -> None:
     """Horizon logs in to the first one."""
     names = ["p4", "p1", "p5", "p2", "p3"]
     user, role = admin.make("user", name="busy", password=PASSWORD), id_of(admin, "roles", "member")

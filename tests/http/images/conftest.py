@@ -11,7 +11,7 @@ import pytest
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.records import ImageContext
 from kilonova.sql.engine import Database
-from tests.http.images.picture import Client
+from tests.http.images.picture import ImageClient
 
 
 @pytest.fixture
@@ -37,15 +37,15 @@ def app(api: ImageContext) -> Any:
 
 
 @pytest.fixture
-def admin(app: Any) -> Client:
-    return Client(app, "padmin", ("admin", "member", "reader"))
+def admin(app: Any) -> ImageClient:
+    return ImageClient(app, "padmin", ("admin", "member", "reader"))
 
 
 @pytest.fixture
-def demo(app: Any) -> Client:
-    return Client(app, "pdemo")
+def demo(app: Any) -> ImageClient:
+    return ImageClient(app, "pdemo")
 
 
 @pytest.fixture
-def other(app: Any) -> Client:
-    return Client(app, "pother")
+def other(app: Any) -> ImageClient:
+    return ImageClient(app, "pother")

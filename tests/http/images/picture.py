@@ -31,7 +31,7 @@ class Pieces(io.RawIOBase):
 
 
 @dataclass(frozen=True)
-class Client(ApiClient):
+class ImageClient(ApiClient):
     """Requests as one project; without one, as nobody."""
 
     app: Any

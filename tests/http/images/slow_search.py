@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from tests.http.images.picture import Client
+from tests.http.images.picture import ImageClient
 
 Doc = dict[str, Any]
 
@@ -18,7 +18,7 @@ class SlowSearch:
     images: list[Doc]
     members: dict[tuple[str, str], str]
 
-    def ids(self, caller: Client, query: list[tuple[str, str]]) -> list[str]:
+    def ids(self, caller: ImageClient, query: list[tuple[str, str]]) -> list[str]:
         """The ids of the images that the caller's query finds, in its order."""
         asked = dict(query)
         found = [
@@ -33,7 +33,7 @@ class SlowSearch:
             found.sort(key=partial(_sort_key, name), reverse=direction == "desc")
         return [image["id"] for image in found]
 
-    def _seen(self, caller: Client, image: Doc, asked: Doc) -> bool:
+    def _seen(self, caller: ImageClient, image: Doc, asked: Doc) -> bool:
         visibility, wanted, own = image["visibility"], asked.get("visibility"), image["owner"] == caller.project
         if wanted not in (None, "all", visibility):
             return False

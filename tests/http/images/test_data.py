@@ -22,11 +22,11 @@ from kilonova.embedded.images.file_store import ImageFiles
 from kilonova.embedded.images.records import ImageContext
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.sql.engine import Database
-from tests.http.images.picture import Client, Pieces
+from tests.http.images.picture import ImageClient, Pieces
 
 
 @pytest.mark.parametrize("chunked", [False, True])
-def test_bytes_come_back_as_they_went(demo: Client, chunked: bool) -> None:
+def test_bytes_come_back_as_they_went(demo: ImageClient, chunked: bool) -> None:
     data = bytes(range(256)) * 5000
     image = demo.create(disk_format="raw")["id"]
     pieces = (data[start : start + 70_000] for start in range(0, len(data), 70_000))
@@ -53,19 +53,19 @@ def test_bytes_come_back_as_they_went(demo: Client, chunked: bool) -> None:
     }
 
 
-def test_the_header_of_a_disk_is_read_however_small_the_pieces_are(demo: Client) -> None:
+def test_the_header_of_a_disk_is_read_however_small_the_pieces_are(demo: ImageClient) -> None:
     image, data = demo.create(disk_format="qcow2")["id"], bootstrap.build_empty_qcow2(16 * 2**20)
     assert demo.upload(image, Pieces([data[:3], data[3:30], data[30:]])).status == 204
     assert demo.get(f"/v2/images/{image}")["virtual_size"] == 16 * 2**20
 
 
-def test_data_of_another_format_are_refused_and_not_kept(demo: Client, api: ImageContext) -> None:
+def test_data_of_another_format_are_refused_and_not_kept(demo: ImageClient, api: ImageContext) -> None:
     image = demo.create(disk_format="qcow2")["id"]
     assert demo.upload(image, Pieces([b"no disk"])).status == 415
     assert list(api.files.path(image).parent.glob(f"{image}*")) == []
 
 
-def test_an_image_is_never_whole_in_memory(demo: Client, api: ImageContext) -> None:
+def test_an_image_is_never_whole_in_memory(demo: ImageClient, api: ImageContext) -> None:
     image = demo.create()["id"]
     body = Pieces(b"\0" * 1_000_000 for _ in range(20))
     assert demo.upload(image, body).status == 204
@@ -73,7 +73,7 @@ def test_an_image_is_never_whole_in_memory(demo: Client, api: ImageContext) -> N
     assert max(len(piece) for piece in api.files.read_chunks(image)) <= 2**20
 
 
-def test_only_a_queued_image_is_filled(demo: Client, other: Client, admin: Client) -> None:
+def test_only_a_queued_image_is_filled(demo: ImageClient, other: ImageClient, admin: ImageClient) -> None:
     image = demo.create(visibility="community")["id"]
     assert other.upload(image, b"x").status == 403
     assert demo.upload(image, b"x", kind="application/json").status == 415
@@ -85,7 +85,7 @@ def test_only_a_queued_image_is_filled(demo: Client, other: Client, admin: Clien
     assert demo.upload(bare, b"x").status == 400
 
 
-def test_a_queued_image_has_no_content(demo: Client) -> None:
+def test_a_queued_image_has_no_content(demo: ImageClient) -> None:
     image = demo.create()["id"]
     answer = demo.request("GET", f"/v2/images/{image}/file")
     assert (answer.status, answer.data) == (204, b"")
@@ -95,7 +95,7 @@ def files(directory: Path) -> list[str]:
     return sorted(path.name for path in directory.iterdir())
 
 
-def test_an_upload_that_breaks_off_leaves_a_queued_image_and_no_file(demo: Client, directory: Path) -> None:
+def test_an_upload_that_breaks_off_leaves_a_queued_image_and_no_file(demo: ImageClient, directory: Path) -> None:
     image = demo.create()["id"]
     assert demo.upload(image, Pieces([b"abc"], breaks=True)).status == 500
     assert demo.upload(image, b"abc", length=10).status == 400
@@ -104,7 +104,7 @@ def test_an_upload_that_breaks_off_leaves_a_queued_image_and_no_file(demo: Clien
     assert demo.upload(image, b"abc").status == 204
 
 
-def test_an_image_deleted_while_its_bytes_come_leaves_no_file(demo: Client, directory: Path) -> None:
+def test_an_image_deleted_while_its_bytes_come_leaves_no_file(demo: ImageClient, directory: Path) -> None:
     image = demo.create()["id"]
 
     def pieces() -> Any:
@@ -118,10 +118,10 @@ def test_an_image_deleted_while_its_bytes_come_leaves_no_file(demo: Client, dire
     assert files(directory) == []
 
 
-def test_an_image_that_is_deleted_while_others_read_it_is_read_to_its_end(demo: Client, directory: Path) -> None:
+def test_an_image_that_is_deleted_while_others_read_it_is_read_to_its_end(demo: ImageClient, directory: Path) -> None:
     image, data = demo.create(visibility="community")["id"], bytes(range(256)) * 20_000
     demo.upload(image, data)
-    status, _, pieces = Client(demo.app, "pother").open("GET", f"/v2/images/{image}/file")
+    status, _, pieces = ImageClient(demo.app, "pother").open("GET", f"/v2/images/{image}/file")
     reading = iter(pieces)
     first = next(reading)
     assert len(first) < len(data)
@@ -130,7 +130,7 @@ def test_an_image_that_is_deleted_while_others_read_it_is_read_to_its_end(demo: 
     assert (status, first + b"".join(reading)) == (200, data)
 
 
-def test_of_two_uploads_at_once_one_fills_the_image(demo: Client, directory: Path) -> None:
+def test_of_two_uploads_at_once_one_fills_the_image(demo: ImageClient, directory: Path) -> None:
     for _ in range(5):
         image, start = demo.create()["id"], threading.Barrier(2)
 
@@ -146,14 +146,14 @@ def test_of_two_uploads_at_once_one_fills_the_image(demo: Client, directory: Pat
     assert len(files(directory)) == 5
 
 
-def test_zeros_take_no_space(demo: Client, directory: Path) -> None:
+def test_zeros_take_no_space(demo: ImageClient, directory: Path) -> None:
     image, data = demo.create()["id"], bytes(3_000_000)
     assert demo.upload(image, data).status == 204
     assert demo.request("GET", f"/v2/images/{image}/file").data == data
     assert next(directory.rglob(image)).stat().st_blocks < 100
 
 
-def test_an_upload_leaves_room_for_the_databases(demo: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_upload_leaves_room_for_the_databases(demo: ImageClient, monkeypatch: pytest.MonkeyPatch) -> None:
     nearly_full = shutil.disk_usage("/")._replace(free=1_000_000)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
     assert demo.upload(demo.create()["id"], b"abc").status == 413
@@ -161,7 +161,7 @@ def test_an_upload_leaves_room_for_the_databases(demo: Client, monkeypatch: pyte
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EDQUOT])
 def test_an_upload_onto_a_full_disk_is_refused_and_leaves_a_queued_image(
-    demo: Client, directory: Path, monkeypatch: pytest.MonkeyPatch, number: int
+    demo: ImageClient, directory: Path, monkeypatch: pytest.MonkeyPatch, number: int
 ) -> None:
     def full(_: int) -> None:
         raise OSError(number, os.strerror(number))
@@ -192,9 +192,9 @@ def test_an_image_whose_upload_was_killed_can_be_filled_again(tmp_path: Path) ->
     assert demo.upload(image, b"abc").status == 204
 
 
-def serve(place: Path) -> Client:
+def serve(place: Path) -> ImageClient:
     """The image service on the files of a folder."""
-    return Client(make_app(make_context(Database(f"sqlite:///{place}/images.db"), place / "bytes")), "pdemo")
+    return ImageClient(make_app(make_context(Database(f"sqlite:///{place}/images.db"), place / "bytes")), "pdemo")
 
 
 def hang() -> None:
@@ -210,7 +210,7 @@ def hang() -> None:
     demo.upload(image, Pieces(pieces()))
 
 
-def test_a_start_after_a_crash_finishes_deletions(demo: Client, database: Database, directory: Path) -> None:
+def test_a_start_after_a_crash_finishes_deletions(demo: ImageClient, database: Database, directory: Path) -> None:
     gone, kept = (demo.create()["id"] for _ in range(2))
     for image in (gone, kept):
         assert demo.upload(image, b"abc").status == 204
@@ -248,11 +248,11 @@ def test_no_name_but_an_id_reaches_the_disk(tmp_path: Path, name: str) -> None:
         "/v2/images//file",
     ],
 )
-def test_a_path_that_climbs_is_404(demo: Client, path: str) -> None:
+def test_a_path_that_climbs_is_404(demo: ImageClient, path: str) -> None:
     assert demo.request("GET", path).status == 404
 
 
-def test_a_new_deployment_has_two_public_images_once(api: ImageContext, demo: Client) -> None:
+def test_a_new_deployment_has_two_public_images_once(api: ImageContext, demo: ImageClient) -> None:
     for _ in range(2):
         bootstrap.bootstrap(api, owner="padmin")
     images = demo.get("/v2/images?sort=name")["images"]
@@ -272,7 +272,7 @@ def test_a_new_deployment_has_two_public_images_once(api: ImageContext, demo: Cl
     assert images[0]["virtual_size"] == 112 * 2**20
 
 
-def test_a_start_that_stopped_half_way_is_finished_by_the_next(api: ImageContext, demo: Client) -> None:
+def test_a_start_that_stopped_half_way_is_finished_by_the_next(api: ImageContext, demo: ImageClient) -> None:
     bootstrap.bootstrap(api, owner="padmin")
     with api.database.write() as connection:
         IMAGES.update(connection, {"name": "blank-x86_64-disk"}, {"status": "queued"})

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kilonova.compute.extra_spec_rules import validate
-from tests.http.images.picture import Client
+from tests.http.images.picture import ImageClient
 
 LIST = "/v2/metadefs/namespaces"
 
@@ -18,7 +18,7 @@ LIST = "/v2/metadefs/namespaces"
         *(f"OS::Cinder::{name}" for name in ("Volume", "Snapshot", "VolumeType")),
     ],
 )
-def test_each_type_with_a_dialog_in_horizon_has_definitions(demo: Client, kind: str) -> None:
+def test_each_type_with_a_dialog_in_horizon_has_definitions(demo: ImageClient, kind: str) -> None:
     """Horizon 27 cannot open the dialog for a type without any."""
     found = demo.get(f"{LIST}?resource_types={kind}&sort_key=namespace&sort_dir=asc&limit=1000")["namespaces"]
     assert found
@@ -30,7 +30,7 @@ def test_each_type_with_a_dialog_in_horizon_has_definitions(demo: Client, kind: 
         assert all(key.startswith(own.get("prefix", "")) for key in properties)
 
 
-def test_namespaces_fit_the_schema_that_clients_read_first(demo: Client) -> None:
+def test_namespaces_fit_the_schema_that_clients_read_first(demo: ImageClient) -> None:
     listed = demo.get(LIST)
     schema = demo.get(listed["schema"])["properties"]["namespaces"]["items"]
     assert schema == demo.get("/v2/schemas/metadefs/namespace")
@@ -41,7 +41,7 @@ def test_namespaces_fit_the_schema_that_clients_read_first(demo: Client) -> None
         assert demo.get(f"{LIST}/{name}").keys() == schema["properties"].keys()
 
 
-def test_compute_accepts_the_values_that_are_offered_for_flavors(demo: Client) -> None:
+def test_compute_accepts_the_values_that_are_offered_for_flavors(demo: ImageClient) -> None:
     for namespace in demo.get(f"{LIST}?resource_types=OS::Nova::Flavor")["namespaces"]:
         shown = demo.get(f"{namespace['self']}?resource_type=OS::Nova::Flavor")
         for key, definition in shown["properties"].items():
@@ -49,7 +49,7 @@ def test_compute_accepts_the_values_that_are_offered_for_flavors(demo: Client) -
                 validate({key: value})
 
 
-def test_definitions_are_built_in(admin: Client) -> None:
+def test_definitions_are_built_in(admin: ImageClient) -> None:
     assert admin.request("GET", f"{LIST}/nothing").status == 404
     assert admin.request("POST", LIST, {"namespace": "mine"}).status in (404, 405)
     types = [row["name"] for row in admin.get("/v2/metadefs/resource_types")["resource_types"]]

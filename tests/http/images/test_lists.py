@@ -17,7 +17,7 @@ from kilonova.embedded.images.app import build_image_row, make_app, make_context
 from kilonova.embedded.images.tables import IMAGES, MEMBERS, metadata
 from kilonova.sql.engine import Database
 from tests.databases import KINDS, Shared
-from tests.http.images.picture import Client
+from tests.http.images.picture import ImageClient
 from tests.http.images.slow_search import SlowSearch
 
 VISIBILITIES = ("public", "private", "shared", "community")
@@ -73,13 +73,13 @@ def counted(database: Database) -> Iterator[list[int]]:
     driver.set_progress_handler(None, 100)
 
 
-def cost(database: Database, client: Client, query: str) -> int:
+def cost(database: Database, client: ImageClient, query: str) -> int:
     with counted(database) as steps:
         client.get("/v2/images" + query)
     return steps[0]
 
 
-def test_images_of_others_cost_a_members_lists_nothing(database: Database, demo: Client) -> None:
+def test_images_of_others_cost_a_members_lists_nothing(database: Database, demo: ImageClient) -> None:
     random = Random(1)
     add(database, random, "pdemo", 200, name="i")
     add(database, random, "padmin", 50, visibility="public")
@@ -93,7 +93,7 @@ def test_images_of_others_cost_a_members_lists_nothing(database: Database, demo:
     assert {query: steps for query, steps in after.items() if steps > before[query] * 1.1 + 5} == {}
 
 
-def test_a_page_reads_no_more_for_a_long_list_than_for_a_short_one(database: Database, demo: Client) -> None:
+def test_a_page_reads_no_more_for_a_long_list_than_for_a_short_one(database: Database, demo: ImageClient) -> None:
     random = Random(1)
     add(database, random, "pdemo", 100)
     short = cost(database, demo, "?limit=20")
@@ -132,7 +132,7 @@ def filled(request: pytest.FixtureRequest, shared: Shared, tmp_path: Path) -> tu
             project, status = random.choice(PROJECTS), random.choice(STATUSES)
             share(database, [image], project, status)
             members[image, project] = status
-    every = Client(app, "pnone", ("admin",))
+    every = ImageClient(app, "pnone", ("admin",))
     images = [
         image
         for hidden in ("true", "false")
@@ -175,7 +175,11 @@ def query_of(random: Random) -> list[tuple[str, str]]:
 def test_lists_and_their_pages_are_those_of_a_slow_search(filled: tuple[Any, SlowSearch]) -> None:
     app, slow = filled
     random, found = Random(11), 0
-    callers = [Client(app, "pdemo"), Client(app, "pother"), Client(app, "padmin", ("admin", "member", "reader"))]
+    callers = [
+        ImageClient(app, "pdemo"),
+        ImageClient(app, "pother"),
+        ImageClient(app, "padmin", ("admin", "member", "reader")),
+    ]
     for _ in range(100):
         caller, query, limit = random.choice(callers), query_of(random), random.choice((3, 7, 100))
         expected, listed = slow.ids(caller, query), []

@@ -12,7 +12,7 @@ import pytest
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.tables import metadata
 from tests.databases import KINDS, Shared
-from tests.http.images.picture import Client, Pieces
+from tests.http.images.picture import ImageClient, Pieces
 from tests.support.api_client import Response
 
 MIB = 1024 * 1024
@@ -45,12 +45,12 @@ def together(*calls: Callable[[], Response]) -> list[int]:
     return sorted(found)
 
 
-def used(client: Client) -> dict[str, int]:
+def used(client: ImageClient) -> dict[str, int]:
     return {name: row["usage"] for name, row in client.get("/v2/info/usage")["usage"].items()}
 
 
 def test_parallel_creates_make_no_more_images_than_the_limit(
-    demo: Client, other: Client, limits: dict[str, int]
+    demo: ImageClient, other: ImageClient, limits: dict[str, int]
 ) -> None:
     limits["image_count_total"] = 3
     assert together(*[lambda: demo.request("POST", "/v2/images", {})] * 8) == [201] * 3 + [413] * 5
@@ -65,7 +65,7 @@ def test_parallel_creates_make_no_more_images_than_the_limit(
 
 @pytest.mark.parametrize("chunked", [False, True])
 def test_parallel_uploads_store_no_more_bytes_than_the_limit(
-    demo: Client, limits: dict[str, int], directory: Path, chunked: bool
+    demo: ImageClient, limits: dict[str, int], directory: Path, chunked: bool
 ) -> None:
     limits["image_size_total"] = 10
     images = [demo.create()["id"] for _ in range(6)]
@@ -87,7 +87,7 @@ def test_parallel_uploads_store_no_more_bytes_than_the_limit(
 
 
 def test_an_upload_may_fill_the_limit_to_the_last_byte_and_is_stopped_at_the_next(
-    demo: Client, limits: dict[str, int], directory: Path
+    demo: ImageClient, limits: dict[str, int], directory: Path
 ) -> None:
     limits["image_size_total"] = 6
     read = []
@@ -106,7 +106,7 @@ def test_an_upload_may_fill_the_limit_to_the_last_byte_and_is_stopped_at_the_nex
     assert used(demo)["image_size_total"] == 6
 
 
-def test_an_upload_that_says_it_is_too_large_is_refused_unread(demo: Client, limits: dict[str, int]) -> None:
+def test_an_upload_that_says_it_is_too_large_is_refused_unread(demo: ImageClient, limits: dict[str, int]) -> None:
     limits["image_size_total"] = 1
     image, body = demo.create()["id"], Pieces([b"x"])
     assert demo.upload(image, body, length=MIB + 1).status == 413
@@ -114,7 +114,7 @@ def test_an_upload_that_says_it_is_too_large_is_refused_unread(demo: Client, lim
     assert demo.upload(image, b"x" * MIB).status == 204
 
 
-def test_only_so_many_images_are_filled_at_once(demo: Client, limits: dict[str, int]) -> None:
+def test_only_so_many_images_are_filled_at_once(demo: ImageClient, limits: dict[str, int]) -> None:
     limits["image_count_uploading"] = 1
     first, second = (demo.create()["id"] for _ in range(2))
 
@@ -128,7 +128,7 @@ def test_only_so_many_images_are_filled_at_once(demo: Client, limits: dict[str, 
     assert demo.upload(second, b"b").status == 204
 
 
-def test_a_limit_of_minus_one_is_none(demo: Client, limits: dict[str, int]) -> None:
+def test_a_limit_of_minus_one_is_none(demo: ImageClient, limits: dict[str, int]) -> None:
     limits |= dict.fromkeys(("image_count_total", "image_size_total", "image_count_uploading"), -1)
     assert demo.upload(demo.create()["id"], Pieces([b"x" * MIB] * 5)).status == 204
     assert demo.get("/v2/info/usage")["usage"]["image_size_total"] == {"limit": -1, "usage": 5}
@@ -136,7 +136,7 @@ def test_a_limit_of_minus_one_is_none(demo: Client, limits: dict[str, int]) -> N
 
 
 def test_an_image_counts_for_its_owner_but_the_callers_limits_apply(
-    demo: Client, admin: Client, limits: dict[str, int]
+    demo: ImageClient, admin: ImageClient, limits: dict[str, int]
 ) -> None:
     limits["image_count_total"] = 1
     assert admin.request("POST", "/v2/images", {"owner": "pdemo"}).status == 201
@@ -147,7 +147,7 @@ def test_an_image_counts_for_its_owner_but_the_callers_limits_apply(
     assert admin.request("POST", "/v2/images", {"owner": "pdemo"}).status == 413
 
 
-def test_a_deleted_image_stops_its_upload_soon(demo: Client, directory: Path) -> None:
+def test_a_deleted_image_stops_its_upload_soon(demo: ImageClient, directory: Path) -> None:
     image, read = demo.create()["id"], []
 
     def pieces() -> Iterator[bytes]:

@@ -10,12 +10,12 @@ from kilonova.core import clock, ids
 from kilonova.embedded.images import records
 from kilonova.embedded.images.app import NOT_SERVED
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
-from tests.http.images.picture import V20, V21, Client
+from tests.http.images.picture import V20, V21, ImageClient
 
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/versions", 200)])
 def test_versions_are_told_to_everybody(app: Any, path: str, status: int) -> None:
-    answer = Client(app, None).request("GET", path)
+    answer = ImageClient(app, None).request("GET", path)
     assert answer.status == status
     first = answer.body["versions"][0]
     assert first["status"] == "CURRENT"
@@ -24,10 +24,10 @@ def test_versions_are_told_to_everybody(app: Any, path: str, status: int) -> Non
 
 def test_without_a_token_there_is_nothing(app: Any) -> None:
     for method, path in (("GET", "/v2/images"), ("POST", "/v2/images"), ("GET", "/v2/schemas/image")):
-        assert Client(app, None).request(method, path).status == 401
+        assert ImageClient(app, None).request(method, path).status == 401
 
 
-def test_a_new_image_is_queued_and_flat(demo: Client) -> None:
+def test_a_new_image_is_queued_and_flat(demo: ImageClient) -> None:
     answer = demo.request(
         "POST",
         "/v2/images",
@@ -80,7 +80,7 @@ def test_a_new_image_is_queued_and_flat(demo: Client) -> None:
     assert demo.get(path) == image
 
 
-def test_an_id_may_be_chosen_once(demo: Client) -> None:
+def test_an_id_may_be_chosen_once(demo: ImageClient) -> None:
     key = ids.new_uuid()
     assert demo.create(id=key)["id"] == key
     assert demo.request("POST", "/v2/images", {"id": key}).status == 409
@@ -111,14 +111,14 @@ def test_an_id_may_be_chosen_once(demo: Client) -> None:
         (None, 400),
     ],
 )
-def test_a_bad_create_is_refused_and_makes_nothing(demo: Client, body: Any, status: int) -> None:
+def test_a_bad_create_is_refused_and_makes_nothing(demo: ImageClient, body: Any, status: int) -> None:
     answer = demo.request("POST", "/v2/images", body)
     assert answer.status == status
     assert answer.body["message"]
     assert demo.names() == []
 
 
-def test_administrators_publicize_and_give_away(admin: Client, other: Client) -> None:
+def test_administrators_publicize_and_give_away(admin: ImageClient, other: ImageClient) -> None:
     image = admin.create(visibility="public", owner="pother")
     assert image["owner"] == "pother"
     assert other.patch(image["id"], {"op": "replace", "path": "/name", "value": "mine"}).status == 200
@@ -134,7 +134,7 @@ def test_administrators_publicize_and_give_away(admin: Client, other: Client) ->
     ],
 )
 def test_visibility_says_who_sees(
-    admin: Client, demo: Client, other: Client, visibility: str, shown: int, listed: bool
+    admin: ImageClient, demo: ImageClient, other: ImageClient, visibility: str, shown: int, listed: bool
 ) -> None:
     image = admin.create(name="i", visibility=visibility, owner="pdemo")["id"]
     assert demo.names() == ["i"]
@@ -146,19 +146,19 @@ def test_visibility_says_who_sees(
     assert other.patch(image).status == (403 if shown == 200 else 404)
 
 
-def test_community_images_are_listed_when_asked_for(demo: Client, other: Client) -> None:
+def test_community_images_are_listed_when_asked_for(demo: ImageClient, other: ImageClient) -> None:
     demo.create(name="c", visibility="community")
     assert other.names("?visibility=community") == ["c"]
 
 
-def test_a_name_in_place_of_an_id_is_404(demo: Client) -> None:
+def test_a_name_in_place_of_an_id_is_404(demo: ImageClient) -> None:
     demo.create(name="named")
     answer = demo.request("GET", "/v2/images/named")
     assert answer.status == 404
     assert answer.body["code"] == "404 Not Found"
 
 
-def test_lists_are_filtered(demo: Client) -> None:
+def test_lists_are_filtered(demo: ImageClient) -> None:
     demo.create(name="a", tags=["t", "u"], disk_format="iso", min_ram=5, hw_x="1")
     filled = demo.create(name="b", protected=True)["id"]
     demo.upload(filled, b"12345")
@@ -213,12 +213,12 @@ def test_lists_are_filtered(demo: Client) -> None:
         "&".join(["id=in:" + "a," * 600] * 2),
     ],
 )
-def test_a_bad_query_is_400(demo: Client, query: str) -> None:
+def test_a_bad_query_is_400(demo: ImageClient, query: str) -> None:
     demo.create(name="a")
     assert demo.request("GET", f"/v2/images?{query}").status == 400
 
 
-def test_pages_are_linked_and_complete(demo: Client) -> None:
+def test_pages_are_linked_and_complete(demo: ImageClient) -> None:
     for number in range(5):
         demo.create(name=f"i{number}")
     path, seen = "/v2/images?limit=2&sort_key=name&sort_dir=asc", []
@@ -232,7 +232,7 @@ def test_pages_are_linked_and_complete(demo: Client) -> None:
     assert demo.names("?limit=0") == []
 
 
-def test_both_kinds_of_patch_do_the_same(demo: Client) -> None:
+def test_both_kinds_of_patch_do_the_same(demo: ImageClient) -> None:
     for kind, operations in (
         (
             V21,
@@ -282,20 +282,20 @@ def test_both_kinds_of_patch_do_the_same(demo: Client) -> None:
         ({"op": "add", "path": 5, "value": "x"}, 400),
     ],
 )
-def test_a_bad_patch_changes_nothing(demo: Client, operation: Any, status: int) -> None:
+def test_a_bad_patch_changes_nothing(demo: ImageClient, operation: Any, status: int) -> None:
     image = demo.create(name="a")
     assert demo.patch(image["id"], {"op": "replace", "path": "/name", "value": "b"}, operation).status == status
     assert demo.get(f"/v2/images/{image['id']}") == image
 
 
-def test_a_patch_must_say_which_kind_it_is(demo: Client) -> None:
+def test_a_patch_must_say_which_kind_it_is(demo: ImageClient) -> None:
     image = demo.create()["id"]
     assert demo.patch(image, kind="application/json").status == 415
     assert demo.patch(image, kind="text/plain").status == 415
     assert demo.request("PATCH", f"/v2/images/{image}", {"name": "x"}, kind=V21).status == 400
 
 
-def test_formats_are_fixed_once_there_is_data(demo: Client) -> None:
+def test_formats_are_fixed_once_there_is_data(demo: ImageClient) -> None:
     change = {"op": "replace", "path": "/disk_format", "value": "iso"}
     image = demo.create()["id"]
     assert demo.patch(image, change).body["disk_format"] == "iso"
@@ -304,7 +304,7 @@ def test_formats_are_fixed_once_there_is_data(demo: Client) -> None:
     assert demo.patch(image, change).status == 403
 
 
-def test_a_protected_image_is_not_deleted(demo: Client) -> None:
+def test_a_protected_image_is_not_deleted(demo: ImageClient) -> None:
     image = demo.create(protected=True)["id"]
     assert demo.request("DELETE", f"/v2/images/{image}").status == 403
     demo.patch(image, {"op": "replace", "path": "/protected", "value": False})
@@ -313,7 +313,7 @@ def test_a_protected_image_is_not_deleted(demo: Client) -> None:
     assert demo.request("DELETE", f"/v2/images/{image}").status == 404
 
 
-def test_tags_come_and_go_one_by_one(demo: Client) -> None:
+def test_tags_come_and_go_one_by_one(demo: ImageClient) -> None:
     image = demo.create(tags=["a"])["id"]
     assert [demo.request("PUT", f"/v2/images/{image}/tags/b").status for _ in range(2)] == [204, 204]
     assert demo.get(f"/v2/images/{image}")["tags"] == ["a", "b"]
@@ -321,7 +321,7 @@ def test_tags_come_and_go_one_by_one(demo: Client) -> None:
     assert demo.get(f"/v2/images/{image}")["tags"] == ["b"]
 
 
-def test_a_shared_image_is_listed_where_it_was_accepted(demo: Client, other: Client) -> None:
+def test_a_shared_image_is_listed_where_it_was_accepted(demo: ImageClient, other: ImageClient) -> None:
     image = demo.create(name="s")["id"]
     members = f"/v2/images/{image}/members"
     assert demo.request("POST", members, {"member": "pother"}).body["status"] == "pending"
@@ -339,18 +339,18 @@ def test_a_shared_image_is_listed_where_it_was_accepted(demo: Client, other: Cli
     assert other.request("GET", f"/v2/images/{image}").status == 404
 
 
-def test_only_shared_images_have_members(demo: Client) -> None:
+def test_only_shared_images_have_members(demo: ImageClient) -> None:
     image = demo.create(visibility="private")["id"]
     assert demo.request("POST", f"/v2/images/{image}/members", {"member": "pother"}).status == 403
 
 
-def test_the_task_list_is_there_and_empty(demo: Client, other: Client) -> None:
+def test_the_task_list_is_there_and_empty(demo: ImageClient, other: ImageClient) -> None:
     image = demo.create()["id"]
     assert demo.get(f"/v2/images/{image}/tasks") == {"tasks": []}
     assert other.request("GET", f"/v2/images/{image}/tasks").status == 404
 
 
-def test_the_schema_names_every_attribute_that_an_image_has(demo: Client) -> None:
+def test_the_schema_names_every_attribute_that_an_image_has(demo: ImageClient) -> None:
     schema = demo.get("/v2/schemas/image")
     assert demo.create().keys() == schema["properties"].keys()
     assert schema["properties"]["status"]["readOnly"]
@@ -361,21 +361,23 @@ def test_the_schema_names_every_attribute_that_an_image_has(demo: Client) -> Non
 @pytest.mark.parametrize(
     "path", [path for row in NOT_SERVED if not row.key for path in row.path.split(", ") if path.startswith("/v2")]
 )
-def test_what_is_not_served_is_a_clear_404(demo: Client, path: str) -> None:
+def test_what_is_not_served_is_a_clear_404(demo: ImageClient, path: str) -> None:
     answer = demo.request("GET", path.replace("{id}", demo.create()["id"]))
     assert answer.status == 404
     assert "not a path that this embedded service serves" in answer.body["message"]
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Client, row: UnimplementedApi) -> None:
+def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(
+    admin: ImageClient, row: UnimplementedApi
+) -> None:
     assert admin.get(row.path)[row.key] == []
     answer = admin.request("POST", row.path, {})
     assert answer.status == 404
     assert row.why in answer.body["message"]
 
 
-def test_a_tag_in_the_path_may_be_any_text(demo: Client) -> None:
+def test_a_tag_in_the_path_may_be_any_text(demo: ImageClient) -> None:
     image = demo.create()["id"]
     path = f"/v2/images/{image}/tags/" + "schön ✓".encode().decode("latin-1")  # as WSGI hands paths over
     assert demo.request("PUT", path).status == 204
@@ -383,12 +385,12 @@ def test_a_tag_in_the_path_may_be_any_text(demo: Client) -> None:
     assert demo.names("?tag=sch%C3%B6n%20%E2%9C%93") == [None]
 
 
-def test_an_image_has_128_tags_at_most(demo: Client) -> None:
+def test_an_image_has_128_tags_at_most(demo: ImageClient) -> None:
     answer = demo.request("POST", "/v2/images", {"tags": [str(n) for n in range(129)]})
     assert (answer.status, b"at most 128 tags; this would make 129" in answer.data) == (413, True)
 
 
-def test_a_project_that_is_no_member_is_named(demo: Client) -> None:
+def test_a_project_that_is_no_member_is_named(demo: ImageClient) -> None:
     made = demo.request("POST", "/v2/images", {"visibility": "shared"}).body["id"]
     for method in "GET", "DELETE":
         answer = demo.request(method, f"/v2/images/{made}/members/nobody")
@@ -396,7 +398,7 @@ def test_a_project_that_is_no_member_is_named(demo: Client) -> None:
 
 
 def test_a_change_of_an_image_that_another_request_has_changed_is_refused(
-    demo: Client, monkeypatch: pytest.MonkeyPatch
+    demo: ImageClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """On database servers, the other request can come between reading and writing. Here, the reader gets old times."""
     made = demo.request("POST", "/v2/images", {}).body["id"]

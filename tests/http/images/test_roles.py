@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.images.picture import BYTES, V21, Client
+from tests.http.images.picture import BYTES, V21, ImageClient
 
 IMAGE = "/v2/images/{id}"
 CHANGES: dict[str, Any] = {
@@ -17,21 +17,23 @@ CHANGES: dict[str, Any] = {
 LOOKS = {f"GET {IMAGE}": None, f"GET {IMAGE}/tasks": None, f"GET {IMAGE}/file": None, f"GET {IMAGE}/members": None}
 
 
-def ask(client: Client, operation: str, image: str, body: Any) -> int:
+def ask(client: ImageClient, operation: str, image: str, body: Any) -> int:
     method, path = operation.format(id=image).split()
     kind = BYTES if isinstance(body, bytes) else V21 if method == "PATCH" else "application/json"
     return client.request(method, path, body, kind=kind).status
 
 
 @pytest.fixture
-def image(demo: Client) -> str:
+def image(demo: ImageClient) -> str:
     """An image that demo shares with pother, which is to be filled yet."""
     made = str(demo.create(tags=["t"])["id"])
     assert demo.request("POST", f"/v2/images/{made}/members", {"member": "pother"}).status == 200
     return made
 
 
-def test_who_is_shown_the_image_of_another_project_uses_it_and_does_not_change_it(other: Client, image: str) -> None:
+def test_who_is_shown_the_image_of_another_project_uses_it_and_does_not_change_it(
+    other: ImageClient, image: str
+) -> None:
     assert {operation: ask(other, operation, image, body) for operation, body in CHANGES.items()} == dict.fromkeys(
         CHANGES, 403
     )
@@ -39,11 +41,11 @@ def test_who_is_shown_the_image_of_another_project_uses_it_and_does_not_change_i
     assert ask(other, f"PUT {IMAGE}/members/pother", image, {"status": "accepted"}) == 200
 
 
-def test_only_the_member_takes_an_image_that_is_shared_with_it(demo: Client, image: str) -> None:
+def test_only_the_member_takes_an_image_that_is_shared_with_it(demo: ImageClient, image: str) -> None:
     assert ask(demo, f"PUT {IMAGE}/members/pother", image, {"status": "accepted"}) == 403
 
 
 def test_a_token_without_a_role_sees_no_image(app: Any, image: str) -> None:
-    nobody = Client(app, "pdemo", ())
+    nobody = ImageClient(app, "pdemo", ())
     assert {ask(nobody, operation, image, body) for operation, body in (LOOKS | CHANGES).items()} == {404}
     assert nobody.request("GET", "/v2/images").status == nobody.request("POST", "/v2/images", {}).status == 403

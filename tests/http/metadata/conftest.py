@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.conf.all_in_one import AllInOne, Secrets
+from kilonova.conf.all_in_one import AllInOneSettings, Secrets
 from kilonova.core import json
 from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
@@ -18,7 +18,7 @@ from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
 from kilonova.wiring import all_in_one
 from kilonova.wiring.standalone import all_in_one as standalone_all_in_one
-from tests.http.compute.cloud import BASE, PASSWORD, Client, boot, login
+from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login
 from tests.support.api_client import Response
 
 SECRET = "between the proxy and us"
@@ -65,9 +65,9 @@ class Place:
     """A cloud, a user of it, and what its use cases work on."""
 
     transport: WsgiTransport
-    demo: Client
-    admin: Client
-    alt: Client
+    demo: ComputeClient
+    admin: ComputeClient
+    alt: ComputeClient
     api: ApiContext
 
     def guest(self, **values: Any) -> Guest:
@@ -101,7 +101,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(standalone_all_in_one, "MetadataApp", kept)
         cloud = all_in_one(
-            AllInOne(
+            AllInOneSettings(
                 host="127.0.0.1",
                 port=8774,
                 state_dir=directory,

@@ -22,7 +22,7 @@ from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import PASSWORD
 from tests.http.metadata.conftest import USER_DATA, Guest, Place
 from tests.http.metadata.vendor import configured, serving
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.http.listening import listening
 
 PATH = "/openstack/latest/vendor_data2.json"
@@ -80,7 +80,7 @@ def test_guests_do_not_wait_for_the_service_that_another_guest_waits_for(
         slow.open.clear()
         with front(place, guest, settings, workers=1, most_workers=1) as port, ThreadPoolExecutor(3) as pool:
             waiting = [pool.submit(get, port) for _ in range(3)]
-            until(lambda: len(slow.asked) == 3)
+            wait_until(lambda: len(slow.asked) == 3)
             assert get(port, "/openstack/latest/meta_data.json")[0] == 200
             assert not any(one.done() for one in waiting)
             slow.open.set()

@@ -12,7 +12,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
-from tests.http.compute.cloud import Client, boot, remove
+from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.metadata.conftest import Guest, Place
 
 PATH = "/openstack/latest/meta_data.json"
@@ -90,7 +90,7 @@ def test_a_port_of_ones_own_that_the_server_was_not_given_does_not_count(guest: 
         place.demo.ok("DELETE", f"/v2.0/ports/{port['id']}", service="/networking")
 
 
-def name_device(client: Client, server: str, device: str) -> None:
+def name_device(client: ComputeClient, server: str, device: str) -> None:
     """Write another server's id into the port of a server of one's own."""
     (port,) = client.get(f"/v2.0/ports?device_id={server}", service="/networking")["ports"]
     client.ok("PUT", f"/v2.0/ports/{port['id']}", {"port": {"device_id": device}}, service="/networking")

@@ -37,7 +37,7 @@ class Remembered:
 
 
 @dataclass(frozen=True)
-class Client(ApiClient):
+class NetworkClient(ApiClient):
     """Requests as one account."""
 
     app: AppWithEvents
@@ -83,25 +83,25 @@ def app(database: Database, notifier: Remembered) -> Iterator[AppWithEvents]:
 
 
 @pytest.fixture
-def demo(app: AppWithEvents) -> Client:
-    return Client(app, "pdemo", ("member", "reader"))
+def demo(app: AppWithEvents) -> NetworkClient:
+    return NetworkClient(app, "pdemo", ("member", "reader"))
 
 
 @pytest.fixture
-def manager(app: AppWithEvents) -> Client:
-    return Client(app, "pdemo", ("manager", "member", "reader"))
+def manager(app: AppWithEvents) -> NetworkClient:
+    return NetworkClient(app, "pdemo", ("manager", "member", "reader"))
 
 
 @pytest.fixture
-def other(app: AppWithEvents) -> Client:
-    return Client(app, "pother", ("member", "reader"))
+def other(app: AppWithEvents) -> NetworkClient:
+    return NetworkClient(app, "pother", ("member", "reader"))
 
 
 @pytest.fixture
-def admin(app: AppWithEvents) -> Client:
-    return Client(app, "padmin", ("admin", "member", "reader"))
+def admin(app: AppWithEvents) -> NetworkClient:
+    return NetworkClient(app, "padmin", ("admin", "member", "reader"))
 
 
 @pytest.fixture
-def service(app: AppWithEvents) -> Client:
-    return Client(app, "pservice", ("service",))
+def service(app: AppWithEvents) -> NetworkClient:
+    return NetworkClient(app, "pservice", ("service",))

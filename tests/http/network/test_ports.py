@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 SERVER = "5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c"
 
@@ -220,7 +220,7 @@ def test_events_that_compute_does_not_take_are_sent_again(app: Any, notifier: An
         device_owner="compute:nova",
         binding__host_id="h",
     )
-    until(lambda: notifier.batches)
+    wait_until(lambda: notifier.batches)
     app.stop()
     assert notifier.names == ["network-vif-plugged"]
 

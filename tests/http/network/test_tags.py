@@ -6,10 +6,10 @@ import sqlalchemy as sa
 
 from kilonova.embedded.network.tables import NETWORKS
 from kilonova.sql.engine import Database
-from tests.http.network.conftest import Client
+from tests.http.network.conftest import NetworkClient
 
 
-def test_tags_are_replaced_added_and_removed(demo: Client) -> None:
+def test_tags_are_replaced_added_and_removed(demo: NetworkClient) -> None:
     router = demo.make("router")
     path = f"/routers/{router['id']}"
     assert router["tags"] == []
@@ -21,7 +21,7 @@ def test_tags_are_replaced_added_and_removed(demo: Client) -> None:
     assert demo.get(f"{path}/tags") == {"tags": []}
 
 
-def test_number_and_length_of_tags_are_limited(demo: Client) -> None:
+def test_number_and_length_of_tags_are_limited(demo: NetworkClient) -> None:
     path, many = f"/routers/{demo.make('router')['id']}/tags", [str(number) for number in range(51)]
     assert demo.call("PUT", f"{path}/{'x' * 256}")[0] == 400
     assert demo.call("PUT", path, {"tags": ["\0"]})[0] == 400
@@ -31,7 +31,7 @@ def test_number_and_length_of_tags_are_limited(demo: Client) -> None:
     assert demo.call("GET", f"/routers?tags={','.join(many)}")[0] == 400
 
 
-def test_lists_are_filtered_by_tags_also_if_rows_are_older_than_tags(demo: Client, database: Database) -> None:
+def test_lists_are_filtered_by_tags_also_if_rows_are_older_than_tags(demo: NetworkClient, database: Database) -> None:
     demo.make("network", name="old", description="test")
     with database.write() as c:
         c.execute(sa.update(NETWORKS).values(tags=sa.null()))

@@ -19,12 +19,12 @@ from kilonova.embedded.network.dataplane import (
     security_group_rules,
 )
 from kilonova.sql.engine import Database
-from tests.http.network.conftest import Client, Remembered
+from tests.http.network.conftest import NetworkClient, Remembered
 
 
 def test_a_port_is_not_reported_active_for_a_host_that_it_has_left(database: Database, notifier: Remembered) -> None:
     app = make_app(database, notifier=notifier, wired=True)
-    client = Client(app, "p", ("admin", "service"))
+    client = NetworkClient(app, "p", ("admin", "service"))
     network = client.make("network")["id"]
     key = client.make("port", network_id=network, device_id=str(uuid.uuid4()), binding__host_id="one")["id"]
     assert client.get(f"/ports/{key}/bindings/one")["binding"]["vif_details"]["bridge_name"] == f"brq{network[:11]}"
@@ -35,28 +35,28 @@ def test_a_port_is_not_reported_active_for_a_host_that_it_has_left(database: Dat
         assert client.get(f"/ports/{key}")["port"]["status"] == status
 
 
-def test_a_member_cannot_move_an_interface_into_another_router(demo: Client, other: Client) -> None:
+def test_a_member_cannot_move_an_interface_into_another_router(demo: NetworkClient, other: NetworkClient) -> None:
     (port,) = demo.get("/ports?device_owner=network:router_interface")["ports"]
     assert demo.put("port", port["id"], device_id=other.make("router")["id"])[0] == 403
 
 
-def test_leading_zeros_do_not_hide_a_protocol_number_that_is_too_large(demo: Client) -> None:
+def test_leading_zeros_do_not_hide_a_protocol_number_that_is_too_large(demo: NetworkClient) -> None:
     rule = {"security_group_id": demo.make("security_group")["id"], "direction": "ingress", "protocol": "0000300"}
     assert demo.call("POST", "/security-group-rules", {"security_group_rule": rule})[0] == 400
 
 
-def test_any_protocol_may_be_written_in_capitals(demo: Client) -> None:
+def test_any_protocol_may_be_written_in_capitals(demo: NetworkClient) -> None:
     group = demo.make("security_group")["id"]
     assert not demo.make("security_group_rule", security_group_id=group, direction="ingress", protocol="ANY")[
         "protocol"
     ]
 
 
-def network(client: Client, name: str) -> str:
+def network(client: NetworkClient, name: str) -> str:
     return str(client.get(f"/networks?name={name}")["networks"][0]["id"])
 
 
-def server_port(client: Client, open_ports: range, **rule: Any) -> dict[str, Any]:
+def server_port(client: NetworkClient, open_ports: range, **rule: Any) -> dict[str, Any]:
     """A bound port on the shared network, in a new group that opens these TCP ports."""
     group = client.make("security_group")["id"]
     for number in open_ports:
@@ -66,7 +66,7 @@ def server_port(client: Client, open_ports: range, **rule: Any) -> dict[str, Any
     return replace(client, roles=("service",)).make("port", network_id=network(client, "private"), **bound)
 
 
-def test_an_older_router_of_another_project_gets_no_floating_ips(demo: Client, other: Client) -> None:
+def test_an_older_router_of_another_project_gets_no_floating_ips(demo: NetworkClient, other: NetworkClient) -> None:
     public = network(demo, "public")
     hostile, own = (one.make("router", external_gateway_info={"network_id": public})["id"] for one in (other, demo))
     (gateway,) = demo.get("/ports?device_owner=network:router_interface")["ports"]
@@ -79,7 +79,7 @@ def test_an_older_router_of_another_project_gets_no_floating_ips(demo: Client, o
     assert demo.make("floatingip", floating_network_id=public, port_id=victim["id"])["router_id"] == own
 
 
-def test_the_members_of_a_group_are_not_repeated_for_each_rule(demo: Client, database: Database) -> None:
+def test_the_members_of_a_group_are_not_repeated_for_each_rule(demo: NetworkClient, database: Database) -> None:
     member = server_port(demo, range(0))
     server_port(demo, range(1, 11), remote_group_id=member["security_groups"][0])
     ports = [port for one in desired_state.build_topology(desired_state.read(database)).networks for port in one.ports]
@@ -88,7 +88,7 @@ def test_the_members_of_a_group_are_not_repeated_for_each_rule(demo: Client, dat
 
 
 def test_one_project_cannot_take_all_ports_on_the_loopback(
-    demo: Client, other: Client, database: Database, monkeypatch: pytest.MonkeyPatch
+    demo: NetworkClient, other: NetworkClient, database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loopback_forwarding, "LOOPBACK", model.LOOPBACK.supernet(new_prefix=0))
     for client, numbers in ((other, range(1, 6)), (demo, range(22, 23))):

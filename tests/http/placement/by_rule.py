@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 from kilonova.placement.candidates.request import Query, RequestGroup
 from kilonova.placement.candidates.snapshot import ProviderRecord
-from tests.http.placement.conftest import Client
+from tests.http.placement.conftest import PlacementClient
 from tests.unit.placement.candidates import reference
 from tests.unit.placement.candidates.worlds import SHARES
 
@@ -17,7 +17,7 @@ CLASSES: Final = {1: "VCPU", 2: "CUSTOM_TWO", 3: "CUSTOM_THREE"}
 TRAITS: Final = {1: "HW_CPU_X86_AVX2", 2: "CUSTOM_TWO", 3: "CUSTOM_THREE", SHARES: "MISC_SHARES_VIA_AGGREGATE"}
 
 
-def make_names(client: Client) -> None:
+def make_names(client: PlacementClient) -> None:
     """Make the custom classes and traits of the worlds."""
     for kind, names in (("resource_classes", CLASSES), ("traits", TRAITS)):
         for name in names.values():
@@ -160,7 +160,7 @@ def summaries_by_rule(api: list[ProviderRecord], shown: set[str], *, nested: boo
     return found
 
 
-def check(client: Client, api: list[ProviderRecord], query: Query) -> None:
+def check(client: PlacementClient, api: list[ProviderRecord], query: Query) -> None:
     """Ask at the newest version, and compare the answer with what trying everything gives."""
     answer = client("GET", f"/allocation_candidates?{query_string(query)}")
     if is_refused(query):

@@ -20,19 +20,19 @@ ADMIN = {"roles": ["admin"], "project_id": "admin-project", "user_id": "admin-us
 
 
 @dataclass
-class Client(ApiClient):
+class PlacementClient(ApiClient):
     app: Any
     version: str | None = "1.39"
     who: dict[str, Any] | None = field(default_factory=lambda: dict(ADMIN))
 
-    def at(self, version: str | None) -> Client:
-        return Client(self.app, version, self.who)
+    def at(self, version: str | None) -> PlacementClient:
+        return PlacementClient(self.app, version, self.who)
 
-    def by(self, **who: Any) -> Client:
-        return Client(self.app, self.version, who)
+    def by(self, **who: Any) -> PlacementClient:
+        return PlacementClient(self.app, self.version, who)
 
-    def nobody(self) -> Client:
-        return Client(self.app, self.version, None)
+    def nobody(self) -> PlacementClient:
+        return PlacementClient(self.app, self.version, None)
 
     def request(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
         """Send a request. headers: by their names in the WSGI environment, without `HTTP_`."""
@@ -110,8 +110,8 @@ def allocation(amounts: dict[str, dict[str, int]], generation: int | None = None
 
 
 @pytest.fixture
-def client(tmp_path: Path) -> Iterator[Client]:
+def client(tmp_path: Path) -> Iterator[PlacementClient]:
     database = Database(f"sqlite:///{tmp_path}/placement.db")
     prepare(database)
-    yield Client(make_app(database))
+    yield PlacementClient(make_app(database))
     database.dispose()

@@ -11,10 +11,10 @@ import pytest
 from kilonova.conf.load import load
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
-from kilonova.wiring.placement import placement_app
-from tests.http.placement.conftest import Client
+from kilonova.wiring.placement import create_placement_app
+from tests.http.placement.conftest import PlacementClient
 
-Make = Callable[..., Client]
+Make = Callable[..., PlacementClient]
 
 
 @pytest.fixture
@@ -23,16 +23,16 @@ def service(tmp_path: Path) -> Iterator[Make]:
     database = Database(f"sqlite:///{tmp_path}/placement.db")
     prepare(database)
 
-    def make(text: str = "", **headers: str) -> Client:
+    def make(text: str = "", **headers: str) -> PlacementClient:
         path = tmp_path / "kilonova.conf"
         path.write_text("[api]\nauth_strategy = noauth2\n" + text)
-        return _Headed(placement_app(load([path], application="placement", warn=False), database), headers)
+        return _Headed(create_placement_app(load([path], application="placement", warn=False), database), headers)
 
     yield make
     database.dispose()
 
 
-class _Headed(Client):
+class _Headed(PlacementClient):
     """A client whose every request has some headers, and no identity but theirs."""
 
     def __init__(self, app: Any, headers: dict[str, str]) -> None:
@@ -75,7 +75,9 @@ def test_roles_in_a_header_stand_for_those_of_a_token(service: Make) -> None:
 )
 def test_whoever_comes_from_another_machine_is_not_believed(service: Make, headers: dict[str, str]) -> None:
     app = service(**ADMIN).app
-    outside = Client(lambda environ, start: app(environ | headers, start), who=None)("GET", "/", X_AUTH_TOKEN="admin")
+    outside = PlacementClient(lambda environ, start: app(environ | headers, start), who=None)(
+        "GET", "/", X_AUTH_TOKEN="admin"
+    )
     assert outside.status == 403
     assert b"loopback" in outside.data
 

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from kilonova.core import clock, ids
-from tests.http.placement.conftest import Client, allocation
+from tests.http.placement.conftest import PlacementClient, allocation
 
 
-def test_a_consumer_is_born_changed_and_ended(client: Client) -> None:
+def test_a_consumer_is_born_changed_and_ended(client: PlacementClient) -> None:
     host, consumer = client.provider("host", VCPU=8, MEMORY_MB=1024), ids.new_uuid()
     path = f"/allocations/{consumer}"
     assert client("GET", path).body == {"allocations": {}}
@@ -37,7 +37,7 @@ def test_a_consumer_is_born_changed_and_ended(client: Client) -> None:
     assert client("GET", f"/resource_providers/{host}/usages").body["usages"] == {"VCPU": 0, "MEMORY_MB": 0}
 
 
-def test_a_consumer_generation_conflict_says_so_in_the_words_that_clients_read(client: Client) -> None:
+def test_a_consumer_generation_conflict_says_so_in_the_words_that_clients_read(client: PlacementClient) -> None:
     host, consumer = client.provider("host", VCPU=8), ids.new_uuid()
     client.claim(consumer, {host: {"VCPU": 1}})
     for generation in (None, 0, 7):
@@ -48,7 +48,7 @@ def test_a_consumer_generation_conflict_says_so_in_the_words_that_clients_read(c
     assert "consumer generation conflict" in unknown.body["errors"][0]["detail"]
 
 
-def test_no_room_is_a_conflict_that_is_not_worth_a_retry(client: Client) -> None:
+def test_no_room_is_a_conflict_that_is_not_worth_a_retry(client: PlacementClient) -> None:
     host = client.provider("host", VCPU={"total": 8, "max_unit": 4, "min_unit": 2, "step_size": 2}, DISK_GB=5)
     for amounts in ({"VCPU": 5}, {"VCPU": 3}, {"VCPU": 1}, {"DISK_GB": 6}, {"MEMORY_MB": 1}):
         found = client.claim(ids.new_uuid(), {host: amounts})
@@ -57,7 +57,7 @@ def test_no_room_is_a_conflict_that_is_not_worth_a_retry(client: Client) -> None
     assert client.generation(host) == 1
 
 
-def test_the_capacity_is_the_floor_of_the_binary_product(client: Client) -> None:
+def test_the_capacity_is_the_floor_of_the_binary_product(client: PlacementClient) -> None:
     host = client.provider("host", VCPU={"total": 100, "allocation_ratio": 1.15})
     assert client.claim(ids.new_uuid(), {host: {"VCPU": 115}}).status == 409
     assert client("GET", "/allocation_candidates?resources=VCPU:115").body["allocation_requests"] == []
@@ -79,7 +79,7 @@ def test_the_capacity_is_the_floor_of_the_binary_product(client: Client) -> None
         {"mappings": {"": ["cow"]}},
     ],
 )
-def test_a_bad_body_is_refused_and_nothing_is_held(client: Client, change: dict[str, Any]) -> None:
+def test_a_bad_body_is_refused_and_nothing_is_held(client: PlacementClient, change: dict[str, Any]) -> None:
     host = client.provider("host", VCPU=8)
     body = allocation({host: {"VCPU": 1}}) | change
     assert client("PUT", f"/allocations/{ids.new_uuid()}", body).status == 400
@@ -90,20 +90,20 @@ def test_a_bad_body_is_refused_and_nothing_is_held(client: Client, change: dict[
     "resources",
     [{}, {"VCPU": 0}, {"VCPU": -1}, {"VCPU": "1"}, {"VCPU": 1.5}, {"vcpu": 1}, {"COW": 1}, {"VCPU": 2147483648}],
 )
-def test_bad_resources_are_refused(client: Client, resources: dict[str, Any]) -> None:
+def test_bad_resources_are_refused(client: PlacementClient, resources: dict[str, Any]) -> None:
     host = client.provider("host", VCPU=8)
     found = client("PUT", f"/allocations/{ids.new_uuid()}", allocation({host: resources}))
     assert found.status == 400
 
 
-def test_unknown_providers_and_consumers_that_are_no_uuid_are_refused(client: Client) -> None:
+def test_unknown_providers_and_consumers_that_are_no_uuid_are_refused(client: PlacementClient) -> None:
     host = client.provider("host", VCPU=8)
     unknown = client.claim(ids.new_uuid(), {ids.new_uuid(): {"VCPU": 1}})
     assert (unknown.status, "does not exist" in unknown.body["errors"][0]["detail"]) == (400, True)
     assert client("PUT", "/allocations/cow", allocation({host: {"VCPU": 1}})).status == 400
 
 
-def test_mappings_and_generations_are_accepted_and_dropped(client: Client) -> None:
+def test_mappings_and_generations_are_accepted_and_dropped(client: PlacementClient) -> None:
     host, consumer = client.provider("host", VCPU=8), ids.new_uuid()
     body = allocation({host: {"VCPU": 1}}) | {"mappings": {"": [host], "_a": [host]}}
     body["allocations"][host]["generation"] = 99
@@ -111,7 +111,7 @@ def test_mappings_and_generations_are_accepted_and_dropped(client: Client) -> No
     assert client.at("1.33")("PUT", f"/allocations/{consumer}", body).status == 400
 
 
-def test_each_version_has_its_form(client: Client) -> None:
+def test_each_version_has_its_form(client: PlacementClient) -> None:
     host, consumer = client.provider("host", VCPU=8), ids.new_uuid()
     path = f"/allocations/{consumer}"
     listed: dict[str, Any] = {"allocations": [{"resource_provider": {"uuid": host}, "resources": {"VCPU": 1}}]}
@@ -138,7 +138,7 @@ def test_each_version_has_its_form(client: Client) -> None:
     assert client("GET", path).body == {"allocations": {}}
 
 
-def test_many_consumers_are_written_together_or_not_at_all(client: Client) -> None:
+def test_many_consumers_are_written_together_or_not_at_all(client: PlacementClient) -> None:
     one, two = client.provider("one", VCPU=4), client.provider("two", VCPU=4)
     a, b = ids.new_uuid(), ids.new_uuid()
     first = {a: allocation({one: {"VCPU": 4}}), b: allocation({two: {"VCPU": 4}})}
@@ -154,7 +154,7 @@ def test_many_consumers_are_written_together_or_not_at_all(client: Client) -> No
     assert client.at("1.12")("POST", "/allocations", over).status == 404
 
 
-def test_usages_of_a_project_by_type_and_user(client: Client) -> None:
+def test_usages_of_a_project_by_type_and_user(client: PlacementClient) -> None:
     host = client.provider("host", VCPU=100, DISK_GB=100)
     client.claim(ids.new_uuid(), {host: {"VCPU": 1, "DISK_GB": 5}})
     client.claim(ids.new_uuid(), {host: {"VCPU": 2}})
@@ -182,7 +182,7 @@ def test_usages_of_a_project_by_type_and_user(client: Client) -> None:
     assert client.at("1.37")("GET", query + "&consumer_type=all").status == 400
 
 
-def test_a_reader_sees_the_usage_of_its_own_project_only(client: Client) -> None:
+def test_a_reader_sees_the_usage_of_its_own_project_only(client: PlacementClient) -> None:
     reader = client.by(roles=["reader"], project_id="p")
     assert reader("GET", "/usages?project_id=p").status == 200
     assert reader("GET", "/usages?project_id=q").status == 403
@@ -199,7 +199,7 @@ def _reshaped(root: str, child: str, consumer: str, generation: int = 1) -> dict
     }
 
 
-def test_reshaping_moves_stock_and_use_to_a_child(client: Client) -> None:
+def test_reshaping_moves_stock_and_use_to_a_child(client: PlacementClient) -> None:
     root = client.provider("root", VCPU=4, DISK_GB=100)
     child, consumer = client.provider("child", root), ids.new_uuid()
     client.claim(consumer, {root: {"VCPU": 4, "DISK_GB": 10}})
@@ -211,7 +211,7 @@ def test_reshaping_moves_stock_and_use_to_a_child(client: Client) -> None:
     assert client("GET", f"/allocations/{consumer}").body["consumer_generation"] == 2
 
 
-def test_a_reshape_that_fails_changes_nothing(client: Client) -> None:
+def test_a_reshape_that_fails_changes_nothing(client: PlacementClient) -> None:
     root = client.provider("root", VCPU=4, DISK_GB=100)
     child, consumer = client.provider("child", root), ids.new_uuid()
     client.claim(consumer, {root: {"VCPU": 4, "DISK_GB": 10}})
@@ -234,7 +234,7 @@ def test_a_reshape_that_fails_changes_nothing(client: Client) -> None:
 
 
 def test_the_allocations_of_a_provider_are_as_old_as_the_newest_of_them(
-    client: Client, monkeypatch: pytest.MonkeyPatch
+    client: PlacementClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = client.provider("host", VCPU=4)
     monkeypatch.setattr(clock, "utcnow", lambda: datetime(2030, 5, 6, 7, 8, 9))

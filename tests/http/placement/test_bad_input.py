@@ -10,7 +10,7 @@ from urllib.parse import quote
 import pytest
 
 from kilonova.core import ids
-from tests.http.placement.conftest import Client, allocation
+from tests.http.placement.conftest import PlacementClient, allocation
 
 UUID = "0000000a-0000-4000-8000-000000000000"
 CANDIDATES, PROVIDERS = "/allocation_candidates?resources=VCPU:1&", "/resource_providers?"
@@ -64,7 +64,7 @@ QUERIES: dict[str, tuple[str, tuple[str, ...], tuple[str, ...]]] = {
 
 
 @pytest.mark.parametrize("parameter", QUERIES)
-def test_a_value_that_hurts_is_refused_by_the_name_of_its_parameter(client: Client, parameter: str) -> None:
+def test_a_value_that_hurts_is_refused_by_the_name_of_its_parameter(client: PlacementClient, parameter: str) -> None:
     start, values, words = QUERIES[parameter]
     for value in values:
         answer = client("GET", start + quote(value, safe="%:,!;"))
@@ -94,7 +94,7 @@ def test_a_value_that_hurts_is_refused_by_the_name_of_its_parameter(client: Clie
         "resources[]",
     ],
 )
-def test_an_unknown_parameter_is_refused_by_its_name(client: Client, name: str) -> None:
+def test_an_unknown_parameter_is_refused_by_its_name(client: PlacementClient, name: str) -> None:
     for start in (CANDIDATES, PROVIDERS, "/usages?project_id=p&", "/traits?"):
         answer = client("GET", f"{start}{quote(name, safe='%')}=VCPU:1")
         assert answer.status == 400, (start, answer.data[:200])
@@ -115,13 +115,13 @@ def test_an_unknown_parameter_is_refused_by_its_name(client: Client, name: str) 
     ],
     ids=["repeated", "no policy", "200 wrong groups", "10,000 unknown traits", "contradicting"],
 )
-def test_parameters_that_do_not_go_together_are_refused(client: Client, query: str, words: str) -> None:
+def test_parameters_that_do_not_go_together_are_refused(client: PlacementClient, query: str, words: str) -> None:
     answer = client("GET", CANDIDATES + query)
     assert answer.status == 400
     assert words in answer.body["errors"][0]["detail"]
 
 
-def test_very_many_groups_traits_and_aggregates_are_answered(client: Client) -> None:
+def test_very_many_groups_traits_and_aggregates_are_answered(client: PlacementClient) -> None:
     host = client.provider("host", VCPU=1000)
     client.traits(host, "HW_CPU_X86_VMX")
     groups = "&".join(f"resources_{n}=VCPU:1" for n in range(200)) + "&group_policy=none"
@@ -135,7 +135,7 @@ def test_very_many_groups_traits_and_aggregates_are_answered(client: Client) -> 
 
 @pytest.mark.parametrize("path", [f"/resource_providers/{{}}{rest}" for rest in ("", "/usages", "/traits")])
 @pytest.mark.parametrize("uuid", ["x", "\0", "a\0", "é", "٠" * 32, "x" * 9_000, UUID + "\n", "..", "%00", "{uuid}"])
-def test_a_provider_that_cannot_be_is_not_found(client: Client, path: str, uuid: str) -> None:
+def test_a_provider_that_cannot_be_is_not_found(client: PlacementClient, path: str, uuid: str) -> None:
     client("POST", "/resource_providers", {"name": "host", "uuid": UUID})
     answer = client("GET", path.format(uuid.encode().decode("latin-1")))
     assert answer.status == 404
@@ -143,7 +143,7 @@ def test_a_provider_that_cannot_be_is_not_found(client: Client, path: str, uuid:
 
 
 @pytest.mark.parametrize("consumer", ["x", "é", "٠" * 32, "x" * 9_000, UUID + "\n", "{consumer}", UUID[:-1] + "١"])
-def test_a_consumer_that_cannot_be_is_refused(client: Client, consumer: str) -> None:
+def test_a_consumer_that_cannot_be_is_refused(client: PlacementClient, consumer: str) -> None:
     host = client.provider("host", VCPU=5)
     path = f"/allocations/{consumer.encode().decode('latin-1')}"
     answer = client("PUT", path, allocation({host: {"VCPU": 1}}))
@@ -152,7 +152,7 @@ def test_a_consumer_that_cannot_be_is_refused(client: Client, consumer: str) -> 
     assert client("DELETE", path).status == 404
 
 
-def test_a_consumer_is_the_same_in_whatever_form_its_uuid_is_written(client: Client) -> None:
+def test_a_consumer_is_the_same_in_whatever_form_its_uuid_is_written(client: PlacementClient) -> None:
     host = client.provider("host", VCPU=5)
     assert client.claim(UUID.replace("-", "").upper(), {host: {"VCPU": 1}}).status == 204
     for form in (UUID, UUID.upper(), UUID.replace("-", "")):
@@ -175,7 +175,7 @@ def test_a_consumer_is_the_same_in_whatever_form_its_uuid_is_written(client: Cli
         "CUSTOM_\x7f",
     ],
 )
-def test_a_name_that_may_not_be_is_refused(client: Client, name: str) -> None:
+def test_a_name_that_may_not_be_is_refused(client: PlacementClient, name: str) -> None:
     for path in ("/traits/", "/resource_classes/"):
         answer = client("PUT", path + name.encode().decode("latin-1"))
         assert answer.status == 400
@@ -199,7 +199,7 @@ def test_a_name_that_may_not_be_is_refused(client: Client, name: str) -> None:
         ("placement 1.3\0", 400),
     ],
 )
-def test_a_version_that_is_none_is_refused(client: Client, given: str, status: int) -> None:
+def test_a_version_that_is_none_is_refused(client: PlacementClient, given: str, status: int) -> None:
     header = given.encode().decode("latin-1")
     answer = client.at(None)("GET", "/resource_providers", OPENSTACK_API_VERSION=header)
     assert answer.status in (400, 406), answer.data[:200]
@@ -228,14 +228,14 @@ SPOTS: dict[str, tuple[str, str, str]] = {
 }  # fmt: skip
 
 
-def _refused(client: Client, method: str, path: str, body: Any, word: str) -> None:
+def _refused(client: PlacementClient, method: str, path: str, body: Any, word: str) -> None:
     answer = client(method, path, json.dumps(body).encode())
     assert answer.status == 400, (body, answer.data[:200])
     assert word in answer.body["errors"][0]["detail"], (body, answer.body["errors"][0]["detail"])
 
 
 @pytest.mark.parametrize("field", SPOTS)
-def test_a_wrong_number_in_an_inventory_is_refused_by_its_name(client: Client, field: str) -> None:
+def test_a_wrong_number_in_an_inventory_is_refused_by_its_name(client: PlacementClient, field: str) -> None:
     host = client.provider("host", VCPU=5)
     for value in WRONG[SPOTS[field][2]]:
         record = {"total": 5, field: value}
@@ -269,7 +269,9 @@ def test_a_wrong_number_in_an_inventory_is_refused_by_its_name(client: Client, f
         ("aggregates", "aggregates", "list"),
     ],
 )
-def test_a_wrong_part_of_a_provider_is_refused_by_its_name(client: Client, path: str, field: str, kind: str) -> None:
+def test_a_wrong_part_of_a_provider_is_refused_by_its_name(
+    client: PlacementClient, path: str, field: str, kind: str
+) -> None:
     host = client.provider("host", VCPU=5)
     plain = {"resource_provider_generation": 1, path: {} if path == "inventories" else []}
     for value in WRONG[kind]:
@@ -278,7 +280,7 @@ def test_a_wrong_part_of_a_provider_is_refused_by_its_name(client: Client, path:
 
 
 @pytest.mark.parametrize(("field", "kind"), [("name", "name"), ("uuid", "uuid"), ("parent_provider_uuid", "uuid")])
-def test_a_wrong_field_of_a_new_provider_is_refused_by_its_name(client: Client, field: str, kind: str) -> None:
+def test_a_wrong_field_of_a_new_provider_is_refused_by_its_name(client: PlacementClient, field: str, kind: str) -> None:
     for value in (*WRONG[kind], "x" * 201):
         _refused(client, "POST", "/resource_providers", {"name": "n", field: value}, field)
     assert client("GET", "/resource_providers").body == {"resource_providers": []}
@@ -295,7 +297,7 @@ def test_a_wrong_field_of_a_new_provider_is_refused_by_its_name(client: Client, 
         ("mappings", "object"),
     ],
 )
-def test_a_wrong_field_of_a_claim_is_refused_by_its_name(client: Client, field: str, kind: str) -> None:
+def test_a_wrong_field_of_a_claim_is_refused_by_its_name(client: PlacementClient, field: str, kind: str) -> None:
     host = client.provider("host", VCPU=5)
     for value in WRONG[kind]:
         body = allocation({host: {"VCPU": 1}}) | {field: value}
@@ -310,7 +312,7 @@ def test_a_wrong_field_of_a_claim_is_refused_by_its_name(client: Client, field: 
     assert client("GET", f"/resource_providers/{host}/usages").body["usages"] == {"VCPU": 0}
 
 
-def test_a_uuid_given_twice_in_different_cases_is_refused_and_takes_nothing(client: Client) -> None:
+def test_a_uuid_given_twice_in_different_cases_is_refused_and_takes_nothing(client: PlacementClient) -> None:
     one, two = client.provider("one", VCPU=5), client.provider("two", VCPU=5)
     assert client.claim(UUID, {one: {"VCPU": 4}}).status == 204
     twice = {UUID: allocation({two: {"VCPU": 1}}, 1), UUID.upper(): allocation({one: {"VCPU": 1}}, 1)}
@@ -334,7 +336,7 @@ def test_a_uuid_given_twice_in_different_cases_is_refused_and_takes_nothing(clie
     assert client("GET", f"/resource_providers/{one}/usages").body["usages"] == {"VCPU": 4}
 
 
-def test_the_largest_inventory_there_may_be_is_kept_and_used(client: Client) -> None:
+def test_the_largest_inventory_there_may_be_is_kept_and_used(client: PlacementClient) -> None:
     host = client.provider("host", VCPU={"total": 2**31 - 1, "allocation_ratio": 3.4e38})
     assert client.claim(UUID, {host: {"VCPU": 2**31 - 1}}).status == 204
     found = client("GET", "/allocation_candidates?resources=VCPU:2147483647").body["provider_summaries"][host]
@@ -361,11 +363,11 @@ def test_the_largest_inventory_there_may_be_is_kept_and_used(client: Client) -> 
         b"5",
     ],
 )
-def test_a_body_that_is_no_object_is_refused(client: Client, text: bytes) -> None:
+def test_a_body_that_is_no_object_is_refused(client: PlacementClient, text: bytes) -> None:
     answer = client("POST", "/resource_providers", text, CONTENT_TYPE="application/json")
     assert answer.status == 400
     assert "JSON" in answer.body["errors"][0]["detail"] or "nested" in answer.body["errors"][0]["detail"]
 
 
-def test_of_a_key_given_twice_the_last_counts(client: Client) -> None:
+def test_of_a_key_given_twice_the_last_counts(client: PlacementClient) -> None:
     assert client("POST", "/resource_providers", b'{"name": "one", "name": "two"}').body["name"] == "two"

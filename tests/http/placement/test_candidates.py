@@ -5,18 +5,18 @@ from __future__ import annotations
 import pytest
 
 from kilonova.core import ids
-from tests.http.placement.conftest import Client
+from tests.http.placement.conftest import PlacementClient
 
 AGG = "11111111-1111-4111-8111-111111111111"
 
 
-def _hosts(client: Client, version: str, query: str) -> list[list[str]]:
+def _hosts(client: PlacementClient, version: str, query: str) -> list[list[str]]:
     found = client.at(version)("GET", f"/allocation_candidates?{query}")
     assert found.status == 200, found.data
     return [sorted(one["allocations"]) for one in found.body["allocation_requests"]]
 
 
-def test_the_newest_shape_is_complete(client: Client) -> None:
+def test_the_newest_shape_is_complete(client: PlacementClient) -> None:
     host = client.provider("host", VCPU=8, MEMORY_MB=1024)
     client.traits(host, "HW_CPU_X86_AVX2")
     client.claim(ids.new_uuid(), {host: {"VCPU": 3}})
@@ -33,7 +33,7 @@ def test_the_newest_shape_is_complete(client: Client) -> None:
     }
 
 
-def test_each_version_adds_its_part(client: Client) -> None:
+def test_each_version_adds_its_part(client: PlacementClient) -> None:
     host = client.provider("host", VCPU=8, MEMORY_MB=1024)
     query = "/allocation_candidates?resources=VCPU:2"
     assert client.at("1.9")("GET", query).status == 404
@@ -53,7 +53,7 @@ def test_each_version_adds_its_part(client: Client) -> None:
     assert client.at("1.34")("GET", query).body["allocation_requests"][0]["mappings"] == {"": [host]}
 
 
-def test_nothing_that_fits_is_an_empty_answer(client: Client) -> None:
+def test_nothing_that_fits_is_an_empty_answer(client: PlacementClient) -> None:
     client.provider("host", VCPU=1)
     for query in (
         "resources=VCPU:2",
@@ -66,7 +66,7 @@ def test_nothing_that_fits_is_an_empty_answer(client: Client) -> None:
         assert (found.status, found.body) == (200, {"allocation_requests": [], "provider_summaries": {}})
 
 
-def test_conditions_choose_hosts(client: Client) -> None:
+def test_conditions_choose_hosts(client: PlacementClient) -> None:
     a, b, c = (client.provider(name, VCPU=8) for name in "abc")
     client.traits(a, "HW_CPU_X86_AVX2", "CUSTOM_GOLD")
     client.traits(b, "HW_CPU_X86_AVX2")
@@ -90,7 +90,7 @@ def test_conditions_choose_hosts(client: Client) -> None:
     assert hosts("required=HW_CPU_X86_AVX2&required=CUSTOM_GOLD") == {a}
 
 
-def test_before_1_39_the_last_of_several_required_counts(client: Client) -> None:
+def test_before_1_39_the_last_of_several_required_counts(client: PlacementClient) -> None:
     a, b = client.provider("a", VCPU=8), client.provider("b", VCPU=8)
     client.traits(a, "HW_CPU_X86_AVX2")
     client.traits(b, "HW_CPU_X86_SSE")
@@ -99,7 +99,7 @@ def test_before_1_39_the_last_of_several_required_counts(client: Client) -> None
     assert _hosts(client, "1.39", query) == []
 
 
-def test_a_tree_a_shared_pool_and_groups(client: Client) -> None:
+def test_a_tree_a_shared_pool_and_groups(client: PlacementClient) -> None:
     root = client.provider("root", MEMORY_MB=1024)
     numa = [client.provider(f"numa{n}", root, VCPU=4) for n in range(2)]
     pool = client.provider("pool", DISK_GB=100)
@@ -151,7 +151,7 @@ def test_a_tree_a_shared_pool_and_groups(client: Client) -> None:
         "resources=VCPU:1&required=in:HW_CPU_X86_AVX2&required=!HW_CPU_X86_AVX2",
     ],
 )
-def test_a_bad_query_is_refused(client: Client, query: str) -> None:
+def test_a_bad_query_is_refused(client: PlacementClient, query: str) -> None:
     found = client("GET", f"/allocation_candidates?{query}")
     assert found.status == 400, found.data
     assert found.body["errors"][0]["detail"]
@@ -168,7 +168,7 @@ def test_a_bad_query_is_refused(client: Client, query: str) -> None:
         ("limit=1", "missing_value"),
     ],
 )
-def test_a_refused_query_has_its_code(client: Client, query: str, code: str) -> None:
+def test_a_refused_query_has_its_code(client: PlacementClient, query: str, code: str) -> None:
     assert client("GET", f"/allocation_candidates?{query}").body["errors"][0]["code"] == f"placement.query.{code}"
 
 
@@ -188,18 +188,18 @@ def test_a_refused_query_has_its_code(client: Client, query: str, code: str) -> 
         ("required=in:HW_CPU_X86_AVX2,HW_CPU_X86_SSE", "1.39"),
     ],
 )
-def test_a_parameter_that_is_newer_than_the_version_is_refused(client: Client, query: str, since: str) -> None:
+def test_a_parameter_that_is_newer_than_the_version_is_refused(client: PlacementClient, query: str, since: str) -> None:
     path = "/allocation_candidates?resources=VCPU:1&" + query
     assert client.at(since)("GET", path).status == 200
     assert client.at(f"1.{int(since[2:]) - 1}")("GET", path).status == 400
 
 
-def test_leading_zeros_are_no_suffix_before_words_are(client: Client) -> None:
+def test_leading_zeros_are_no_suffix_before_words_are(client: PlacementClient) -> None:
     assert client.at("1.32")("GET", "/allocation_candidates?resources01=VCPU:1").status == 400
     assert client.at("1.33")("GET", "/allocation_candidates?resources01=VCPU:1").status == 200
 
 
-def test_every_claim_is_seen_by_the_next_query(client: Client) -> None:
+def test_every_claim_is_seen_by_the_next_query(client: PlacementClient) -> None:
     host = client.provider("host", VCPU=3)
     for used in range(3):
         summary = client("GET", "/allocation_candidates?resources=VCPU:1").body["provider_summaries"][host]

@@ -33,7 +33,7 @@ from tests.http.placement.by_rule import (
     summaries_by_rule,
     uuid_of,
 )
-from tests.http.placement.conftest import Client, allocation
+from tests.http.placement.conftest import PlacementClient, allocation
 from tests.unit.placement.candidates import reference
 from tests.unit.placement.candidates.worlds import SHARES, queries, worlds
 
@@ -50,21 +50,21 @@ fuzz = settings(
 
 
 @pytest.fixture(scope="module")
-def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
+def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PlacementClient]:
     database = Database(f"sqlite:///{tmp_path_factory.mktemp('rule')}/placement.db")
     prepare(database)
-    client = Client(make_app(database))
+    client = PlacementClient(make_app(database))
     make_names(client)
     yield client
     database.dispose()
 
 
-def _ok(client: Client, method: str, path: str, body: Any = None) -> None:
+def _ok(client: PlacementClient, method: str, path: str, body: Any = None) -> None:
     answer = client(method, path, body)
     assert answer.status < 300, (method, path, answer.data)
 
 
-def _settle(client: Client, api: list[ProviderRecord]) -> None:
+def _settle(client: PlacementClient, api: list[ProviderRecord]) -> None:
     """Make the providers as clients would: what is in use is claimed before the unit rules come."""
     used: dict[str, dict[str, int]] = {}
     uuids = {None: None} | {facts.id: uuid_of(facts.uuid) for facts in api}
@@ -91,12 +91,12 @@ def _settle(client: Client, api: list[ProviderRecord]) -> None:
         client.aggregates(uuid, *map(uuid_of, facts.aggregates))
 
 
-def _stock(client: Client, uuid: str, inventories: dict[str, Any]) -> None:
+def _stock(client: PlacementClient, uuid: str, inventories: dict[str, Any]) -> None:
     body = {"inventories": inventories, "resource_provider_generation": client.generation(uuid)}
     _ok(client, "PUT", f"/resource_providers/{uuid}/inventories", body)
 
 
-def _clear(client: Client, api: list[ProviderRecord]) -> None:
+def _clear(client: PlacementClient, api: list[ProviderRecord]) -> None:
     client("DELETE", f"/allocations/{CONSUMER}")
     for facts in reversed(api):
         client("DELETE", f"/resource_providers/{uuid_of(facts.uuid)}")
@@ -106,7 +106,7 @@ def _clear(client: Client, api: list[ProviderRecord]) -> None:
 @fuzz
 @given(api=worlds(), asked=st.lists(queries().map(askable), min_size=3, max_size=3), limit=st.integers(1, 3))
 def test_the_newest_version_answers_what_trying_everything_gives(
-    service: Client, api: list[ProviderRecord], asked: list[Query], limit: int
+    service: PlacementClient, api: list[ProviderRecord], asked: list[Query], limit: int
 ) -> None:
     _settle(service, api)
     try:
@@ -140,7 +140,7 @@ def _as_in_1_28(query: Query) -> Query:
 @fuzz
 @given(api=worlds(), asked=st.lists(queries(nested=False).map(_as_in_1_28), min_size=3, max_size=3))
 def test_before_nesting_the_answers_are_those_of_trying_everything(
-    service: Client, api: list[ProviderRecord], asked: list[Query]
+    service: PlacementClient, api: list[ProviderRecord], asked: list[Query]
 ) -> None:
     _settle(service, api)
     try:

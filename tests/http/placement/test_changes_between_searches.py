@@ -35,7 +35,7 @@ from tests.http.placement.by_rule import (
     updated,
     uuid_of,
 )
-from tests.http.placement.conftest import Client
+from tests.http.placement.conftest import PlacementClient
 from tests.unit.placement.candidates.worlds import AGGREGATES, NOW, queries
 from tests.unit.placement.candidates.worlds import numbers as stocks
 
@@ -67,7 +67,7 @@ class Service(RuleBasedStateMachine):
         path = self.template.with_name(f"{ids.new_hex()}.db")
         shutil.copy(self.template, path)
         self.databases = [Database(f"sqlite:///{path}") for _ in range(2)]
-        self.sides = [Client(make_app(database, policy=POLICY)) for database in self.databases]
+        self.sides = [PlacementClient(make_app(database, policy=POLICY)) for database in self.databases]
         self.api: dict[int, ProviderRecord] = {}
         self.names = {kind: set(names) for kind, names in NAMES.items()}
         self.steps = 0
@@ -278,7 +278,7 @@ def test_answers_equal_those_of_trying_everything_after_any_changes(reused: bool
     template = tmp_path / "template.db"
     database = Database(f"sqlite:///{template}")
     prepare(database)
-    make_names(Client(make_app(database, policy=POLICY)))
+    make_names(PlacementClient(make_app(database, policy=POLICY)))
     database.dispose()
     machine = type("Machine", (Service,), {"template": template, "reused": reused})
     often = settings(max_examples=30, stateful_step_count=40, deadline=None, suppress_health_check=list(HealthCheck))

@@ -10,28 +10,28 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.placement.app import make_app
-from tests.http.placement.conftest import Client, allocation
+from tests.http.placement.conftest import PlacementClient, allocation
 
 CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 
 
 @pytest.fixture
-def other(client: Client) -> Client:
+def other(client: PlacementClient) -> PlacementClient:
     """Another process on the same database."""
-    return Client(make_app(client.app.service.api.database))
+    return PlacementClient(make_app(client.app.service.api.database))
 
 
 # -- providers -------------------------------------------------------------------------------------------------------
 
 
-def _forget_ids(client: Client) -> None:
+def _forget_ids(client: PlacementClient) -> None:
     with client.app.service.api.database.write() as connection:
         connection.execute(sa.text("UPDATE sqlite_sequence SET seq = 0"))
 
 
 @pytest.mark.parametrize("before", [lambda _: None, _forget_ids], ids=["new id", "id of the deleted one"])
 def test_a_provider_that_follows_a_deleted_one_is_found_and_may_have_children(
-    client: Client, before: Callable[[Client], None]
+    client: PlacementClient, before: Callable[[PlacementClient], None]
 ) -> None:
     old = client.provider("old", VCPU=1)
     assert client("GET", CANDIDATES).status == 200
@@ -48,7 +48,7 @@ def test_a_provider_that_follows_a_deleted_one_is_found_and_may_have_children(
 # -- classes and traits ----------------------------------------------------------------------------------------------
 
 
-def _traits(client: Client, host: str) -> Any:
+def _traits(client: PlacementClient, host: str) -> Any:
     return client(
         "PUT",
         f"/resource_providers/{host}/traits",
@@ -56,25 +56,25 @@ def _traits(client: Client, host: str) -> Any:
     )
 
 
-def _inventories(client: Client, host: str) -> Any:
+def _inventories(client: PlacementClient, host: str) -> Any:
     body = {"inventories": {"CUSTOM_OLD": {"total": 1}}, "resource_provider_generation": client.generation(host)}
     return client("PUT", f"/resource_providers/{host}/inventories", body)
 
 
-def _inventory(client: Client, host: str) -> Any:
+def _inventory(client: PlacementClient, host: str) -> Any:
     return client("POST", f"/resource_providers/{host}/inventories", {"resource_class": "CUSTOM_OLD", "total": 1})
 
 
-def _allocations(client: Client, host: str) -> Any:
+def _allocations(client: PlacementClient, host: str) -> Any:
     return client.claim(ids.new_uuid(), {host: {"CUSTOM_OLD": 1}})
 
 
-def _reshape(client: Client, host: str) -> Any:
+def _reshape(client: PlacementClient, host: str) -> Any:
     stock = {"resource_provider_generation": client.generation(host), "inventories": {"CUSTOM_OLD": {"total": 1}}}
     return client.by(roles=["service"])("POST", "/reshaper", {"inventories": {host: stock}, "allocations": {}})
 
 
-def _reshape_allocations(client: Client, host: str) -> Any:
+def _reshape_allocations(client: PlacementClient, host: str) -> Any:
     stock = {"resource_provider_generation": client.generation(host), "inventories": {"VCPU": {"total": 1}}}
     body = {"inventories": {host: stock}, "allocations": {ids.new_uuid(): allocation({host: {"CUSTOM_OLD": 1}})}}
     return client.by(roles=["service"])("POST", "/reshaper", body)
@@ -87,7 +87,11 @@ USES: Final = (_traits, _inventories, _inventory, _allocations, _reshape, _resha
 @pytest.mark.parametrize("by_another", [False, True], ids=["here", "by another process"])
 @pytest.mark.parametrize("use", USES, ids=lambda use: use.__name__.strip("_"))
 def test_a_deleted_name_is_refused_and_no_other_is_stored(
-    client: Client, other: Client, use: Callable[[Client, str], Any], by_another: bool, follower: str | None
+    client: PlacementClient,
+    other: PlacementClient,
+    use: Callable[[PlacementClient, str], Any],
+    by_another: bool,
+    follower: str | None,
 ) -> None:
     kind = "traits" if use is _traits else "resource_classes"
     assert client("PUT", f"/{kind}/CUSTOM_OLD").status == 201
@@ -107,7 +111,7 @@ def test_a_deleted_name_is_refused_and_no_other_is_stored(
     assert client("GET", f"/resource_providers/{host}/allocations").body["allocations"] == {}
 
 
-def test_a_renamed_class_is_not_known_by_its_old_name(client: Client, other: Client) -> None:
+def test_a_renamed_class_is_not_known_by_its_old_name(client: PlacementClient, other: PlacementClient) -> None:
     client("PUT", "/resource_classes/CUSTOM_OLD")
     host = client.provider("host", CUSTOM_OLD=1)
     assert client("GET", CANDIDATES).status == 200
@@ -116,7 +120,7 @@ def test_a_renamed_class_is_not_known_by_its_old_name(client: Client, other: Cli
     assert client.claim(ids.new_uuid(), {host: {"CUSTOM_NEW": 1}}).status == 204
 
 
-def test_a_path_that_names_a_deleted_class_is_not_found(client: Client) -> None:
+def test_a_path_that_names_a_deleted_class_is_not_found(client: PlacementClient) -> None:
     path = f"/resource_providers/{client.provider('host')}/inventories/CUSTOM_OLD"
     for method, body in (("PUT", {"total": 1, "resource_provider_generation": 0}), ("DELETE", None)):
         refused = client(method, path, body)

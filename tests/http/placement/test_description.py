@@ -8,17 +8,17 @@ from typing import Any
 import jsonschema
 import pytest
 
-from kilonova.http.versions import at, parse, show
+from kilonova.http.versions import at, format_version, parse
 from kilonova.placement.app import OPS
 from kilonova.placement.error_format import FAULT
 from kilonova.placement.versions import LINES, VERSIONS
-from tests.http.placement.conftest import Client
+from tests.http.placement.conftest import PlacementClient
 from tests.unit.http.schema_references import references
 
 MILESTONES = ("1.0", "1.10", "1.20", "1.28", "1.38", "1.39")
 
 
-def described(client: Client, version: str | None) -> dict[str, Any]:
+def described(client: PlacementClient, version: str | None) -> dict[str, Any]:
     answer = client.at(version).nobody()("GET", "/openapi.json")
     assert answer.status == 200, answer.data
     found: dict[str, Any] = answer.body
@@ -30,15 +30,18 @@ def parameters(document: dict[str, Any], path: str, where: str) -> dict[str, dic
     return {row["name"]: row for row in rows if row.get("in") == where}
 
 
-def test_it_is_the_newest_version_unless_another_is_asked_for(client: Client) -> None:
-    assert described(client, None)["info"] == {"title": "Kilonova Placement", "version": show(VERSIONS.maximum)}
+def test_it_is_the_newest_version_unless_another_is_asked_for(client: PlacementClient) -> None:
+    assert described(client, None)["info"] == {
+        "title": "Kilonova Placement",
+        "version": format_version(VERSIONS.maximum),
+    }
     assert described(client, "1.12")["info"]["version"] == "1.12"
     assert client.at("1.99").nobody()("GET", "/openapi.json").status == 406
 
 
 @pytest.mark.parametrize("version", LINES)
 def test_every_operation_of_a_version_is_described_with_its_bodys_and_querys_fields(
-    client: Client, version: str
+    client: PlacementClient, version: str
 ) -> None:
     document, number = described(client, version), parse(version)
     served = {(op.path, op.method.lower()): op for op in reversed(OPS) if number in op.range}
@@ -46,7 +49,7 @@ def test_every_operation_of_a_version_is_described_with_its_bodys_and_querys_fie
     for (path, method), op in served.items():
         found = document["paths"][path][method]
         assert {row["name"] for row in found["parameters"] if row.get("in") == "query"} == set(
-            op.query.known(number) if op.query else ()
+            op.query.get_params(number) if op.query else ()
         )
         assert all(row["description"] for row in found["parameters"] if row.get("in") == "query")
         kind = at(op.body, number)
@@ -61,7 +64,7 @@ def test_every_operation_of_a_version_is_described_with_its_bodys_and_querys_fie
             found = found[part]
 
 
-def test_bodies_change_with_the_versions(client: Client) -> None:
+def test_bodies_change_with_the_versions(client: PlacementClient) -> None:
     def members(version: str, path: str, method: str) -> set[str]:
         body = described(client, version)["paths"][path][method]["requestBody"]
         return set(body["content"]["application/json"]["schema"].get("properties", ()))
@@ -90,12 +93,12 @@ def test_bodies_change_with_the_versions(client: Client) -> None:
         ("1.36", "without resources"),
     ],
 )
-def test_groups_with_suffixes_are_told_in_words(client: Client, version: str, said: str | None) -> None:
+def test_groups_with_suffixes_are_told_in_words(client: PlacementClient, version: str, said: str | None) -> None:
     found = described(client, version)["paths"]["/allocation_candidates"]["get"].get("description")
     assert found is None if said is None else said in found
 
 
-def test_variables_of_paths_say_what_they_look_like(client: Client) -> None:
+def test_variables_of_paths_say_what_they_look_like(client: PlacementClient) -> None:
     document = described(client, None)
     for path in document["paths"]:
         rows = parameters(document, path, "path") if "get" in document["paths"][path] else {}
@@ -106,7 +109,7 @@ def test_variables_of_paths_say_what_they_look_like(client: Client) -> None:
 
 
 @pytest.mark.parametrize("version", MILESTONES)
-def test_every_kind_of_error_looks_as_described(client: Client, version: str) -> None:
+def test_every_kind_of_error_looks_as_described(client: PlacementClient, version: str) -> None:
     errors = described(client, version)["components"]["schemas"]["fault"]
     client.at("1.20").provider("taken")
     asked = client.at(version)

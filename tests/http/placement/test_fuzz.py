@@ -20,7 +20,7 @@ from kilonova.placement.app import make_app
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from tests.http.bad_input.bodies import places, with_value
-from tests.http.placement.conftest import Client
+from tests.http.placement.conftest import PlacementClient
 from tests.support.api_client import Response
 
 pytestmark = pytest.mark.full
@@ -63,11 +63,11 @@ fuzz = settings(
 
 
 @pytest.fixture(scope="module")
-def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
+def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PlacementClient]:
     folder: Path = tmp_path_factory.mktemp("fuzz")
     database = Database(f"sqlite:///{folder}/placement.db")
     prepare(database)
-    client = Client(make_app(database))
+    client = PlacementClient(make_app(database))
     client("PUT", "/resource_classes/CUSTOM_A")
     client("PUT", "/traits/CUSTOM_T")
     yield client
@@ -75,7 +75,7 @@ def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
 
 
 @pytest.fixture(autouse=True)
-def host(service: Client) -> None:
+def host(service: PlacementClient) -> None:
     """It may be gone: what an operation did before is not taken back."""
     service("POST", "/resource_providers", {"name": "host", "uuid": HOST})
     stock = {"VCPU": {"total": 50}, "DISK_GB": {"total": 50}}
@@ -91,14 +91,14 @@ def host(service: Client) -> None:
     )
 
 
-def _generation(service: Client) -> int:
+def _generation(service: PlacementClient) -> int:
     found: int = service("GET", f"/resource_providers/{HOST}").body.get("generation", 0)
     return found
 
 
 def description(version: str) -> dict[str, Any]:
     served = make_app(None)  # type: ignore[arg-type]  # it is the same whatever the database
-    found: dict[str, Any] = Client(served, version).nobody()("GET", "/openapi.json").body
+    found: dict[str, Any] = PlacementClient(served, version).nobody()("GET", "/openapi.json").body
     return found
 
 
@@ -114,7 +114,7 @@ OPERATIONS = [
 
 @pytest.mark.parametrize(("version", "path", "method"), OPERATIONS)
 def test_nothing_breaks_and_every_refusal_says_what_is_wrong(
-    service: Client, version: str, path: str, method: str
+    service: PlacementClient, version: str, path: str, method: str
 ) -> None:
     operation = DOCUMENTS[version]["paths"][path][method]
 

@@ -16,8 +16,8 @@ from kilonova.core import ids
 from kilonova.placement.api import candidate_query
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
-from kilonova.wiring.placement import placement_app
-from tests.http.placement.conftest import Client, allocation
+from kilonova.wiring.placement import create_placement_app
+from tests.http.placement.conftest import PlacementClient, allocation
 from tests.support.api_client import Response
 from tests.unit.core.metric_values import values
 
@@ -25,7 +25,7 @@ Samples = dict[tuple[str, str], float]
 CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 
 
-class Service(Client):
+class Service(PlacementClient):
     """A service whose every request is its administrator's."""
 
     def __call__(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
@@ -55,7 +55,9 @@ def make(tmp_path: Path, database: Database) -> Make:
     def service(text: str = "") -> Service:
         path = tmp_path / "kilonova.conf"
         path.write_text("[api]\nauth_strategy = noauth2\n" + text)
-        return Service(_at_root(placement_app(load([path], application="placement", warn=False), database)), who=None)
+        return Service(
+            _at_root(create_placement_app(load([path], application="placement", warn=False), database)), who=None
+        )
 
     return service
 
@@ -70,7 +72,7 @@ def service(make: Make) -> Service:
 
 
 def test_metrics_need_no_token_and_the_rest_does(service: Service) -> None:
-    stranger = Client(service.app, who=None)
+    stranger = PlacementClient(service.app, who=None)
     answer = stranger("GET", "/metrics", HTTP_ACCEPT="text/plain")
     assert (answer.status, stranger("GET", "/traits").status) == (200, 401)
     assert answer.headers["content-type"].startswith("text/plain; version=")

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from kilonova.core import ids
-from tests.http.placement.conftest import Client
+from tests.http.placement.conftest import PlacementClient
 
 AGG_1, AGG_2 = "11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"
 
 
-def test_the_version_document_needs_no_token(client: Client) -> None:
+def test_the_version_document_needs_no_token(client: PlacementClient) -> None:
     found = client.nobody()("GET", "/")
     assert found.status == 200
     version = found.body["versions"][0]
@@ -18,14 +18,14 @@ def test_the_version_document_needs_no_token(client: Client) -> None:
     assert client.nobody()("GET", "").status == 200
 
 
-def test_everything_else_needs_one(client: Client) -> None:
+def test_everything_else_needs_one(client: PlacementClient) -> None:
     for method, path in (("GET", "/resource_providers"), ("PUT", "/allocations/x"), ("GET", "/nowhere")):
         assert client.nobody()(method, path).status == 401
 
 
 @pytest.mark.parametrize("roles", [[], ["member", "reader"], ["manager"]])
 def test_whoever_is_neither_admin_nor_service_is_refused_before_the_body_is_read(
-    client: Client, roles: list[str]
+    client: PlacementClient, roles: list[str]
 ) -> None:
     user = client.by(roles=roles, project_id="p")
     assert user("GET", "/resource_providers").status == 403
@@ -33,11 +33,11 @@ def test_whoever_is_neither_admin_nor_service_is_refused_before_the_body_is_read
     assert client.by(roles=["service"])("GET", "/resource_providers").status == 200
 
 
-def test_a_system_scoped_token_is_refused(client: Client) -> None:
+def test_a_system_scoped_token_is_refused(client: PlacementClient) -> None:
     assert client.by(roles=["admin"], system_scope="all")("GET", "/resource_providers").status == 403
 
 
-def test_versions_are_negotiated(client: Client) -> None:
+def test_versions_are_negotiated(client: PlacementClient) -> None:
     for text, status in (("1.39", 200), ("latest", 200), ("1.40", 406), ("0.5", 406), ("2.1", 406), ("cow", 400)):
         found = client.at(text)("GET", "/resource_providers")
         assert found.status == status, text
@@ -47,7 +47,7 @@ def test_versions_are_negotiated(client: Client) -> None:
     assert (refused["min_version"], refused["max_version"]) == ("1.0", "1.39")
 
 
-def test_a_created_provider_is_answered_from_1_20_on(client: Client) -> None:
+def test_a_created_provider_is_answered_from_1_20_on(client: PlacementClient) -> None:
     before = client.at("1.19")("POST", "/resource_providers", {"name": "a"})
     assert (before.status, before.data) == (201, b"")
     assert "content-type" not in before.headers
@@ -63,13 +63,15 @@ def test_a_created_provider_is_answered_from_1_20_on(client: Client) -> None:
     ("version", "keys", "links"),
     [("1.0", 4, 3), ("1.1", 4, 4), ("1.6", 4, 5), ("1.11", 4, 6), ("1.13", 4, 6), ("1.14", 6, 6), ("1.39", 6, 6)],
 )
-def test_a_provider_has_the_keys_and_links_of_its_version(client: Client, version: str, keys: int, links: int) -> None:
+def test_a_provider_has_the_keys_and_links_of_its_version(
+    client: PlacementClient, version: str, keys: int, links: int
+) -> None:
     uuid = client.provider("a")
     found = client.at(version)("GET", f"/resource_providers/{uuid}").body
     assert (len(found), len(found["links"])) == (keys, links)
 
 
-def test_dates_stand_on_bodies_from_1_15_on(client: Client) -> None:
+def test_dates_stand_on_bodies_from_1_15_on(client: PlacementClient) -> None:
     uuid = client.provider("a", VCPU=1)
     for path in ("", "/inventories", "/usages", "/aggregates", "/traits", "/allocations"):
         old = client.at("1.14")("GET", f"/resource_providers/{uuid}{path}")
@@ -79,7 +81,7 @@ def test_dates_stand_on_bodies_from_1_15_on(client: Client) -> None:
         assert new.headers["cache-control"] == "no-cache"
 
 
-def test_names_and_uuids_are_unique_and_each_says_so(client: Client) -> None:
+def test_names_and_uuids_are_unique_and_each_says_so(client: PlacementClient) -> None:
     uuid = client.provider("a")
     name = client("POST", "/resource_providers", {"name": "a"})
     assert name.status == 409
@@ -96,7 +98,7 @@ def test_names_and_uuids_are_unique_and_each_says_so(client: Client) -> None:
     )
 
 
-def test_codes_come_with_1_23(client: Client) -> None:
+def test_codes_come_with_1_23(client: PlacementClient) -> None:
     assert "code" not in client.at("1.22")("GET", f"/resource_providers/{ids.new_uuid()}").body["errors"][0]
     assert (
         client.at("1.23")("GET", f"/resource_providers/{ids.new_uuid()}").body["errors"][0]["code"]
@@ -104,7 +106,7 @@ def test_codes_come_with_1_23(client: Client) -> None:
     )
 
 
-def test_a_tree_is_built_moved_and_taken_down(client: Client) -> None:
+def test_a_tree_is_built_moved_and_taken_down(client: PlacementClient) -> None:
     root, other = client.provider("root"), client.provider("other")
     child = client.provider("child", root)
     grandchild = client.provider("grandchild", child)
@@ -125,7 +127,7 @@ def test_a_tree_is_built_moved_and_taken_down(client: Client) -> None:
     assert client("GET", "/resource_providers").body == {"resource_providers": []}
 
 
-def test_a_child_becomes_a_root_from_1_37_on(client: Client) -> None:
+def test_a_child_becomes_a_root_from_1_37_on(client: PlacementClient) -> None:
     root = client.provider("root")
     child = client.provider("child", root)
     body = {"name": "child", "parent_provider_uuid": None}
@@ -152,14 +154,14 @@ def test_a_child_becomes_a_root_from_1_37_on(client: Client) -> None:
         b'{"name": "x"} trailing',
     ],
 )
-def test_a_bad_provider_is_refused_and_nothing_is_made(client: Client, body: object) -> None:
+def test_a_bad_provider_is_refused_and_nothing_is_made(client: PlacementClient, body: object) -> None:
     found = client("POST", "/resource_providers", body)
     assert found.status == 400
     assert found.body["errors"][0]["detail"]
     assert client("GET", "/resource_providers").body == {"resource_providers": []}
 
 
-def test_a_provider_that_is_not_there_counts_more_than_what_is_wrong_with_the_body(client: Client) -> None:
+def test_a_provider_that_is_not_there_counts_more_than_what_is_wrong_with_the_body(client: PlacementClient) -> None:
     nowhere = "/resource_providers/99999999-9999-4999-8999-999999999999"
     for method, path in (
         ("PUT", ""),
@@ -172,7 +174,7 @@ def test_a_provider_that_is_not_there_counts_more_than_what_is_wrong_with_the_bo
         assert client.by(roles=["member"])(method, nowhere + path, b"{").status == 403
 
 
-def test_what_is_wrong_is_said_in_one_line(client: Client) -> None:
+def test_what_is_wrong_is_said_in_one_line(client: PlacementClient) -> None:
     aggregates = {"aggregates": ["cow"], "resource_provider_generation": 0}
     for method, path, body in (
         ("PUT", f"/resource_providers/{client.provider('host')}/aggregates", aggregates),
@@ -184,11 +186,11 @@ def test_what_is_wrong_is_said_in_one_line(client: Client) -> None:
         assert "\n" not in said
 
 
-def test_a_body_is_ignored_where_none_belongs(client: Client) -> None:
+def test_a_body_is_ignored_where_none_belongs(client: PlacementClient) -> None:
     assert client("GET", "/resource_providers", b"{").status == 200
 
 
-def test_wrong_methods_paths_types_and_accepts(client: Client) -> None:
+def test_wrong_methods_paths_types_and_accepts(client: PlacementClient) -> None:
     assert client("POST", "/resource_providers", b"").status == 415
     assert client("POST", "/resource_providers", b"", CONTENT_TYPE="application/json").status == 400
     assert client("GET", "/nowhere", OPENSTACK_API_VERSION="placement 1.400").status == 406
@@ -205,7 +207,7 @@ def test_wrong_methods_paths_types_and_accepts(client: Client) -> None:
     assert page.headers["content-type"].startswith("text/html")
 
 
-def test_the_list_filters(client: Client) -> None:
+def test_the_list_filters(client: PlacementClient) -> None:
     a = client.provider("a", VCPU={"total": 8, "max_unit": 4}, MEMORY_MB=1024)
     b = client.provider("b", VCPU=2)
     c = client.provider("c")
@@ -259,7 +261,7 @@ def test_the_list_filters(client: Client) -> None:
         "required=in:!HW_CPU_X86_AVX2",
     ],
 )
-def test_a_bad_filter_is_refused(client: Client, query: str) -> None:
+def test_a_bad_filter_is_refused(client: PlacementClient, query: str) -> None:
     assert client("GET", f"/resource_providers?{query}").status == 400
 
 
@@ -272,13 +274,13 @@ def test_a_bad_filter_is_refused(client: Client, query: str) -> None:
         ("required=HW_CPU_X86_AVX2", "1.18"),
     ],
 )
-def test_a_filter_that_is_newer_than_the_version_is_unknown(client: Client, key: str, since: str) -> None:
+def test_a_filter_that_is_newer_than_the_version_is_unknown(client: PlacementClient, key: str, since: str) -> None:
     before = f"1.{int(since[2:]) - 1}"
     assert client.at(since)("GET", f"/resource_providers?{key}").status == 200
     assert client.at(before)("GET", f"/resource_providers?{key}").status == 400
 
 
-def test_inventories_are_compared_and_counted(client: Client) -> None:
+def test_inventories_are_compared_and_counted(client: PlacementClient) -> None:
     uuid = client.provider("a", VCPU=8)
     path = f"/resource_providers/{uuid}/inventories"
     stale = client("PUT", path, {"inventories": {}, "resource_provider_generation": 0})
@@ -307,7 +309,7 @@ def test_inventories_are_compared_and_counted(client: Client) -> None:
     assert client("GET", path).body == {"inventories": {}, "resource_provider_generation": 5}
 
 
-def test_an_inventory_in_use_stays(client: Client) -> None:
+def test_an_inventory_in_use_stays(client: PlacementClient) -> None:
     uuid = client.provider("a", VCPU=8)
     assert client.claim(ids.new_uuid(), {uuid: {"VCPU": 1}}).status == 204
     path = f"/resource_providers/{uuid}/inventories"
@@ -340,14 +342,14 @@ def test_an_inventory_in_use_stays(client: Client) -> None:
         ({"total": 5, "min_unit": 9}, 200, 200),
     ],
 )
-def test_what_an_inventory_may_be(client: Client, record: dict[str, object], old: int, new: int) -> None:
+def test_what_an_inventory_may_be(client: PlacementClient, record: dict[str, object], old: int, new: int) -> None:
     for version, status in (("1.25", old), ("1.26", new)):
         uuid = client.provider(version)
         body = {"inventories": {"VCPU": record}, "resource_provider_generation": 0}
         assert client.at(version)("PUT", f"/resource_providers/{uuid}/inventories", body).status == status
 
 
-def test_traits_are_made_given_and_taken(client: Client) -> None:
+def test_traits_are_made_given_and_taken(client: PlacementClient) -> None:
     uuid = client.provider("a")
     assert client("PUT", "/traits/CUSTOM_GOLD").status == 201
     assert client("PUT", "/traits/CUSTOM_GOLD").status == 204
@@ -373,14 +375,14 @@ def test_traits_are_made_given_and_taken(client: Client) -> None:
     assert client("DELETE", "/traits/CUSTOM_GOLD").status == 404
 
 
-def test_standard_names_stand_in_a_new_service(client: Client) -> None:
+def test_standard_names_stand_in_a_new_service(client: PlacementClient) -> None:
     traits = client("GET", "/traits").body["traits"]
     classes = [one["name"] for one in client("GET", "/resource_classes").body["resource_classes"]]
     assert {"COMPUTE_NODE", "HW_CPU_X86_AVX2", "MISC_SHARES_VIA_AGGREGATE"} <= set(traits)
     assert {"VCPU", "MEMORY_MB", "DISK_GB", "PCPU", "VGPU"} <= set(classes)
 
 
-def test_classes_are_made_renamed_and_deleted(client: Client) -> None:
+def test_classes_are_made_renamed_and_deleted(client: PlacementClient) -> None:
     path = "/resource_classes"
     assert client.at("1.6")("POST", path, {"name": "CUSTOM_IRON"}).status == 201
     assert client.at("1.6")("POST", path, {"name": "CUSTOM_IRON"}).status == 409
@@ -398,7 +400,7 @@ def test_classes_are_made_renamed_and_deleted(client: Client) -> None:
     assert client("DELETE", f"{path}/CUSTOM_IRON").status == 404
 
 
-def test_a_renamed_class_shows_its_new_name_in_candidates(client: Client) -> None:
+def test_a_renamed_class_shows_its_new_name_in_candidates(client: PlacementClient) -> None:
     client("PUT", "/resource_classes/CUSTOM_IRON")
     uuid = client.provider("a", CUSTOM_IRON=1)
     query = "/allocation_candidates?resources=CUSTOM_{}:1"
@@ -409,7 +411,7 @@ def test_a_renamed_class_shows_its_new_name_in_candidates(client: Client) -> Non
     assert client("GET", query.format("IRON")).status == 400
 
 
-def test_an_aggregate_is_answered_and_found_as_it_was_sent(client: Client) -> None:
+def test_an_aggregate_is_answered_and_found_as_it_was_sent(client: PlacementClient) -> None:
     spelled = (AGG_1, AGG_1.replace("-", ""), "ABCDEF00-1111-4111-8111-111111111111")
     hosts = {client.provider(f"host{n}", VCPU=1): text for n, text in enumerate(spelled)}
     for uuid, text in hosts.items():
@@ -422,7 +424,7 @@ def test_an_aggregate_is_answered_and_found_as_it_was_sent(client: Client) -> No
         assert list(candidates["provider_summaries"]) == [uuid]
 
 
-def test_an_aggregate_with_more_around_it_than_hyphens_is_answered_and_found_without(client: Client) -> None:
+def test_an_aggregate_with_more_around_it_than_hyphens_is_answered_and_found_without(client: PlacementClient) -> None:
     uuid = client.provider("host")
     for text in (f"urn:uuid:{AGG_1}", f"{{{AGG_1}}}", AGG_1):
         client.aggregates(uuid, text)
@@ -430,7 +432,7 @@ def test_an_aggregate_with_more_around_it_than_hyphens_is_answered_and_found_wit
         assert client("GET", f"/resource_providers?member_of={text}").body["resource_providers"]
 
 
-def test_aggregates_are_a_list_before_1_19_and_carry_the_generation_after(client: Client) -> None:
+def test_aggregates_are_a_list_before_1_19_and_carry_the_generation_after(client: PlacementClient) -> None:
     uuid = client.provider("a")
     path = f"/resource_providers/{uuid}/aggregates"
     old = client.at("1.18")("PUT", path, [AGG_2, AGG_1])

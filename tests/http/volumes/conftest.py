@@ -30,7 +30,7 @@ def _image(ctx: Context, key: str) -> Mapping[str, Any]:
 
 
 @dataclass(frozen=True)
-class Client(ApiClient):
+class VolumeClient(ApiClient):
     """Requests as one account, at one microversion."""
 
     app: AppWithEvents
@@ -74,21 +74,21 @@ def app(database: Database) -> Iterator[AppWithEvents]:
 
 
 @pytest.fixture
-def demo(app: AppWithEvents) -> Client:
-    return Client(app, "d" * 32, ("member", "reader"))
+def demo(app: AppWithEvents) -> VolumeClient:
+    return VolumeClient(app, "d" * 32, ("member", "reader"))
 
 
 @pytest.fixture
-def other(app: AppWithEvents) -> Client:
-    return Client(app, "0" * 32, ("member", "reader"))
+def other(app: AppWithEvents) -> VolumeClient:
+    return VolumeClient(app, "0" * 32, ("member", "reader"))
 
 
 @pytest.fixture
-def admin(app: AppWithEvents) -> Client:
-    return Client(app, "a" * 32, ("admin", "member", "reader"))
+def admin(app: AppWithEvents) -> VolumeClient:
+    return VolumeClient(app, "a" * 32, ("admin", "member", "reader"))
 
 
 @pytest.fixture
-def service(app: AppWithEvents) -> Client:
+def service(app: AppWithEvents) -> VolumeClient:
     """Compute's account: an administrator, too."""
-    return Client(app, "5" * 32, ("admin", "service"))
+    return VolumeClient(app, "5" * 32, ("admin", "service"))

@@ -16,8 +16,8 @@ from kilonova.embedded.events import AppWithEvents
 from kilonova.embedded.volumes.app import make_app
 from kilonova.embedded.volumes.file_backend import FileBackend
 from kilonova.sql.engine import Database
-from tests.http.volumes.conftest import IMAGE, SERVER, Client
-from tests.support.waiting import until
+from tests.http.volumes.conftest import IMAGE, SERVER, VolumeClient
+from tests.support.waiting import wait_until
 
 
 class OneImage:
@@ -60,9 +60,9 @@ def app(database: Database, folder: Path, images: OneImage) -> Iterator[AppWithE
     made.stop()
 
 
-def content(client: Client, folder: Path, volume: str, status: str = "available") -> bytes:
+def content(client: VolumeClient, folder: Path, volume: str, status: str = "available") -> bytes:
     """The beginning of a volume's file, once the volume has a status."""
-    until(lambda: client.show(volume)["status"] == status)
+    wait_until(lambda: client.show(volume)["status"] == status)
     path = folder / f"volume-{volume}"
     assert path.stat().st_size == client.show(volume)["size"] * GIB
     assert path.stat().st_blocks < 1000
@@ -74,22 +74,22 @@ def write(folder: Path, volume: str, data: bytes) -> None:
         file.write(data)
 
 
-def test_copies_have_the_data_of_their_moment_and_outlive_their_source(demo: Client, folder: Path) -> None:
+def test_copies_have_the_data_of_their_moment_and_outlive_their_source(demo: VolumeClient, folder: Path) -> None:
     first = demo.make(imageRef=IMAGE["id"])["id"]
     assert content(demo, folder, first) == b"image"
     snapshot = demo.ok("POST", "/snapshots", {"snapshot": {"volume_id": first}})["snapshot"]["id"]
-    until(lambda: demo.ok("GET", f"/snapshots/{snapshot}")["snapshot"]["status"] == "available")
+    wait_until(lambda: demo.ok("GET", f"/snapshots/{snapshot}")["snapshot"]["status"] == "available")
     write(folder, first, b"later")
     restored, clone = demo.make(snapshot_id=snapshot, size=2)["id"], demo.make(source_volid=first)["id"]
     demo.ok("DELETE", f"/volumes/{first}?cascade=true")
     assert (content(demo, folder, restored), content(demo, folder, clone)) == (b"image", b"later")
     assert demo.act(clone, "os-extend", new_size=3) == 202
     assert content(demo, folder, clone) == b"later"
-    until(lambda: {path.name for path in folder.iterdir()} == {f"volume-{restored}", f"volume-{clone}"})
+    wait_until(lambda: {path.name for path in folder.iterdir()} == {f"volume-{restored}", f"volume-{clone}"})
 
 
 def test_a_slow_download_delays_no_other_volume_and_is_deleted_only_by_force(
-    demo: Client, admin: Client, folder: Path, images: OneImage
+    demo: VolumeClient, admin: VolumeClient, folder: Path, images: OneImage
 ) -> None:
     images.flowing.clear()
     slow = demo.make(imageRef=IMAGE["id"])["id"]
@@ -98,10 +98,12 @@ def test_a_slow_download_delays_no_other_volume_and_is_deleted_only_by_force(
     assert demo.call("DELETE", f"/volumes/{slow}")[0] == 400
     admin.ok("DELETE", f"/volumes/{slow}?force=true")
     images.flowing.set()
-    until(lambda: not list(folder.glob(f"*{slow}*")))
+    wait_until(lambda: not list(folder.glob(f"*{slow}*")))
 
 
-def test_no_host_gets_a_volume_while_its_content_is_replaced(demo: Client, folder: Path, images: OneImage) -> None:
+def test_no_host_gets_a_volume_while_its_content_is_replaced(
+    demo: VolumeClient, folder: Path, images: OneImage
+) -> None:
     volume = demo.make()["id"]
     write(folder, volume, b"the old content")
     images.flowing.clear()
@@ -115,7 +117,7 @@ def test_no_host_gets_a_volume_while_its_content_is_replaced(demo: Client, folde
 
 
 def test_the_next_start_finishes_jobs_and_deletes_only_orphans_without_data(
-    demo: Client, database: Database, folder: Path, images: OneImage, caplog: pytest.LogCaptureFixture
+    demo: VolumeClient, database: Database, folder: Path, images: OneImage, caplog: pytest.LogCaptureFixture
 ) -> None:
     demo.app.stop()
     volume = demo.make(imageRef=IMAGE["id"])["id"]
@@ -129,14 +131,16 @@ def test_the_next_start_finishes_jobs_and_deletes_only_orphans_without_data(
     assert f"volume-{SERVER} belongs to no volume or snapshot" in caplog.text
 
 
-def test_a_refused_image_gives_a_volume_in_error_without_its_data(demo: Client, folder: Path, images: OneImage) -> None:
+def test_a_refused_image_gives_a_volume_in_error_without_its_data(
+    demo: VolumeClient, folder: Path, images: OneImage
+) -> None:
     images.record["disk_format"] = "qcow2"
     assert content(demo, folder, demo.make(imageRef=IMAGE["id"])["id"], "error") == b""
     assert len(list(folder.iterdir())) == 1
 
 
 def test_a_copy_during_which_a_guest_wrote_is_repeated(
-    demo: Client, folder: Path, monkeypatch: pytest.MonkeyPatch
+    demo: VolumeClient, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     volume, copy, writes = demo.make()["id"], files.copy, [b"second", b"first"]
 

@@ -5,7 +5,7 @@ from configparser import RawConfigParser
 from pathlib import Path
 
 from kilonova.api.compute.versions import VERSIONS
-from kilonova.http.versions import show
+from kilonova.http.versions import format_version
 from tests.openstack.access import User
 from tests.openstack.setup import populate
 from tests.suites.tempest.__main__ import ROOT
@@ -35,7 +35,7 @@ def configure(folder):
         "image_file": state / "tiny.qcow2",
         "public": public,
         "fixed": FIXED,
-        "newest": show(VERSIONS.maximum),
+        "newest": format_version(VERSIONS.maximum),
         "oldest_volume": volume_api["min_version"],
         "newest_volume": volume_api["version"],
         "filters": kilonova["filter_scheduler"]["enabled_filters"],

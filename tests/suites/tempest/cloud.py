@@ -10,8 +10,8 @@ from typing import Final
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.conf.load import load
 from kilonova.embedded.volumes import app as volumes
-from kilonova.http.versions import show
-from tests.http.compute.cloud import PASSWORD, Client
+from kilonova.http.versions import format_version
+from tests.http.compute.cloud import PASSWORD, ComputeClient
 from tests.http.compute.qos_policies import guarantee
 from tests.ports import free_port
 from tests.scenario.stage import NETWORK, Stage, image, network, serving, stage
@@ -51,7 +51,7 @@ def scheduler_config() -> str:
     return f"[filter_scheduler]\nenabled_filters = {_filters()}\n"
 
 
-def write_settings(folder: Path, admin: Client, url: str, password: str, image_id: str) -> Path:
+def write_settings(folder: Path, admin: ComputeClient, url: str, password: str, image_id: str) -> Path:
     """Write tempest.conf into a folder, and return the folder. The cloud needs a second image."""
     (folder / "locks").mkdir(parents=True)
     (folder / "image.raw").write_bytes(bytes(65536))
@@ -64,9 +64,9 @@ def write_settings(folder: Path, admin: Client, url: str, password: str, image_i
         image=image_id,
         other_image=next(found["id"] for found in images if found["id"] != image_id),
         public=network(admin, "public"),
-        newest=show(VERSIONS.maximum),
-        oldest_volume=show(volumes.VERSIONS.minimum),
-        newest_volume=show(volumes.VERSIONS.maximum),
+        newest=format_version(VERSIONS.maximum),
+        oldest_volume=format_version(volumes.VERSIONS.minimum),
+        newest_volume=format_version(volumes.VERSIONS.maximum),
         filters=_filters(),
         extensions=",".join(row["alias"] for row in extensions),
     )

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from kilonova.bus.guest import GuestSpec
-from kilonova.bus.guest_commands import Spawn, Ticket
+from kilonova.bus.guest_commands import CommandId, Spawn
 from kilonova.core import ids
 from kilonova.core.errors import Conflict, Unavailable
 
@@ -98,8 +98,8 @@ def ticket(
     epoch: int = 1,
     host: str = "sim-0001",
     overrides: tuple[str, ...] = (),
-) -> Ticket:
-    return Ticket("cell", workflow, step, attempt, epoch, server, host, overrides)
+) -> CommandId:
+    return CommandId("cell", workflow, step, attempt, epoch, server, host, overrides)
 
 
 def spawn(server: str | None = None, **changes: Any) -> Spawn:

@@ -17,10 +17,10 @@ from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
-from kilonova.core.numa.cpus import members, text
-from kilonova.core.numa.wire import read_guest, read_host
+from kilonova.core.numa.cpus import format_mask, list_cpus
+from kilonova.core.numa.wire import load_guest, load_host
 from kilonova.core.pci.devices import parse_specs
-from kilonova.core.pci.pools import from_text
+from kilonova.core.pci.pools import from_json
 from kilonova.core.pci.requests import PciRequest
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import Usage
@@ -84,21 +84,21 @@ def spawn(driver: SimulatedDriver, claims: Claims, wanted: GuestSpec, host: str 
 def pinned(claims: Claims, host: str = HOST) -> list[int]:
     report = claims.get_free_resources([host])[host].numa_topology
     assert report is not None
-    return sorted(cpu for cell in read_host(report).cells for cpu in members(cell.pinned))
+    return sorted(cpu for cell in load_host(report).cells for cpu in list_cpus(cell.pinned))
 
 
 def free(claims: Claims) -> dict[str, int]:
     stats = claims.get_free_resources([HOST])[HOST].pci_stats
     assert stats is not None
     found = Counter[str]()
-    for pool in from_text(stats):
+    for pool in from_json(stats):
         found[pool.product_id] += pool.count
     return dict(found)
 
 
 def test_guests_get_cpus_and_devices_of_their_own_and_give_them_back(driver: SimulatedDriver, claims: Claims) -> None:
     first, second = (spawn(driver, claims, guest(2, requests=gpu(), cpu_policy="dedicated")) for _ in range(2))
-    taken = [{host for _, host in read_guest(made.numa_topology).cells[0].pinning} for made in (first, second)]
+    taken = [{host for _, host in load_guest(made.numa_topology).cells[0].pinning} for made in (first, second)]
     assert not taken[0] & taken[1]
     assert pinned(claims) == sorted(taken[0] | taken[1])
     assert set(first.pci_devices) | set(second.pci_devices) == {"0000:80:00.0", "0000:81:00.0"}
@@ -164,7 +164,7 @@ def test_builds_at_the_same_time_get_different_cpus(driver: SimulatedDriver, cla
         thread.start()
     for thread in threads:
         thread.join()
-    cpus = [host for one in made for _, host in read_guest(one.numa_topology).cells[0].pinning]
+    cpus = [host for one in made for _, host in load_guest(one.numa_topology).cells[0].pinning]
     assert len(set(cpus)) == 12 == len(cpus)
     assert pinned(claims) == sorted(cpus)
 
@@ -190,11 +190,11 @@ def test_a_host_reports_what_its_operator_gives_to_guests(driver: SimulatedDrive
     identity, state = driver.identity(HOST), driver.state(HOST)
     cells = build_topology(state, SETTINGS)
     assert cells is not None
-    assert [(text(cell.cpuset), text(cell.pcpuset), cell.socket) for cell in cells.cells] == [
+    assert [(format_mask(cell.cpuset), format_mask(cell.pcpuset), cell.socket) for cell in cells.cells] == [
         ("0", "1-3,8-11", 0),
         ("4", "5-7,12-15", 0),
     ]
-    assert [text(core) for core in cells.cells[0].siblings] == ["0,8", "1,9", "2,10", "3,11"]
+    assert [format_mask(core) for core in cells.cells[0].siblings] == ["0,8", "1,9", "2,10", "3,11"]
     assert [[pages.reserved for pages in cell.pages] for cell in cells.cells] == [[0, 0], [0, 12]]
     made = build_provider(identity, state, SETTINGS, frozenset(), disabled=False)
     assert {name: made.inventory[name]["total"] for name in ("VCPU", "PCPU")} == {"VCPU": 2, "PCPU": 14}
@@ -230,7 +230,7 @@ def test_cpu_sets(
     driver: SimulatedDriver, shared: str | None, dedicated: str | None, expected: tuple[str, str]
 ) -> None:
     settings = AgentSettings(cpu_shared_set=shared, cpu_dedicated_set=dedicated)
-    assert tuple(text(mask) for mask in get_cpu_sets(driver.state(HOST), settings)) == expected
+    assert tuple(format_mask(mask) for mask in get_cpu_sets(driver.state(HOST), settings)) == expected
 
 
 @pytest.mark.parametrize(("shared", "dedicated"), [("0-4", "4-15"), ("0-3", "4-16")])

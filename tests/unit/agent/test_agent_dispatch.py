@@ -16,7 +16,7 @@ from kilonova.agent.dispatch import Dispatcher
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.bus import calls, guest_commands
-from kilonova.bus.calls import CommandReport, ConsoleOutput
+from kilonova.bus.calls import CommandReport, GetConsoleOutput
 from kilonova.bus.guest import Disk, Image, Vif
 from kilonova.bus.guest_commands import Destroy, DeviceChange, Power, Reboot
 from kilonova.bus.local import LocalBus
@@ -24,7 +24,7 @@ from kilonova.core import states
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.faults import parse
 from kilonova.virt.simulated.settings import SimulatedSettings
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.agent.fakes import spawn, ticket
 
 
@@ -185,7 +185,7 @@ def slow(bus: LocalBus, directory: Path) -> Iterator[tuple[Slow, Desk]]:
 
 def finish(work: Slow, desk: Desk, reports: int) -> None:
     work.go.set()
-    until(lambda: len(desk.reports) >= reports)
+    wait_until(lambda: len(desk.reports) >= reports)
 
 
 def test_commands_of_one_server_run_one_after_the_other_in_their_order(slow: tuple[Slow, Desk]) -> None:
@@ -367,7 +367,7 @@ def test_console_output_gives_the_last_lines_asked_for(desk: Desk) -> None:
     desk.send(guest_commands.guest_spawn, spawn("s1"))
 
     def lines(length: int | None) -> str:
-        return get_console_output(desk.driver, ConsoleOutput("sim-0001", "s1", length)).output
+        return get_console_output(desk.driver, GetConsoleOutput("sim-0001", "s1", length)).output
 
     whole = lines(None)
     assert whole.endswith("login: \n")

@@ -14,7 +14,7 @@ from kilonova.agent.commands import CommandUnfinished
 from kilonova.agent.live_migration import LiveMigrations
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.guest import GuestSpec
-from kilonova.bus.guest_commands import Ticket
+from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.live_migration import Migrate, ProgressReport
 from kilonova.core import clock, ids, states
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
@@ -44,7 +44,7 @@ class Hosts:
         spec = GuestSpec(ids.new_uuid(), name, name, "p", "u", 1, 1024, 1)
         self.source.start(host, spec)
         plan = self.source.check(host, spec.uuid, name, self.destination.offer(THERE, name, spec, {}), block)
-        return Migrate(Ticket("cell", name, "migrate", 1, 1, spec.uuid, host), plan)
+        return Migrate(CommandId("cell", name, "migrate", 1, 1, spec.uuid, host), plan)
 
     def look(self, asked: Migrate, after: float = 0) -> Any:
         self.clock.seconds += after

@@ -12,8 +12,8 @@ import pytest
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus import calls, guest_commands
-from kilonova.bus.bus import NobodyServes
-from kilonova.bus.calls import ConsoleOutput, HostReports, Refresh
+from kilonova.bus.bus import NoConsumer
+from kilonova.bus.calls import GetConsoleOutput, HostReports, RefreshHosts
 from kilonova.bus.guest_commands import Destroy
 from kilonova.bus.local import LocalBus
 from kilonova.conductor.agent_reports import AgentReports
@@ -23,7 +23,7 @@ from kilonova.db.queries import compute_nodes, hosts, services
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import GuestUnharmed
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, wait_until
 from tests.unit.agent.fakes import Placement, spawn, ticket
 from tests.unit.conftest import CELL
 
@@ -132,7 +132,7 @@ def test_more_hosts_after_a_restart_are_told_and_the_old_ones_not(cloud: Cloud, 
 def test_a_process_whose_agent_was_started_again_elsewhere_takes_no_more_commands(cloud: Cloud, agent: Agent) -> None:
     hosts.record_heartbeat(cloud.cell, "a1", agent.epoch + 1)
     agent._heartbeat()
-    with pytest.raises(NobodyServes):
+    with pytest.raises(NoConsumer):
         cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")
 
 
@@ -205,8 +205,8 @@ def test_reports_that_fail_are_sent_with_a_later_beat(cloud: Cloud, agent: Agent
 def test_a_refresh_brings_the_disabled_trait_at_once(cloud: Cloud, agent: Agent) -> None:
     for disabled in (True, False):
         cloud.disable("sim-0002", disabled=disabled)
-        cloud.bus.cast(calls.refresh_hosts, Refresh(("sim-0002",)), to="a1")
-        until(lambda wanted=disabled: ("COMPUTE_STATUS_DISABLED" in traits(cloud, "sim-0002")) is wanted)
+        cloud.bus.cast(calls.refresh_hosts, RefreshHosts(("sim-0002",)), to="a1")
+        wait_until(lambda wanted=disabled: ("COMPUTE_STATUS_DISABLED" in traits(cloud, "sim-0002")) is wanted)
     assert "COMPUTE_STATUS_DISABLED" not in traits(cloud, "sim-0001")
 
 
@@ -214,7 +214,7 @@ def test_a_lost_refresh_is_made_good_by_a_beat_that_asks(cloud: Cloud, agent: Ag
     cloud.disable("sim-0002")
     agent._ask_at = 0.0
     agent._heartbeat()
-    until(lambda: "COMPUTE_STATUS_DISABLED" in traits(cloud, "sim-0002"))
+    wait_until(lambda: "COMPUTE_STATUS_DISABLED" in traits(cloud, "sim-0002"))
 
 
 def test_a_host_disabled_while_the_agent_was_away_gets_the_trait(cloud: Cloud, agent: Agent) -> None:
@@ -223,17 +223,17 @@ def test_a_host_disabled_while_the_agent_was_away_gets_the_trait(cloud: Cloud, a
     again = cloud.agent()
     again.start()
     assert again.wait_ready(TIMEOUT)
-    until(lambda: again.settled)
+    wait_until(lambda: again.settled)
     again.stop()
     assert "COMPUTE_STATUS_DISABLED" in traits(cloud, "sim-0003")
 
 
 def test_the_console_is_answered_and_unknown_guests_are_not_found(cloud: Cloud, agent: Agent) -> None:
     cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")
-    answer = cloud.bus.call(calls.console_output, ConsoleOutput("sim-0001", "s1", 3), to="a1")
+    answer = cloud.bus.call(calls.console_output, GetConsoleOutput("sim-0001", "s1", 3), to="a1")
     assert "web login:" in answer.output
     with pytest.raises(NotFound):
-        cloud.bus.call(calls.console_output, ConsoleOutput("sim-0001", "none"), to="a1")
+        cloud.bus.call(calls.console_output, GetConsoleOutput("sim-0001", "none"), to="a1")
 
 
 def test_an_agent_goes_on_after_its_driver_could_not_say_what_its_hosts_do(
@@ -247,7 +247,7 @@ def test_an_agent_goes_on_after_its_driver_could_not_say_what_its_hosts_do(
         patch.setattr(SimulatedDriver, "usage", refuse)
         agent._heartbeat()
     cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")
-    assert cloud.bus.call(calls.console_output, ConsoleOutput("sim-0001", "s1", 3), to="a1").output
+    assert cloud.bus.call(calls.console_output, GetConsoleOutput("sim-0001", "s1", 3), to="a1").output
 
 
 def test_threads_do_not_grow_with_the_hosts(cloud: Cloud) -> None:
@@ -256,8 +256,8 @@ def test_threads_do_not_grow_with_the_hosts(cloud: Cloud) -> None:
     agent.start()
     assert agent.wait_ready(TIMEOUT)
     assert len(agent._tracker._threads) <= 2  # they end when Placement has all hosts
-    until(lambda: agent.settled)
-    until(lambda: len(set(threading.enumerate()) - before) <= 2)
+    wait_until(lambda: agent.settled)
+    wait_until(lambda: len(set(threading.enumerate()) - before) <= 2)
     agent.stop()
 
 
@@ -270,7 +270,7 @@ def test_beats_come_by_the_clock(cloud: Cloud) -> None:
             found = services.list_services(connection, host="sim-0001")
         return found[0].report_count if found else 0
 
-    until(lambda: beats() >= 3)
+    wait_until(lambda: beats() >= 3)
     agent.stop()
 
 
@@ -289,9 +289,9 @@ def test_a_host_is_disabled_while_its_hypervisor_is_silent(cloud: Cloud) -> None
     agent.start()
     try:
         assert agent.wait_ready(TIMEOUT)
-        until(lambda: disabled() == [True, True, False])
+        wait_until(lambda: disabled() == [True, True, False])
         cloud.disable("sim-0002")
         silent.clear()
-        until(lambda: disabled() == [False, True, False])
+        wait_until(lambda: disabled() == [False, True, False])
     finally:
         agent.stop()

@@ -12,7 +12,7 @@ from kilonova.agent.state import AgentState
 from kilonova.core import ids
 from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.agent.fakes import Placement
 
 
@@ -25,7 +25,7 @@ class Rig:
         self.hosts = list(self.driver.hosts())
 
     def settle(self) -> None:
-        until(lambda: self.tracker.idle)
+        wait_until(lambda: self.tracker.idle)
 
     def start(self) -> None:
         self.tracker.start(self.hosts)
@@ -148,7 +148,7 @@ def test_the_first_hosts_are_done_first(placement: Placement, directory: Path) -
 
 def test_no_thread_stays_when_there_is_nothing_to_do(rig: Rig) -> None:
     rig.start()
-    until(lambda: not rig.tracker._threads)
+    wait_until(lambda: not rig.tracker._threads)
 
 
 @pytest.mark.parametrize("report_only", [False, True])

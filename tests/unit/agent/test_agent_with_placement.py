@@ -20,7 +20,7 @@ from kilonova.placement.app import make_app
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 class Counting:
@@ -57,7 +57,7 @@ def bring(app: Counting, directory: Path, count: int = 3, disabled: tuple[str, .
     tracker.set_disabled(driver.hosts(), disabled)
     tracker.start(driver.hosts())
     tracker.update(driver.hosts())
-    until(lambda: tracker.idle)
+    wait_until(lambda: tracker.idle)
     tracker.stop()
     assert tracker.idle
     return driver

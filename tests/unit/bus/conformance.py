@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus, Handler, NoAnswer, NobodyServes
+from kilonova.bus.bus import Bus, Handler, NoConsumer, RpcTimeout
 from kilonova.bus.local import LocalBus
 from kilonova.conf.load import load
 from kilonova.core.context import Context, current, preserved
@@ -45,7 +45,7 @@ class Line:
         server: Bus,
         close: Callable[[], None],
         *,
-        stopped: type[KilonovaError] = NobodyServes,
+        stopped: type[KilonovaError] = NoConsumer,
         another: Callable[[], Bus] | None = None,
     ) -> None:
         self.client, self.server, self.close, self.stopped, self.another = client, server, close, stopped, another
@@ -76,7 +76,7 @@ def rabbit_line(request: pytest.FixtureRequest) -> Line:
         remove_queues(url, {name for bus in opened for name in bus.queues})
 
     # The queue of an address outlives its server, so that what is sent to it over a restart is kept.
-    return Line(open_one(), open_one(), close, stopped=NoAnswer, another=open_one)
+    return Line(open_one(), open_one(), close, stopped=RpcTimeout, another=open_one)
 
 
 class _Noting:
@@ -113,8 +113,8 @@ def _ctx(**more: Any) -> Context:
     )
 
 
-def _console() -> calls.ConsoleOutput:
-    return calls.ConsoleOutput(host="h1", server="s1", length=3)
+def _console() -> calls.GetConsoleOutput:
+    return calls.GetConsoleOutput(host="h1", server="s1", length=3)
 
 
 def _naming(name: str) -> Handler:
@@ -156,9 +156,9 @@ class Conformance:
             came.set()
 
         line.server.serve("conductor", {"wake_workflow": handler})
-        line.client.cast(calls.wake_workflow, calls.Wake("api", "w1"), ctx=_ctx())
+        line.client.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w1"), ctx=_ctx())
         assert came.wait(WAIT)
-        assert [request for _, request in seen] == [calls.Wake("api", "w1")]
+        assert [request for _, request in seen] == [calls.WakeWorkflow("api", "w1")]
         assert seen[0][0] != threading.get_ident()
 
     def test_the_context_crosses_and_the_callers_stays(self, line: Line) -> None:
@@ -193,7 +193,7 @@ class Conformance:
             came.set()
 
         line.server.serve("conductor", {"wake_workflow": handler})
-        line.client.cast(calls.wake_workflow, calls.Wake("api", "w1"), ctx=_ctx())
+        line.client.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w1"), ctx=_ctx())
         assert came.wait(WAIT)
         assert found == ["req-00000000-0000-4000-8000-00000000000a"]
 
@@ -221,9 +221,9 @@ class Conformance:
 
     def test_nobody_serves_is_said_at_once_for_an_address_and_for_a_topic(self, line: Line) -> None:
         line.server.serve("agent", {"console_output": lambda ctx, r: calls.ConsoleText("")}, address="a1")
-        with pytest.raises(NobodyServes, match="a2"):
+        with pytest.raises(NoConsumer, match="a2"):
             line.client.call(calls.console_output, _console(), to="a2", ctx=_ctx())
-        with pytest.raises(NobodyServes):
+        with pytest.raises(NoConsumer):
             line.client.call(
                 calls.select_destinations,
                 calls.SelectDestinations(RequestSpec("p", "u", FlavorSpec(1, "1", "f", 64, 1, 1)), ("s",)),
@@ -258,7 +258,7 @@ class Conformance:
         for name in ("c1", "c2"):
             line.server.serve("conductor", {"wake_workflow": handler(name)}, address=name)
         for _ in range(10):
-            line.client.cast(calls.wake_workflow, calls.Wake("api", "w"), ctx=_ctx())
+            line.client.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"), ctx=_ctx())
         assert both.wait(WAIT)
 
     def test_no_call_is_made_inside_a_write_transaction(self, line: Line) -> None:
@@ -271,15 +271,15 @@ class Conformance:
 
     @pytest.mark.background_errors
     def test_a_wrong_request_or_reply_type_or_kind_of_sending_is_refused(self, line: Line) -> None:
-        line.server.serve("agent", {"console_output": lambda ctx, r: calls.BeatReply()}, address="a1")
+        line.server.serve("agent", {"console_output": lambda ctx, r: calls.HeartbeatReply()}, address="a1")
         with pytest.raises(TypeError):
-            line.client.call(calls.console_output, calls.Wake("a", "b"), to="a1", ctx=_ctx())  # type: ignore[misc]
+            line.client.call(calls.console_output, calls.WakeWorkflow("a", "b"), to="a1", ctx=_ctx())  # type: ignore[misc]
         with pytest.raises(KilonovaError, match="unexpected"):
             line.client.call(calls.console_output, _console(), to="a1", ctx=_ctx())
         with pytest.raises(TypeError):
             line.client.cast(calls.console_output, _console(), to="a1", ctx=_ctx())
         with pytest.raises(TypeError):
-            line.client.call(calls.wake_workflow, calls.Wake("a", "b"), ctx=_ctx())
+            line.client.call(calls.wake_workflow, calls.WakeWorkflow("a", "b"), ctx=_ctx())
 
     def test_serving_a_row_of_another_topic_is_refused(self, line: Line) -> None:
         for name in ("guest_spawn", "no_such_row"):
@@ -316,7 +316,7 @@ class Conformance:
 
         line.server.serve("conductor", {"wake_workflow": handler}, address="c1")
         for number in range(20):
-            line.client.cast(calls.wake_workflow, calls.Wake("api", f"w{number}"), ctx=_ctx())
+            line.client.cast(calls.wake_workflow, calls.WakeWorkflow("api", f"w{number}"), ctx=_ctx())
         assert first.wait(WAIT)
         release.set()
         line.server.close()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.bus.address import place
+from kilonova.bus.address import parse_location
 
 
 @pytest.mark.parametrize(
@@ -17,9 +17,9 @@ from kilonova.bus.address import place
     ],
 )
 def test_the_same_place(one: str, other: str) -> None:
-    assert place(one) == place(other)
+    assert parse_location(one) == parse_location(other)
 
 
 @pytest.mark.parametrize("other", ["rabbit://u:p@a/w", "rabbit://u:p@b/v", "rabbit://u:p@a:5673/v", "rabbit://u:p@a"])
 def test_another_place(other: str) -> None:
-    assert place("rabbit://u:p@a/v") != place(other)
+    assert parse_location("rabbit://u:p@a/v") != parse_location(other)

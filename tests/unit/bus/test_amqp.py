@@ -11,21 +11,21 @@ from typing import Any
 import pytest
 
 from kilonova.bus import amqp, calls
-from kilonova.bus.amqp import AmqpBus, messaging_options
-from kilonova.bus.bus import BrokerAway, NoAnswer, NobodyServes
+from kilonova.bus.amqp import AmqpBus, build_messaging_options
+from kilonova.bus.bus import BrokerUnreachable, NoConsumer, RpcTimeout
 from kilonova.conf.load import ConfigError, load
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from tests.rabbitmq import remove_queues
 
 URL = "rabbit://user:hidden@127.0.0.1:5672/vhost"
-QUESTION = calls.ConsoleOutput("h1", "s1")
+QUESTION = calls.GetConsoleOutput("h1", "s1")
 CHOICE = calls.SelectDestinations(RequestSpec("p", "u", FlavorSpec(1, "1", "f", 64, 1, 1)), ("s",))
 
 
 def options(tmp_path: Path, text: str = "", url: str = URL) -> Any:
     file = tmp_path / "kilonova.conf"
     file.write_text(text)
-    return messaging_options(load([file], {"transport_url": url, "rpc_response_timeout": 7}))
+    return build_messaging_options(load([file], {"transport_url": url, "rpc_response_timeout": 7}))
 
 
 def test_our_defaults_hold_and_what_the_operator_sets_wins(tmp_path: Path) -> None:
@@ -48,7 +48,10 @@ def test_reply_queues_are_durable_unless_other_options_rule_that_out(tmp_path: P
 def test_a_cell_may_have_a_broker_of_its_own(tmp_path: Path) -> None:
     conf = load([], {"transport_url": URL})
     other = "rabbit://u:p@127.0.0.2:5672/cell2"
-    assert (messaging_options(conf, other).transport_url, messaging_options(conf).transport_url) == (other, URL)
+    assert (build_messaging_options(conf, other).transport_url, build_messaging_options(conf).transport_url) == (
+        other,
+        URL,
+    )
 
 
 @pytest.mark.parametrize("url", ["fake://", "kombu+memory://", "amqps://h", "rabbit://u:hidden@h:port/v", "hidden"])
@@ -82,8 +85,8 @@ def bus(rabbit_url: str) -> Iterator[AmqpBus]:
 
 def test_connecting_to_a_broker_where_nobody_is_takes_no_answer(bus: AmqpBus) -> None:
     bus.connect()
-    with pytest.raises(NobodyServes):
-        bus.cast(calls.wake_workflow, calls.Wake("api", "w"))
+    with pytest.raises(NoConsumer):
+        bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
 
 
 def test_a_bus_works_beside_a_server_with_the_transient_queues_of_earlier_releases(
@@ -92,7 +95,7 @@ def test_a_bus_works_beside_a_server_with_the_transient_queues_of_earlier_releas
     earlier = options(tmp_path, "[oslo_messaging_rabbit]\nrabbit_transient_quorum_queue = false\n", rabbit_url)
     transport = amqp.messaging.get_rpc_transport(earlier)
     handlers = {"console_output": lambda ctx, r: calls.ConsoleText("text")}
-    server = amqp._Server(transport, "agent", handlers, "a1")
+    server = amqp._RpcServer(transport, "agent", handlers, "a1")
     server.start()
     try:
         bus.serve("agent", handlers, address="a2")
@@ -105,7 +108,7 @@ def test_a_bus_works_beside_a_server_with_the_transient_queues_of_earlier_releas
 def test_a_broker_that_is_not_there_is_said_at_once_with_its_address_and_without_the_password() -> None:
     url = "rabbit://me:secret@127.0.0.1:1,me:secret@127.0.0.1:2/cloud"
     bus = AmqpBus(load([], {"transport_url": url}))
-    with pytest.raises(BrokerAway) as error:
+    with pytest.raises(BrokerUnreachable) as error:
         bus.connect()
     assert error.value.text == (
         "The message broker at 127.0.0.1:1, 127.0.0.1:2 /cloud does not answer: connection refused."
@@ -139,30 +142,30 @@ def test_a_handler_that_takes_too_long_is_no_answer_and_a_long_call_may_take_lon
     bus.serve("agent", {"console_output": slow}, address="a1")
     bus.serve("scheduler", {"select_destinations": choose})
     waiting = threading.Thread(
-        target=pytest.raises, args=(NoAnswer, bus.call, calls.console_output, QUESTION), kwargs={"to": "a1"}
+        target=pytest.raises, args=(RpcTimeout, bus.call, calls.console_output, QUESTION), kwargs={"to": "a1"}
     )
     waiting.start()
     assert bus.call(calls.select_destinations, CHOICE) == calls.Destinations(())
     waiting.join()
-    with pytest.raises(NoAnswer, match="agent did not answer console_output in 2 seconds"):
+    with pytest.raises(RpcTimeout, match="agent did not answer console_output in 2 seconds"):
         bus.call(calls.console_output, QUESTION, to="a1")
     release.set()
 
 
 def test_a_long_call_whose_server_dies_ends_long_before_its_time(bus: AmqpBus) -> None:
-    bus._seconds.update(long=86400)  # the test would hang if it waited for this
+    bus._timeouts.update(long=86400)  # the test would hang if it waited for this
     bus.serve("scheduler", {"select_destinations": lambda ctx, r: calls.Destinations(())})()  # its queue is left
-    with pytest.raises(NoAnswer):
+    with pytest.raises(RpcTimeout):
         bus.call(calls.select_destinations, CHOICE)
 
 
 def test_who_dies_with_a_long_call_is_noticed_before_a_short_call_would_end(
     bus: AmqpBus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(amqp, "_SILENCE", 2)
-    bus._seconds.update(short=86400, long=2 * 86400)
+    monkeypatch.setattr(amqp, "_CALL_MONITOR_TIMEOUT", 2)
+    bus._timeouts.update(short=86400, long=2 * 86400)
     bus.serve("scheduler", {"select_destinations": lambda ctx, r: calls.Destinations(())})()
-    with pytest.raises(NoAnswer):
+    with pytest.raises(RpcTimeout):
         bus.call(calls.select_destinations, CHOICE)
 
 

@@ -40,12 +40,12 @@ def test_an_error_with_its_own_init_is_revived_without_it() -> None:
 
 
 def test_a_code_unknown_here_falls_back_to_the_kind() -> None:
-    found = codec.revive(codec.ErrorMessage("conflict", "from_a_later_release", "words"))
+    found = codec.to_exception(codec.ErrorMessage("conflict", "from_a_later_release", "words"))
     assert (type(found), found.text, found.status) == (Conflict, "words", 409)
 
 
 def test_a_kind_unknown_here_becomes_an_internal_error() -> None:
-    assert codec.revive(codec.ErrorMessage("tenth_kind", "x", "words")).status == 500
+    assert codec.to_exception(codec.ErrorMessage("tenth_kind", "x", "words")).status == 500
 
 
 def test_details_that_are_no_plain_data_do_not_hide_the_error() -> None:
@@ -65,13 +65,13 @@ def test_details_that_are_no_plain_data_do_not_hide_the_error() -> None:
     ],
 )
 def test_what_no_row_describes_is_refused(data: bytes) -> None:
-    with pytest.raises(codec.BadMessage):
+    with pytest.raises(codec.MessageInvalid):
         codec.decode_request(data)
 
 
 def test_fields_of_a_later_release_are_passed_over() -> None:
     data = b'{"call": "wake_workflow", "body": {"database": "api", "workflow": "w", "later": 1}, "also": 2}'
-    assert codec.decode_request(data)[1] == calls.Wake("api", "w")
+    assert codec.decode_request(data)[1] == calls.WakeWorkflow("api", "w")
 
 
 def _sample(type_: Any) -> Any:

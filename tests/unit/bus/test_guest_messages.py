@@ -8,7 +8,7 @@ import msgspec
 
 from kilonova.bus import calls
 from kilonova.bus.guest import Disk, FixedIp, GuestSpec, Image, Vif, VifNetwork
-from kilonova.bus.guest_commands import DeviceChange, Power, Spawn, Ticket
+from kilonova.bus.guest_commands import CommandId, DeviceChange, Power, Spawn
 
 TICKET = {
     "database": "c", "workflow": "w", "step": "s", "attempt": 1, "epoch": 1, "server": "u", "host": "h",
@@ -39,12 +39,12 @@ class OldGuest(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class OldSpawn(msgspec.Struct, frozen=True):
-    ticket: Ticket
+    ticket: CommandId
     guest: OldGuest
 
 
 class OldDisk(msgspec.Struct, frozen=True):
-    ticket: Ticket
+    ticket: CommandId
     disk: dict[str, Any]
     attach: bool = True
 
@@ -62,7 +62,7 @@ def test_messages_of_the_release_before_are_understood() -> None:
 
 
 def test_the_release_before_understands_our_messages() -> None:
-    ticket = Ticket(**TICKET)  # type: ignore[arg-type]
+    ticket = CommandId(**TICKET)  # type: ignore[arg-type]
     guest = GuestSpec("u", "n", "n", "p", "u", 1, 64, 1, vifs=(Vif("port-1", "fa:16:3e:00:00:01"),), disks=(DISK,))
     read = msgspec.json.decode(msgspec.json.encode(Spawn(ticket, guest)), type=OldSpawn).guest
     assert [vif["mac"] for vif in read.vifs] == ["fa:16:3e:00:00:01"]

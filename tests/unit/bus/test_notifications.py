@@ -99,7 +99,7 @@ def test_a_format_that_nobody_wants_is_not_even_made() -> None:
     made = Notifications(Sent, frozenset((True,)), queued=1)
     for _ in range(3):
         made.send(EVENT, lambda: {"x": 1 // 0}, WHO, versioned=False)
-    assert (made.wants(versioned=True), made.wants(versioned=False), made.dropped) == (True, False, 0)
+    assert (made.is_enabled(versioned=True), made.is_enabled(versioned=False), made.dropped) == (True, False, 0)
 
 
 @pytest.mark.parametrize("text", ["", "[oslo_messaging_notifications]\ndriver = noop\n"])
@@ -108,8 +108,8 @@ def test_without_a_driver_nothing_is_made(tmp_path: Path, text: str) -> None:
     made.start()
     tell(made)
     made.stop()
-    assert not made.wants(versioned=True)
-    assert not made.wants(versioned=False)
+    assert not made.is_enabled(versioned=True)
+    assert not made.is_enabled(versioned=False)
     assert made.dropped == made.sent == 0
 
 
@@ -128,7 +128,7 @@ def test_without_a_driver_the_messaging_library_is_not_imported() -> None:
 def test_the_configured_format_decides(tmp_path: Path, form: str, wanted: tuple[bool, bool]) -> None:
     text = f"[oslo_messaging_notifications]\ndriver = log\n[notifications]\nnotification_format = {form}\n"
     made = from_conf(configured(tmp_path, text))
-    assert (made.wants(versioned=True), made.wants(versioned=False)) == wanted
+    assert (made.is_enabled(versioned=True), made.is_enabled(versioned=False)) == wanted
 
 
 def test_a_driver_that_needs_a_broker_without_one_is_refused_at_start(tmp_path: Path) -> None:
@@ -150,13 +150,13 @@ def test_the_log_driver_writes_them_into_the_log(tmp_path: Path, caplog: pytest.
 
 
 def test_whoever_must_know_what_was_sent_sends_it_himself(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    sender = from_conf(configured(tmp_path, "[oslo_messaging_notifications]\ndriver = log\n")).open()
+    sender = from_conf(configured(tmp_path, "[oslo_messaging_notifications]\ndriver = log\n")).open_sender()
     with caplog.at_level(logging.INFO):
         sender.send(Notification(EVENT, WHO, {}, versioned=False, context={}, error=True))
     sender.close()
     (record,) = [row for row in caplog.records if row.name == f"oslo.messaging.notification.{EVENT}"]
     assert json.loads(record.getMessage())["priority"] == "ERROR"
-    silent = from_conf(configured(tmp_path, "")).open()
+    silent = from_conf(configured(tmp_path, "")).open_sender()
     silent.send(Notification(EVENT, WHO, {}, versioned=False, context={}))
     silent.close()
 
@@ -203,7 +203,7 @@ def messages(url: str, queue: str) -> list[dict[str, Any]]:
 
 
 def test_a_part_of_a_payload_has_its_name_and_version() -> None:
-    assert notifications.versioned("ThingPayload", "1.2", {"a": 1}) == {
+    assert notifications.wrap_versioned("ThingPayload", "1.2", {"a": 1}) == {
         "nova_object.namespace": "nova",
         "nova_object.name": "ThingPayload",
         "nova_object.version": "1.2",

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Handler, NobodyServes, NoBroker
+from kilonova.bus.bus import BrokerUnavailable, Handler, NoConsumer
 from kilonova.cells.bus_routing import CellBuses
 
 
@@ -59,7 +59,7 @@ def buses(heard: dict[str, Heard]) -> CellBuses:
 
 def test_a_wake_up_goes_to_the_conductors_of_its_database(buses: CellBuses, heard: dict[str, Heard]) -> None:
     for database in ("api", "c1", "c2", "c3", "c1"):
-        buses.cast(calls.wake_workflow, calls.Wake(database, "w"))
+        buses.cast(calls.wake_workflow, calls.WakeWorkflow(database, "w"))
     assert [one[1].database for one in heard["top"].got] == ["api", "c3"]
     assert [one[1].database for one in heard["amqp://one"].got] == ["c1", "c1"]
     assert [one[1].database for one in heard["amqp://two"].got] == ["c2"]
@@ -73,10 +73,10 @@ def test_events_are_parted_by_cell(buses: CellBuses, heard: dict[str, Heard]) ->
 
 
 def test_a_call_to_an_agent_goes_to_the_cell_it_is_in(buses: CellBuses, heard: dict[str, Heard]) -> None:
-    answer: Any = buses.call(calls.console_output, calls.ConsoleOutput("h", "s"), to="a2")
+    answer: Any = buses.call(calls.console_output, calls.GetConsoleOutput("h", "s"), to="a2")
     assert answer == "amqp://two"
-    with pytest.raises(NobodyServes):
-        buses.call(calls.console_output, calls.ConsoleOutput("h", "s"), to="nobody")
+    with pytest.raises(NoConsumer):
+        buses.call(calls.console_output, calls.GetConsoleOutput("h", "s"), to="nobody")
 
 
 def test_the_scheduler_is_in_the_region(buses: CellBuses, heard: dict[str, Heard]) -> None:
@@ -90,14 +90,14 @@ def test_a_process_of_a_cell_reaches_the_region(heard: dict[str, Heard]) -> None
 
     of_cell = CellBuses(heard["top"], open_bus, {"api": "amqp://region", "c1": None}.__getitem__, {"a1": "c1"}.get)
     of_cell.cast(calls.hosts_changed, calls.HostsChanged())
-    of_cell.cast(calls.wake_workflow, calls.Wake("api", "w"))
-    of_cell.call(calls.console_output, calls.ConsoleOutput("h", "s"), to="a1")
+    of_cell.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
+    of_cell.call(calls.console_output, calls.GetConsoleOutput("h", "s"), to="a1")
     assert [one[0] for one in heard["amqp://region"].got] == ["hosts_changed", "wake_workflow"]
     assert [one[0] for one in heard["top"].got] == ["console_output"]
 
 
 def test_a_bus_that_could_not_be_opened_is_tried_again(heard: dict[str, Heard]) -> None:
-    answers: list[Any] = [NoBroker(), Heard("amqp://one")]
+    answers: list[Any] = [BrokerUnavailable(), Heard("amqp://one")]
 
     def open_bus(address: str) -> Heard:
         found = answers.pop(0)
@@ -106,13 +106,13 @@ def test_a_bus_that_could_not_be_opened_is_tried_again(heard: dict[str, Heard]) 
         return found  # type: ignore[no-any-return]
 
     buses = CellBuses(heard["top"], open_bus, {"c1": "amqp://one"}.__getitem__, lambda _agent: None)
-    with pytest.raises(NoBroker):
-        buses.cast(calls.wake_workflow, calls.Wake("c1", "w"))
-    buses.cast(calls.wake_workflow, calls.Wake("c1", "w"))
+    with pytest.raises(BrokerUnavailable):
+        buses.cast(calls.wake_workflow, calls.WakeWorkflow("c1", "w"))
+    buses.cast(calls.wake_workflow, calls.WakeWorkflow("c1", "w"))
     assert answers == []
 
 
 def test_closing_closes_every_bus(buses: CellBuses, heard: dict[str, Heard]) -> None:
-    buses.cast(calls.wake_workflow, calls.Wake("c1", "w"))
+    buses.cast(calls.wake_workflow, calls.WakeWorkflow("c1", "w"))
     buses.close()
     assert all(bus.closed for bus in heard.values())

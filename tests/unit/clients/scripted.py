@@ -10,7 +10,7 @@ from kilonova.core import json
 
 
 class Scripted:
-    """Answers in order: (status, document or bytes), or NoAnswer. `asked` has (method, path, headers, document)."""
+    """Answers in order: (status, document or bytes), or RpcTimeout. `asked` has (method, path, headers, document)."""
 
     def __init__(self, *answers: Any) -> None:
         self.answers = list(answers)

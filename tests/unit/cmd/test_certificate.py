@@ -25,29 +25,31 @@ class Later(clock.SystemClock):
 
 
 def test_it_is_kept_from_start_to_start_and_renewed_before_it_expires(tmp_path: Path) -> None:
-    made = certificate.generated(tmp_path / "tls", "127.0.0.1")
+    made = certificate.ensure_generated(tmp_path / "tls", "127.0.0.1")
     first = made.file.read_bytes()
-    assert certificate.generated(tmp_path / "tls", "127.0.0.1") == made
+    assert certificate.ensure_generated(tmp_path / "tls", "127.0.0.1") == made
     assert made.file.read_bytes() == first
     with clock.use(Later(380)):
-        certificate.generated(tmp_path / "tls", "127.0.0.1")
+        certificate.ensure_generated(tmp_path / "tls", "127.0.0.1")
     assert made.file.read_bytes() != first
 
 
 def test_another_address_gets_another_certificate(tmp_path: Path) -> None:
-    made = certificate.generated(tmp_path, "127.0.0.1")
+    made = certificate.ensure_generated(tmp_path, "127.0.0.1")
     first = made.file.read_bytes()
-    names, _ = certificate_generation.read(certificate.generated(tmp_path, "cloud.example.org").file.read_bytes())
+    names, _ = certificate_generation.parse_names_and_expiry(
+        certificate.ensure_generated(tmp_path, "cloud.example.org").file.read_bytes()
+    )
     assert names == sorted({"127.0.0.1", "::1", "localhost", "cloud.example.org", socket.gethostname()})
     assert made.file.read_bytes() != first
 
 
 def test_only_the_owner_can_read_the_key(tmp_path: Path) -> None:
-    assert certificate.generated(tmp_path, "127.0.0.1").key.stat().st_mode & 0o777 == 0o600
+    assert certificate.ensure_generated(tmp_path, "127.0.0.1").key.stat().st_mode & 0o777 == 0o600
 
 
 def test_a_strict_client_that_trusts_the_authority_accepts_it(tmp_path: Path) -> None:
-    made = certificate.generated(tmp_path, "127.0.0.1")
+    made = certificate.ensure_generated(tmp_path, "127.0.0.1")
     trusting = ssl.create_default_context(cafile=str(made.authority))
     trusting.verify_flags |= ssl.VERIFY_X509_STRICT
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -67,11 +69,11 @@ def test_a_strict_client_that_trusts_the_authority_accepts_it(tmp_path: Path) ->
 def given(*options: str) -> object:
     parser = argparse.ArgumentParser()
     certificate.configure(parser)
-    return certificate.given(parser.parse_args(options))
+    return certificate.from_arguments(parser.parse_args(options))
 
 
 def test_a_certificate_of_ones_own_says_whether_clients_must_be_told_to_trust_it(tmp_path: Path) -> None:
-    authority, server, key = certificate_generation.make(["localhost"])
+    authority, server, key = certificate_generation.generate(["localhost"])
     for name, text in (("chain", server + authority), ("server", server), ("key", key)):
         (tmp_path / name).write_text(text)
     chain, alone, its_key = (str(tmp_path / name) for name in ("chain", "server", "key"))

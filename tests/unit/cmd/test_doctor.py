@@ -18,7 +18,7 @@ from kilonova.core import clock, ids, json
 from kilonova.db import schema_sync
 from kilonova.db.queries import cell_mappings
 from kilonova.operate.doctor import databases, endpoints, examination, network, users
-from kilonova.operate.doctor.report import Report, finding_of
+from kilonova.operate.doctor.report import Report, run_check
 from kilonova.sql.engine import Database
 from tests.support.doctor import assert_named, doctor
 
@@ -118,8 +118,8 @@ def test_a_clock_that_differs_is_a_warning(monkeypatch, seconds, result):
 
     monkeypatch.setattr(databases, "read_database_time", there)
     identity = SimpleNamespace(request=lambda *_: SimpleNamespace(headers={"date": format_datetime(there())}))
-    assert finding_of("clock", "NTP", lambda: users._clock(identity)).result.name == result
-    assert finding_of("clock", "NTP", lambda: databases._clock(None)).result.name == result
+    assert run_check("clock", "NTP", lambda: users._check_clock(identity)).result.name == result
+    assert run_check("clock", "NTP", lambda: databases._check_clock(None)).result.name == result
 
 
 def service(documents):
@@ -136,8 +136,11 @@ def service(documents):
 def test_an_old_version_is_named(version, result):
     transport, rest = service({"": {"versions": [{"id": "v3.0", "version": version}]}})
     cinder = next(one for one in endpoints.SERVICES if one.name == "cinder")
-    access, accounts = endpoints._Access(cinder, rest, "cinder", "", ""), SimpleNamespace(transport=lambda _: transport)
-    found = finding_of("", "", lambda: endpoints._look(load(), accounts, access, []))
+    access, accounts = (
+        endpoints._ServiceClient(cinder, rest, "cinder", "", ""),
+        SimpleNamespace(create_transport=lambda _: transport),
+    )
+    found = run_check("", "", lambda: endpoints._check_endpoint(load(), accounts, access, []))
     assert (found.result.name, found.fix) == (result, None if result == "SUCCESS" else "Upgrade cinder")
 
 

@@ -22,8 +22,8 @@ PASSWORD = "it's  $HOME `id` \\' \"x\" \\"
 @pytest.fixture
 def place(tmp_path: Path) -> Iterator[Path]:
     """The state directory of a running cloud with TLS."""
-    with state_dir.hold(tmp_path / "a cloud") as directory:
-        secrets = state_dir.secrets(directory, admin_password=PASSWORD, cloud_exists=False)
+    with state_dir.acquire(tmp_path / "a cloud") as directory:
+        secrets = state_dir.build_secrets(directory, admin_password=PASSWORD, cloud_exists=False)
         write_client_files(directory.path, "https://127.0.0.1:9", secrets, directory.path / "ca.pem")
         directory.write("process.json", {"pid": os.getpid(), "url": "https://127.0.0.1:9"})
         yield directory.path
@@ -49,8 +49,8 @@ def test_the_variables_replace_those_of_another_cloud(shell: str, place: Path) -
     assert found["no_proxy"] == found["NO_PROXY"] == "127.0.0.1,example.org"
     assert not found.keys() & {"OS_CLOUD", "OS_PROJECT_ID"}
     assert ("OS_" in last, state_dir.VARIABLE in last) == (False, False)
-    assert credentials.selected_by_env(found)
-    assert not credentials.selected_by_env(found | {"OS_AUTH_URL": "https://keystone.example.org"})
+    assert credentials.is_selected_by_env(found)
+    assert not credentials.is_selected_by_env(found | {"OS_AUTH_URL": "https://keystone.example.org"})
 
 
 def test_without_a_running_cloud_commands_say_how_to_start_it(

@@ -10,7 +10,7 @@ import pytest
 from kilonova.clients.placement import ProviderConflict, ProviderNotFound
 from kilonova.cmd import main, nova_manage
 from kilonova.cmd.operate.aggregates_sync import DONE, NO_NODE, NO_PROVIDER, NOT_CHANGED, SEVERAL_NODES, sync
-from kilonova.cmd.operate.placement_audit import Report
+from kilonova.cmd.operate.placement_audit import AuditReport
 from kilonova.operate.placement.integrity_check import Finding
 
 WRONG = Finding("missing", "server s", "holds nothing")
@@ -60,7 +60,7 @@ def test_options_that_cannot_be_used_end_with_127_and_a_sentence(
 
 def report(codes: str, *reasons: str, dry_run: bool = False, fix: bool = True, limit: int | None = None) -> int:
     """The exit code after findings of which each repair answers one of the reasons (empty: it is repaired)."""
-    made = Report(fix, dry_run, limit=limit, codes=codes)
+    made = AuditReport(fix, dry_run, limit=limit, codes=codes)
     for reason in reasons:
         made.add(WRONG, lambda reason=reason: reason)  # type: ignore[misc]
     return made.show("json")
@@ -71,7 +71,7 @@ def test_the_exit_codes_of_audit_are_novas() -> None:
     assert report("audit", "", fix=False) == 3
     assert report("audit", "", "") == 4
     assert report("audit", "", "changed meanwhile") == 3
-    failed = Report(True, False, codes="audit", failure="no")
+    failed = AuditReport(True, False, codes="audit", failure="no")
     assert failed.show("json") == 1
 
 
@@ -81,12 +81,12 @@ def test_the_exit_codes_of_heal_allocations_are_novas() -> None:
     assert report("heal_allocations", "", "", "", limit=2) == 1
     assert report("heal_allocations", "", "no room") == 3
     assert report("heal_allocations", "", dry_run=True) == 0
-    failed = Report(True, False, codes="heal_allocations", failure="no")
+    failed = AuditReport(True, False, codes="heal_allocations", failure="no")
     assert failed.show("json") == 255
 
 
 def test_no_more_is_repaired_than_asked_for() -> None:
-    made, done = Report(True, False, limit=2), list[int]()
+    made, done = AuditReport(True, False, limit=2), list[int]()
 
     def repair(number: int) -> str:
         done.append(number)
@@ -98,7 +98,7 @@ def test_no_more_is_repaired_than_asked_for() -> None:
 
 
 def test_a_check_that_is_not_asked_for_is_neither_shown_nor_repaired() -> None:
-    made = Report(True, False, wants=lambda finding: finding.check == "orphan")
+    made = AuditReport(True, False, wants=lambda finding: finding.check == "orphan")
     made.add(WRONG, lambda: "never asked")
     assert (made.rows, made.wrong) == ([], 0)
 

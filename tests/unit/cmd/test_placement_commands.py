@@ -13,7 +13,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.cmd import main
-from kilonova.cmd.operate.placement_audit import Report
+from kilonova.cmd.operate.placement_audit import AuditReport
 from kilonova.cmd.support import service_process
 from kilonova.core import ids
 from kilonova.operate.placement.integrity_check import Finding
@@ -153,7 +153,7 @@ def test_what_cannot_be_repaired_is_left_and_ends_with_1(site: Site, store: Stor
 
 
 def test_a_warning_alone_is_well(capsys: pytest.CaptureFixture[str]) -> None:
-    report = Report(fix=True, dry_run=False)
+    report = AuditReport(fix=True, dry_run=False)
     report.add(Finding("over-capacity", "VCPU of host", "used is 3 of 2", warning=True), lambda: "never asked")
     assert report.show("json") == 0
     assert json.loads(capsys.readouterr().out)[0]["result"] == "Warning"

@@ -55,7 +55,7 @@ def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def start(build: Row, stopped: threading.Event | None = None) -> Any:
-    return service_process._started("api", None, build, stopped or threading.Event())
+    return service_process._start_with_retries("api", None, build, stopped or threading.Event())
 
 
 def database_away(tmp_path: Path) -> None:
@@ -122,7 +122,7 @@ def test_a_service_that_can_reads_again_each_time_it_is_asked_to(caplog: pytest.
         if fails.pop(0):
             raise RuntimeError("the database is away")
 
-    threading.Thread(target=service_process.reloading, args=(reload, asked), daemon=True).start()
+    threading.Thread(target=service_process.run_reload_loop, args=(reload, asked), daemon=True).start()
     for _ in range(2):
         asked.set()
         assert done.acquire(timeout=TIMEOUT), "the one that failed did not end it"

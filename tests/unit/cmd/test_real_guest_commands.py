@@ -38,7 +38,7 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv(state_dir.VARIABLE, str(tmp_path))
     monkeypatch.setattr("os.umask", Mock())
     monkeypatch.setattr(state_dir, "require_running", Mock())
-    monkeypatch.setattr(server_names, "id_of", Mock(return_value=None))
+    monkeypatch.setattr(server_names, "find_id", Mock(return_value=None))
     return tmp_path
 
 
@@ -91,7 +91,7 @@ def test_all_problems_of_the_machine_are_told_together(
     ],
 )
 def test_the_user_follows_from_the_image(image: dict[str, str], user: str) -> None:
-    assert ssh.user_of(image) == user
+    assert ssh.get_login_user(image) == user
 
 
 def test_a_simulated_cloud_imports_nothing_for_real_guests() -> None:

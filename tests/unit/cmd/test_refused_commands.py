@@ -151,7 +151,7 @@ def test_a_backup_that_cannot_be_written_is_not_restored_in_part(
     def full(_path: Path, _also: object) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr("kilonova.cmd.cloud.restore.digest", full)
+    monkeypatch.setattr("kilonova.cmd.cloud.restore.hash_file", full)
     said = refusal(capsys, f"restore {backup(tmp_path / 'backup')} --state-dir {tmp_path}/new")
     assert said.endswith("no space left on device. Nothing was kept there.\n")
     assert [path.name for path in (tmp_path / "new").iterdir()] == ["lock"]

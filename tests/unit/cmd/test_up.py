@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from kilonova.cmd.support.state_dir import down_command
+from kilonova.cmd.support.state_dir import format_down_command
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
 Start = Callable[..., "subprocess.Popen[str]"]
@@ -111,8 +111,8 @@ def test_the_command_that_stops_a_cloud_names_its_directory_unless_that_is_the_d
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
-    assert down_command(tmp_path / "kilonova") == "kilonova down"
-    assert down_command(Path("/other one")) == "kilonova down --state-dir '/other one'"
+    assert format_down_command(tmp_path / "kilonova") == "kilonova down"
+    assert format_down_command(Path("/other one")) == "kilonova down --state-dir '/other one'"
 
 
 def test_state_of_a_newer_version_is_refused_and_left_alone(kilonova: Run, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from kilonova.bus import calls
-from kilonova.bus.calls import AgentBeat, BeatReply, HostReport, HostReports
+from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply, HostReport, HostReports
 from kilonova.bus.local import LocalBus
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
@@ -36,12 +36,12 @@ class Rig:
     def with_scheduler(self) -> None:
         self.bus.serve("scheduler", {"hosts_changed": lambda _ctx, told: self.changed.extend(told.hosts)})
 
-    def report(self, *names: str, agent: str = "a1", epoch: int = 1, **changes: Any) -> BeatReply:
+    def report(self, *names: str, agent: str = "a1", epoch: int = 1, **changes: Any) -> HeartbeatReply:
         told = tuple(report(name, **changes) for name in names)
         return self.bus.call(calls.host_reports, HostReports(agent, epoch, 74, told))
 
-    def beat(self, epoch: int = 1, count: int = 1, **more: Any) -> BeatReply:
-        return self.bus.call(calls.agent_beat, AgentBeat("a1", epoch, count, **more))
+    def beat(self, epoch: int = 1, count: int = 1, **more: Any) -> HeartbeatReply:
+        return self.bus.call(calls.agent_beat, AgentHeartbeat("a1", epoch, count, **more))
 
     def mapped(self) -> list[str]:
         with self.api.read() as connection:
@@ -74,7 +74,7 @@ def rig(cell: Database, api: Database) -> Iterator[Rig]:
 
 def test_a_new_host_is_a_node_is_mapped_and_the_scheduler_hears_of_it(rig: Rig) -> None:
     rig.with_scheduler()
-    assert rig.report("h1", "h2") == BeatReply(disabled=())
+    assert rig.report("h1", "h2") == HeartbeatReply(disabled=())
     with rig.cell.read() as connection:
         node = compute_nodes.list_for_hosts(connection, ["h1"])[0]
     assert (node.free_ram_mb, node.free_disk_gb) == (3584, 100)
@@ -85,7 +85,7 @@ def test_a_new_host_is_a_node_is_mapped_and_the_scheduler_hears_of_it(rig: Rig) 
 
 
 def test_reports_are_taken_while_no_scheduler_runs(rig: Rig) -> None:
-    assert rig.report("h1") == BeatReply(disabled=())
+    assert rig.report("h1") == HeartbeatReply(disabled=())
 
 
 def test_hosts_wait_for_discovery_when_it_is_not_automatic(cell: Database, api: Database) -> None:
@@ -148,7 +148,7 @@ def test_a_node_with_another_uuid_is_refused_and_named(rig: Rig) -> None:
     assert rig.changed == ["h1", "h2"]
 
 
-def untimed(reply: BeatReply) -> BeatReply:
+def untimed(reply: HeartbeatReply) -> HeartbeatReply:
     """The reply to a beat, which has the time; without it."""
     assert reply.time is not None
     assert abs(reply.time - clock.utcnow()) < timedelta(minutes=5)
@@ -156,13 +156,13 @@ def untimed(reply: BeatReply) -> BeatReply:
 
 
 def test_a_beat_of_an_unknown_agent_asks_for_reports(rig: Rig) -> None:
-    assert untimed(rig.beat()) == BeatReply(unknown=True)
+    assert untimed(rig.beat()) == HeartbeatReply(unknown=True)
     assert rig.seen == []
 
 
 def test_a_beat_reaches_the_open_commands(rig: Rig) -> None:
     rig.report("h1")
-    assert untimed(rig.beat(in_hand=("w/s/1",))) == BeatReply()
+    assert untimed(rig.beat(in_hand=("w/s/1",))) == HeartbeatReply()
     assert rig.seen == [("a1", 1, ("w/s/1",))]
 
 

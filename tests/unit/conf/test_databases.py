@@ -14,10 +14,10 @@ from kilonova.conf.load import load
 def test_without_a_connection_they_are_files_under_the_state_path(tmp_path: Path) -> None:
     conf = load((), {"state_path": str(tmp_path)})
     place = load((), {"state_path": str(tmp_path)}, application="placement")
-    assert databases.address(conf, "api_database") == f"sqlite:///{tmp_path}/api.db"
-    assert databases.address(conf, "database") == f"sqlite:///{tmp_path}/cell1.db"
-    assert databases.cell0_address(conf) == f"sqlite:///{tmp_path}/cell0.db"
-    assert databases.address(place, "placement_database") == f"sqlite:///{tmp_path}/placement.db"
+    assert databases.get_url(conf, "api_database") == f"sqlite:///{tmp_path}/api.db"
+    assert databases.get_url(conf, "database") == f"sqlite:///{tmp_path}/cell1.db"
+    assert databases.get_cell0_url(conf) == f"sqlite:///{tmp_path}/cell0.db"
+    assert databases.get_url(place, "placement_database") == f"sqlite:///{tmp_path}/placement.db"
 
 
 def test_the_state_path_is_made_when_a_file_in_it_is_opened(tmp_path: Path) -> None:
@@ -29,7 +29,7 @@ def test_a_connection_is_taken_as_it_is_with_the_pool_that_its_group_has() -> No
     url = "mysql+pymysql://nova:pw@db/nova"
     pool = {"database.max_pool_size": 3, "database.max_overflow": 0, "database.pool_timeout": 2}
     conf = load((), {"database.connection": url, **pool})
-    assert databases.cell0_address(conf) == "mysql+pymysql://nova:pw@db/nova_cell0"
+    assert databases.get_cell0_url(conf) == "mysql+pymysql://nova:pw@db/nova_cell0"
     opened = databases.open_database(conf, "database")
     assert opened.url.render_as_string(hide_password=False) == url
     made: Any = opened._reader.pool

@@ -21,7 +21,7 @@ from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.core import clock
 from kilonova.core.errors import NotFound
 from kilonova.db.queries.console_tokens import ConsoleToken
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.http.listening import listening
 
 
@@ -100,7 +100,7 @@ def test_the_number_of_open_consoles_is_limited(port: int) -> None:
             websocket(port, "long")
         with websocket(port, "other"), pytest.raises(InvalidStatus):  # the fourth of all
             websocket(port, "brief")
-    until(lambda: opens(port, "long"))
+    wait_until(lambda: opens(port, "long"))
 
 
 @pytest.mark.integration

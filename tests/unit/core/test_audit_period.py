@@ -25,7 +25,7 @@ from kilonova.core.audit_period import AuditPeriod
     ],
 )
 def test_the_last_period_is_the_one_that_has_ended(text: str, now: str, start: str, end: str) -> None:
-    found = AuditPeriod.parse(text).last_before(datetime.fromisoformat(now))
+    found = AuditPeriod.parse(text).get_last_completed(datetime.fromisoformat(now))
     assert found == (datetime.fromisoformat(start), datetime.fromisoformat(end))
 
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kilonova.core.numa.cpus import CpuSetInvalid, members, of, parse, text
-from kilonova.core.numa.guest_topology import TopologyInvalid, guest_topology, page_size
+from kilonova.core.numa.cpus import CpuSetInvalid, format_mask, list_cpus, parse, to_mask
+from kilonova.core.numa.guest_topology import TopologyInvalid, build_guest_topology, parse_page_size
 from kilonova.core.numa.topology import ANY, LARGE, SMALL, GuestTopology
 
 Words = dict[str, str]
@@ -19,14 +19,14 @@ def topology(specs: Words, image: dict[str, Any] | None = None) -> GuestTopology
     """The topology of a flavor with these `hw:` specs (and others written with a colon)."""
     full = {key if ":" in key else f"hw:{key}": value for key, value in specs.items()}
     properties = {key if ":" in key else f"hw_{key}": value for key, value in (image or {}).items()}
-    return guest_topology(4, 4096, full, properties)
+    return build_guest_topology(4, 4096, full, properties)
 
 
 def dealt(specs: Words) -> list[tuple[str, str, int]]:
     """(floating, pinned, MiB) per cell."""
     found = topology(specs)
     assert found is not None
-    return [(text(cell.cpuset), text(cell.pcpuset), cell.memory_mb) for cell in found.cells]
+    return [(format_mask(cell.cpuset), format_mask(cell.pcpuset), cell.memory_mb) for cell in found.cells]
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_what_contradicts_itself_is_refused(specs: Words, image: dict[str, Any],
 )
 def test_a_guest_with_more_cpus_than_any_host_has_no_topology(specs: Words) -> None:
     with pytest.raises(TopologyInvalid, match="4999 is above 4095"):
-        guest_topology(5000, 5000, specs, {})
+        build_guest_topology(5000, 5000, specs, {})
 
 
 @pytest.mark.parametrize(
@@ -185,14 +185,14 @@ def test_the_image_says_more_where_the_flavor_leaves_room() -> None:
     ],
 )
 def test_page_sizes_are_read(written: str, expected: int) -> None:
-    assert page_size(written) == expected
+    assert parse_page_size(written) == expected
 
 
 @given(st.sets(st.integers(0, 300)))
 def test_a_set_of_cpus_survives_its_text(numbers: set[int]) -> None:
-    mask = of(numbers)
-    assert members(mask) == sorted(numbers)
-    assert (parse(text(mask)) if mask else 0) == mask
+    mask = to_mask(numbers)
+    assert list_cpus(mask) == sorted(numbers)
+    assert (parse(format_mask(mask)) if mask else 0) == mask
 
 
 @pytest.mark.parametrize(
@@ -207,7 +207,7 @@ def test_a_set_of_cpus_survives_its_text(numbers: set[int]) -> None:
     ],
 )
 def test_sets_of_cpus_are_read(written: str, expected: list[int]) -> None:
-    assert members(parse(written, every=15)) == expected
+    assert list_cpus(parse(written, all_cpus=15)) == expected
 
 
 @pytest.mark.parametrize("written", ["", "a", "1-", "-1", "1--2", "0-1-2", "1,,2", "3-1", "99999", "0-4096"])

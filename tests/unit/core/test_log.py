@@ -12,7 +12,7 @@ import pytest
 from kilonova.conf.load import load
 from kilonova.core import log
 from kilonova.core.context import Context
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.core.log_capture import _root_logger, text_of, written
 
 __all__ = ["_root_logger"]  # fixtures
@@ -21,7 +21,7 @@ __all__ = ["_root_logger"]  # fixtures
 def test_lines_are_written_by_themselves_and_errors_at_once(tmp_path: Path) -> None:
     path = written(tmp_path)
     logging.getLogger("some.room").info("first")
-    until(path.read_text)
+    wait_until(path.read_text)
     assert path.read_text().endswith("first\n")
     logging.getLogger("some.room").error("second")
     assert path.read_text().endswith("second\n")
@@ -79,11 +79,11 @@ def test_the_level_of_a_library_is_the_configured_one(tmp_path: Path) -> None:
     "option", [{"use_json": True}, {"logging_default_format_string": "%(message)s"}, {"log_rotation_type": "interval"}]
 )
 def test_what_only_oslo_log_can_do_is_done_by_it(option: dict[str, Any]) -> None:
-    assert log._wants_oslo_log(load(warn=False)) is False
+    assert log._needs_oslo_log(load(warn=False)) is False
     conf = load(warn=False)
     for name, value in option.items():
         conf.set_override(name, value)
-    assert log._wants_oslo_log(conf) is True
+    assert log._needs_oslo_log(conf) is True
 
 
 def test_a_log_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:

@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from kilonova.core.numa.cpus import members, of
-from kilonova.core.numa.fit import Misfit, fit, take, used_by
+from kilonova.core.numa.cpus import list_cpus, to_mask
+from kilonova.core.numa.fit import Misfit, add_all_usage, add_usage, fit
 from kilonova.core.numa.topology import (
     ANY,
     LARGE,
@@ -23,7 +23,7 @@ from kilonova.core.numa.topology import (
     Limits,
     Pages,
 )
-from kilonova.core.numa.wire import guest_text, host_text, read_guest, read_host
+from kilonova.core.numa.wire import dump_guest, dump_host, load_guest, load_host
 
 MIB = 1024
 
@@ -31,9 +31,9 @@ MIB = 1024
 def cell(number: int, cpus: range | list[int], threads: int = 1, shared: int = 0, **values: Any) -> HostCell:
     """A host cell of these CPUs, the first `shared` of them for floating guest CPUs; neighbours are siblings."""
     listed = list(cpus)
-    cores = tuple(of(listed[place : place + threads]) for place in range(0, len(listed), threads))
+    cores = tuple(to_mask(listed[place : place + threads]) for place in range(0, len(listed), threads))
     rest: dict[str, Any] = {"memory_mb": 4096, "siblings": cores if threads > 1 else ()} | values
-    return HostCell(number, of(listed[:shared]), of(listed[shared:]), **rest)
+    return HostCell(number, to_mask(listed[:shared]), to_mask(listed[shared:]), **rest)
 
 
 def guest(*cells: tuple[int, int], page_size: int | None = None, **values: Any) -> GuestTopology:
@@ -41,7 +41,7 @@ def guest(*cells: tuple[int, int], page_size: int | None = None, **values: Any) 
     made, first = [], 0
     for number, (pinned, floating) in enumerate(cells):
         middle, last = first + pinned, first + pinned + floating
-        made.append(GuestCell(number, of(range(middle, last)), of(range(first, middle)), 512, page_size))
+        made.append(GuestCell(number, to_mask(range(middle, last)), to_mask(range(first, middle)), 512, page_size))
         first = last
     policy = "dedicated" if any(pinned for pinned, _ in cells) else "shared"
     return GuestTopology(tuple(made), **({"cpu_policy": policy} | values))
@@ -67,7 +67,7 @@ def hosts(draw: st.DrawFn) -> HostTopology:
             pages=(Pages(4, 2**19), Pages(2048, draw(st.sampled_from([0, 256, 512])))),
             socket=number // 2,
         )
-        used = of(draw(st.sets(st.sampled_from(list(cpus))))) & made.pcpuset
+        used = to_mask(draw(st.sets(st.sampled_from(list(cpus))))) & made.pcpuset
         cells.append(replace(made, pinned=used, cpu_usage=draw(st.integers(0, 3))))
     return HostTopology(tuple(cells))
 
@@ -100,8 +100,8 @@ def obviously_fits(host: HostTopology, wanted: GuestTopology, limits: Limits) ->
 
 
 def cell_takes(there: HostCell, mine: GuestCell, wanted: GuestTopology, limits: Limits, *, emulator: bool) -> bool:
-    shared, dedicated = set(members(there.cpuset)), set(members(there.pcpuset))
-    floating, pinned = len(members(mine.cpuset)), len(members(mine.pcpuset))
+    shared, dedicated = set(list_cpus(there.cpuset)), set(list_cpus(there.pcpuset))
+    floating, pinned = len(list_cpus(mine.cpuset)), len(list_cpus(mine.pcpuset))
     if mine.memory_mb > there.memory_mb or floating > len(shared) or pinned + emulator > len(dedicated):
         return False
     if wanted.cpu_policy != "dedicated":
@@ -121,9 +121,9 @@ def cell_takes(there: HostCell, mine: GuestCell, wanted: GuestTopology, limits: 
     fitting = [size for size in allowed if size and kilobytes <= free.get(size, -1) and kilobytes % size == 0]
     if mine.page_size is not None and not fitting:
         return False
-    unused = dedicated - set(members(there.pinned))
+    unused = dedicated - set(list_cpus(there.pinned))
     if wanted.thread_policy == "require" and pinned:
-        pairs = [core for core in map(set, map(members, there.siblings)) if len(core & unused) == 2]
+        pairs = [core for core in map(set, map(list_cpus, there.siblings)) if len(core & unused) == 2]
         if 2 * len(pairs) < pinned:
             return False
     return len(unused) >= pinned + emulator
@@ -147,10 +147,10 @@ def test_a_fit_gives_every_pinned_cpu_a_free_one_of_its_cell(host: HostTopology,
     for mine, before in zip(found.cells, wanted.cells, strict=True):
         there = by_id[mine.host_cell or 0]
         chosen = [number for _, number in mine.pinning]
-        assert [number for number, _ in mine.pinning] == members(before.pcpuset)
+        assert [number for number, _ in mine.pinning] == list_cpus(before.pcpuset)
         assert len(set(chosen)) == len(chosen)
-        assert not of(chosen) & mine.emulator
-        assert (of(chosen) | mine.emulator) & ~there.free_pcpus == 0
+        assert not to_mask(chosen) & mine.emulator
+        assert (to_mask(chosen) | mine.emulator) & ~there.free_pcpus == 0
 
 
 @given(hosts(), st.lists(guests(), max_size=8))
@@ -160,13 +160,13 @@ def test_guests_one_after_the_other_never_share_what_is_theirs(host: HostTopolog
         found = fit(left, one, Limits())
         if isinstance(found, GuestTopology):
             placed.append(found)
-            left = take(left, found)
-    assert left == used_by(host, placed)
-    assert left == used_by(host, reversed(placed))
+            left = add_usage(left, found)
+    assert left == add_all_usage(host, placed)
+    assert left == add_all_usage(host, reversed(placed))
     seen = {row.id: row.pinned for row in host.cells}
     for one in placed:
         for mine in one.cells:
-            got = of(number for _, number in mine.pinning) | mine.emulator
+            got = to_mask(number for _, number in mine.pinning) | mine.emulator
             assert not seen[mine.host_cell or 0] & got
             seen[mine.host_cell or 0] |= got
     for there in left.cells:
@@ -183,11 +183,11 @@ def test_the_order_of_the_cells_does_not_matter(host: HostTopology, wanted: Gues
 
 @given(hosts(), guests())
 def test_topologies_are_the_same_after_being_written_and_read(host: HostTopology, wanted: GuestTopology) -> None:
-    assert read_host(host_text(host)) == host
-    assert read_guest(guest_text(wanted)) == wanted
+    assert load_host(dump_host(host)) == host
+    assert load_guest(dump_guest(wanted)) == wanted
     found = fit(host, wanted)
     if isinstance(found, GuestTopology):
-        assert read_guest(guest_text(found)) == found
+        assert load_guest(dump_guest(found)) == found
 
 
 # -- single rules
@@ -223,7 +223,7 @@ def test_isolate_goes_only_where_cores_have_one_thread() -> None:
 
 
 def test_prefer_uses_single_threads_when_no_whole_cores_are_left_and_require_does_not() -> None:
-    host = HostTopology((replace(cell(0, range(8), threads=2), pinned=of([0, 2, 4])),))
+    host = HostTopology((replace(cell(0, range(8), threads=2), pinned=to_mask([0, 2, 4])),))
     assert cpus(placed(host, guest((5, 0), thread_policy="prefer"))) == [[1, 3, 5, 6, 7]]
     assert cpus(placed(host, guest((2, 0), thread_policy="require"))) == [[6, 7]]
     refused = fit(host, guest((4, 0), thread_policy="require"))
@@ -231,14 +231,14 @@ def test_prefer_uses_single_threads_when_no_whole_cores_are_left_and_require_doe
 
 
 def test_cores_in_use_are_filled_before_whole_ones() -> None:
-    host = HostTopology((replace(cell(0, range(8), threads=2), pinned=of([2])),))
+    host = HostTopology((replace(cell(0, range(8), threads=2), pinned=to_mask([2])),))
     assert cpus(placed(host, guest((1, 0)))) == [[3]]
     assert cpus(placed(host, guest((3, 0)))) == [[0, 1, 4]], "threads go together where they can"
 
 
 def test_threads_of_one_core_are_told_to_the_guest() -> None:
     host = HostTopology((cell(0, range(4), threads=2),))
-    assert [members(core) for core in placed(host, guest((4, 0))).cells[0].siblings] == [[0, 1], [2, 3]]
+    assert [list_cpus(core) for core in placed(host, guest((4, 0))).cells[0].siblings] == [[0, 1], [2, 3]]
 
 
 def test_require_needs_a_host_whose_cores_have_threads() -> None:
@@ -247,16 +247,16 @@ def test_require_needs_a_host_whose_cores_have_threads() -> None:
 
 
 def test_the_emulator_may_have_a_single_thread_where_the_guest_requires_pairs() -> None:
-    host = HostTopology((replace(cell(0, range(6), threads=2), pinned=of([1, 2, 3])),))
+    host = HostTopology((replace(cell(0, range(6), threads=2), pinned=to_mask([1, 2, 3])),))
     (found,) = placed(host, guest((2, 0), thread_policy="require", emulator_threads="isolate")).cells
     assert [number for _, number in found.pinning] == [4, 5]
-    assert members(found.emulator) == [0]
+    assert list_cpus(found.emulator) == [0]
 
 
 def test_emulator_threads_get_a_cpu_beside_the_first_cell() -> None:
     host = HostTopology((cell(0, range(4)), cell(1, range(4, 8))))
     found = placed(host, guest((3, 0), (3, 0), emulator_threads="isolate"))
-    assert [members(row.emulator) for row in found.cells] == [[3], []]
+    assert [list_cpus(row.emulator) for row in found.cells] == [[3], []]
     assert isinstance(fit(host, guest((4, 0), emulator_threads="isolate")), Misfit)
 
 
@@ -316,8 +316,8 @@ def test_cells_that_fit_one_by_one_need_cells_of_their_own() -> None:
 
 
 def test_a_refusal_names_the_nearest_miss() -> None:
-    fuller = replace(cell(1, range(4, 8)), pinned=of([4, 5, 6]))
-    host = HostTopology((replace(cell(0, range(4)), pinned=of([0, 1])), fuller))
+    fuller = replace(cell(1, range(4, 8)), pinned=to_mask([4, 5, 6]))
+    host = HostTopology((replace(cell(0, range(4)), pinned=to_mask([0, 1])), fuller))
     assert str(fit(host, guest((4, 0)))) == "no cell of 2 has 4 free dedicated CPUs, most is 2"
     assert str(fit(host, guest((1, 0), (1, 0), (1, 0)))) == "the guest has 3 NUMA cells, the host 2"
 

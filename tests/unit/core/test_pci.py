@@ -10,31 +10,31 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kilonova.core import json
-from kilonova.core.numa.cpus import of
+from kilonova.core.numa.cpus import to_mask
 from kilonova.core.numa.topology import GuestCell, GuestTopology, HostCell, HostTopology
-from kilonova.core.pci.devices import DeviceSpecInvalid, Offered, PciDevice, offered, parse_specs
-from kilonova.core.pci.placement import AliasAmbiguous, groups
+from kilonova.core.pci.devices import AssignableDevice, DeviceSpecInvalid, PciDevice, list_assignable, parse_specs
+from kilonova.core.pci.placement import AliasAmbiguous, build_request_groups
 from kilonova.core.pci.pools import (
     NoDevice,
     NumaLocality,
-    families_of,
-    free,
-    from_text,
-    kind_of,
-    pools_of,
-    take,
-    to_text,
+    allocate,
+    build_pools,
+    find_families,
+    from_json,
+    get_pool_key,
+    list_free,
+    to_json,
 )
 from kilonova.core.pci.requests import (
     AliasInvalid,
     AliasRequestInvalid,
     AliasUnknown,
     PciRequest,
-    of_flavor,
+    from_flavor,
     parse_aliases,
 )
 from kilonova.core.scheduling import host_fit
-from kilonova.core.scheduling.host_fit import Fitted, HardwareRequest, Room
+from kilonova.core.scheduling.host_fit import Fitted, FreeHardware, HardwareRequest
 
 GPU = PciDevice("0000:80:00.0", "10de", "20b5")
 PF = PciDevice("0000:81:00.0", "8086", "1572", "type-PF", devname="eth0")
@@ -65,13 +65,13 @@ def request(count: int = 1, policy: Any = None, **spec: Any) -> PciRequest:
     ],
 )
 def test_a_device_spec_offers_devices(spec: dict[str, Any], expected: list[PciDevice]) -> None:
-    found = offered([*VFS, PF, GPU], parse_specs([json.dump_str(spec)]))
+    found = list_assignable([*VFS, PF, GPU], parse_specs([json.dump_str(spec)]))
     assert [row.device for row in found] == expected
 
 
 def test_the_first_spec_that_names_a_device_gives_it_its_tags() -> None:
     specs = parse_specs(['[{"address": "81:02.1", "physical_network": "a", "trusted": "yes"}, {"vendor_id": "8086"}]'])
-    tags = {row.device.address: dict(row.tags) for row in offered([PF, *VFS], specs)}
+    tags = {row.device.address: dict(row.tags) for row in list_assignable([PF, *VFS], specs)}
     assert tags["0000:81:02.1"] == {"physical_network": "a", "trusted": "true"}
     assert tags["0000:81:02.0"] == {}
 
@@ -106,7 +106,7 @@ ALIASES = parse_aliases(
 
 
 def test_a_flavor_asks_by_alias_and_equal_names_are_alternatives() -> None:
-    gpu, vf = of_flavor({"pci_passthrough:alias": "gpu:2, vf:1"}, {}, ALIASES)
+    gpu, vf = from_flavor({"pci_passthrough:alias": "gpu:2, vf:1"}, {}, ALIASES)
     assert (gpu.alias, gpu.count, gpu.numa_policy) == ("gpu", 2, "required")
     assert [spec["product_id"] for spec in gpu.specs] == ["20b5", "1111"]
     assert vf.specs == ({"product_id": "154c", "dev_type": "type-VF"},)
@@ -122,7 +122,7 @@ def test_a_flavor_asks_by_alias_and_equal_names_are_alternatives() -> None:
     ],
 )
 def test_flavor_and_image_say_how_near_before_the_alias(specs: Words, image: Words, expected: str) -> None:
-    (found,) = of_flavor({"pci_passthrough:alias": "gpu:1"} | specs, image, ALIASES)
+    (found,) = from_flavor({"pci_passthrough:alias": "gpu:1"} | specs, image, ALIASES)
     assert found.numa_policy == expected
 
 
@@ -138,7 +138,7 @@ def test_flavor_and_image_say_how_near_before_the_alias(specs: Words, image: Wor
 )
 def test_a_request_that_cannot_be_read_is_refused(specs: dict[str, str], image: dict[str, str], error: type) -> None:
     with pytest.raises(error):
-        of_flavor(specs, image, ALIASES)
+        from_flavor(specs, image, ALIASES)
 
 
 @pytest.mark.parametrize(
@@ -164,30 +164,30 @@ def test_an_alias_that_cannot_be_read_stops_the_service(texts: list[str]) -> Non
 
 
 def test_devices_that_are_alike_are_one_pool() -> None:
-    pools = pools_of([Offered(row) for row in VFS])
+    pools = build_pools([AssignableDevice(row) for row in VFS])
     assert [(pool.product_id, pool.count, pool.family) for pool in pools] == [("154c", 3, None)]
-    assert from_text(to_text(pools)) == pools
+    assert from_json(to_json(pools)) == pools
 
 
 def test_a_physical_function_and_its_virtual_ones_bar_each_other() -> None:
-    devices = [Offered(row) for row in (PF, *VFS)]
-    pools = pools_of(devices)
-    left = take(pools, [request(dev_type="type-VF")])
+    devices = [AssignableDevice(row) for row in (PF, *VFS)]
+    pools = build_pools(devices)
+    left = allocate(pools, [request(dev_type="type-VF")])
     assert not isinstance(left, NoDevice)
     assert [(pool.dev_type, pool.count) for pool in left[0]] == [("type-VF", 2)]
-    left = take(pools, [request(dev_type="type-PF")])
+    left = allocate(pools, [request(dev_type="type-PF")])
     assert not isinstance(left, NoDevice)
     assert left[0] == ()
-    assert pools_of(devices, [PF.address]) == ()
-    assert [pool.count for pool in pools_of(devices, [VFS[0].address])] == [2]
+    assert build_pools(devices, [PF.address]) == ()
+    assert [pool.count for pool in build_pools(devices, [VFS[0].address])] == [2]
 
 
 def test_a_function_of_a_card_in_use_is_taken_before_a_whole_card_is_broken_up() -> None:
     other = PciDevice("0000:82:00.0", "8086", "1572", "type-PF")
     functions = [PciDevice(f"0000:82:02.{n}", "8086", "154c", "type-VF", parent=other.address) for n in range(3)]
-    devices = [Offered(row) for row in (PF, *VFS, other, *functions)]
+    devices = [AssignableDevice(row) for row in (PF, *VFS, other, *functions)]
     wanted = [request(2, dev_type="type-VF"), request(dev_type="type-PF")]
-    left = take(pools_of(devices, [functions[0].address]), wanted)
+    left = allocate(build_pools(devices, [functions[0].address]), wanted)
     assert not isinstance(left, NoDevice), str(left)
 
 
@@ -199,9 +199,9 @@ def test_a_function_of_a_card_in_use_is_taken_before_a_whole_card_is_broken_up()
     ],
 )
 def test_some_types_are_given_only_when_named(device: PciDevice, spec: dict[str, Any]) -> None:
-    pools = pools_of([Offered(device)])
-    assert isinstance(take(pools, [request(**spec)]), NoDevice)
-    assert not isinstance(take(pools, [request(**spec, dev_type=device.dev_type)]), NoDevice)
+    pools = build_pools([AssignableDevice(device)])
+    assert isinstance(allocate(pools, [request(**spec)]), NoDevice)
+    assert not isinstance(allocate(pools, [request(**spec, dev_type=device.dev_type)]), NoDevice)
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ def test_some_types_are_given_only_when_named(device: PciDevice, spec: dict[str,
     ],
 )
 def test_tags_are_matched(tags: Words, spec: dict[str, Any], fits: bool) -> None:
-    found = take(pools_of([Offered(GPU, tags)]), [request(vendor_id="10de", **spec)])
+    found = allocate(build_pools([AssignableDevice(GPU, tags)]), [request(vendor_id="10de", **spec)])
     assert isinstance(found, NoDevice) != fits
 
 
@@ -241,29 +241,33 @@ def test_tags_are_matched(tags: Words, spec: dict[str, Any], fits: bool) -> None
 def test_how_near_a_device_must_be(policy: Any, node: int | None, fits: bool) -> None:
     device = PciDevice("0000:80:00.0", "10de", "20b5", numa_node=node)
     near = NumaLocality(frozenset({0}), frozenset({0, 1}))
-    found = take(pools_of([Offered(device)]), [request(policy=policy, vendor_id="10de")], near)
+    found = allocate(build_pools([AssignableDevice(device)]), [request(policy=policy, vendor_id="10de")], near)
     assert isinstance(found, NoDevice) != fits
-    assert not isinstance(take(pools_of([Offered(device)]), [request(policy=policy, vendor_id="10de")]), NoDevice)
+    assert not isinstance(
+        allocate(build_pools([AssignableDevice(device)]), [request(policy=policy, vendor_id="10de")]), NoDevice
+    )
 
 
 def test_a_refusal_counts() -> None:
-    pools = pools_of([Offered(PciDevice(f"0000:80:00.{n}", "10de", "20b5", numa_node=n % 2)) for n in range(4)])
-    assert str(take(pools, [request(5, vendor_id="10de")])) == "it has 4 free devices of some, wanted 5"
+    pools = build_pools(
+        [AssignableDevice(PciDevice(f"0000:80:00.{n}", "10de", "20b5", numa_node=n % 2)) for n in range(4)]
+    )
+    assert str(allocate(pools, [request(5, vendor_id="10de")])) == "it has 4 free devices of some, wanted 5"
     near = NumaLocality(frozenset({0}))
-    assert str(take(pools, [request(3, "required", vendor_id="10de")], near)) == (
+    assert str(allocate(pools, [request(3, "required", vendor_id="10de")], near)) == (
         "2 of its 4 free devices of some are where policy required wants them, wanted 3"
     )
 
 
 @st.composite
-def cards(draw: st.DrawFn) -> list[Offered]:
-    found: list[Offered] = []
+def cards(draw: st.DrawFn) -> list[AssignableDevice]:
+    found: list[AssignableDevice] = []
     for bus in range(draw(st.integers(1, 3))):
         first, node = f"0000:{bus:02x}:00.0", draw(st.sampled_from([None, 0, 1]))
         if draw(st.booleans()):
-            found.append(Offered(PciDevice(first, "8086", "1572", "type-PF", node)))
+            found.append(AssignableDevice(PciDevice(first, "8086", "1572", "type-PF", node)))
         for n in range(draw(st.integers(0, 3))):
-            found.append(Offered(PciDevice(f"0000:{bus:02x}:02.{n}", "8086", "154c", "type-VF", node, first)))
+            found.append(AssignableDevice(PciDevice(f"0000:{bus:02x}:02.{n}", "8086", "154c", "type-VF", node, first)))
     return found
 
 
@@ -275,19 +279,19 @@ def cards(draw: st.DrawFn) -> list[Offered]:
     st.sampled_from([None, "required", "preferred"]),
 )
 def test_pools_have_devices_just_when_the_devices_are_there(
-    devices: list[Offered], data: st.DataObject, kind: str, count: int, policy: Any
+    devices: list[AssignableDevice], data: st.DataObject, kind: str, count: int, policy: Any
 ) -> None:
     taken = data.draw(st.sets(st.sampled_from([row.device.address for row in devices]))) if devices else set()
     near = NumaLocality(frozenset({0}))
-    found = take(pools_of(devices, taken), [request(count, policy, dev_type=kind)], near)
+    found = allocate(build_pools(devices, taken), [request(count, policy, dev_type=kind)], near)
     allowed: dict[str | None, set[int | None]] = {None: {0, None}, "required": {0}, "preferred": {0, 1, None}}
     possible = any(
         all(row.device.dev_type == kind and row.device.numa_node in allowed[policy] for row in chosen)
-        for chosen in combinations(free(devices, taken), count)
+        for chosen in combinations(list_free(devices, taken), count)
     )
     assert isinstance(found, NoDevice) != possible
     if not isinstance(found, NoDevice):
-        picked = [kind_of(row, families_of(devices)) for row in free(devices, taken)]
+        picked = [get_pool_key(row, find_families(devices)) for row in list_free(devices, taken)]
         assert all(picked.count(pool) >= number for pool, number in found[1][0])
         assert sum(number for _, number in found[1][0]) == count
 
@@ -296,9 +300,9 @@ def test_pools_have_devices_just_when_the_devices_are_there(
 
 
 def test_a_guest_goes_to_the_cell_that_has_its_device_and_away_from_it_without() -> None:
-    cells = tuple(HostCell(n, 0, of(range(4 * n, 4 * n + 4)), 1024) for n in (0, 1))
-    gpus = pools_of([Offered(PciDevice("0000:80:00.0", "10de", "20b5", numa_node=1))])
-    room = Room(HostTopology(cells), gpus)
+    cells = tuple(HostCell(n, 0, to_mask(range(4 * n, 4 * n + 4)), 1024) for n in (0, 1))
+    gpus = build_pools([AssignableDevice(PciDevice("0000:80:00.0", "10de", "20b5", numa_node=1))])
+    room = FreeHardware(HostTopology(cells), gpus)
     guest = GuestTopology((GuestCell(0, 0, 3, 512),), "dedicated")
     with_gpu = host_fit.fit(room, HardwareRequest(guest, (request(policy="required", vendor_id="10de"),)))
     without = host_fit.fit(room, HardwareRequest(guest))
@@ -323,10 +327,10 @@ def test_a_guest_goes_to_the_cell_that_has_its_device_and_away_from_it_without()
 def test_a_guest_is_near_the_cards_of_its_networks(
     physnets: frozenset[str], tunneled: bool, expected: int | None
 ) -> None:
-    first = HostCell(0, 0, of(range(4)), 1024, physnets=("a",))
-    second = HostCell(1, 0, of(range(4, 8)), 1024, physnets=("b",), tunneled=True)
+    first = HostCell(0, 0, to_mask(range(4)), 1024, physnets=("a",))
+    second = HostCell(1, 0, to_mask(range(4, 8)), 1024, physnets=("b",), tunneled=True)
     guest = GuestTopology((GuestCell(0, 0, 3, 512),), "dedicated")
-    found = host_fit.fit(Room(HostTopology((first, second))), HardwareRequest(guest, (), physnets, tunneled))
+    found = host_fit.fit(FreeHardware(HostTopology((first, second))), HardwareRequest(guest, (), physnets, tunneled))
     where = found.topology.cells[0].host_cell if isinstance(found, Fitted) and found.topology else None
     assert where == expected
 
@@ -334,4 +338,4 @@ def test_a_guest_is_near_the_cards_of_its_networks(
 def test_placement_is_not_asked_for_a_device_that_may_be_one_of_several() -> None:
     either = PciRequest("r", 1, ({"product_id": "a"}, {"product_id": "b"}), "some", None)
     with pytest.raises(AliasAmbiguous, match="PCI alias some has several alternatives"):
-        groups([either])
+        build_request_groups([either])

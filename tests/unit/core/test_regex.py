@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 
-from kilonova.core.regex import holds, is_regex, matcher
+from kilonova.core.regex import compile_matcher, is_regex, sql_regexp
 from kilonova.sql.engine import Database
 
 
@@ -27,8 +27,8 @@ from kilonova.sql.engine import Database
     ],
 )
 def test_an_expression_is_found_anywhere(pattern: str, text: str, found: bool) -> None:
-    assert matcher(pattern)(text) is found
-    assert holds(pattern, text) is found
+    assert compile_matcher(pattern)(text) is found
+    assert sql_regexp(pattern, text) is found
 
 
 @pytest.mark.parametrize(
@@ -50,8 +50,8 @@ def test_what_is_no_expression(pattern: str) -> None:
 
 
 def test_null_and_no_expression_hold_nothing() -> None:
-    assert not holds("a", None)
-    assert not holds("(", "(")
+    assert not sql_regexp("a", None)
+    assert not sql_regexp("(", "(")
 
 
 @pytest.mark.parametrize("pattern", ["(a+)+$", "^(a|a)*$", "(.*)*(.*)*(.*)*b", "^(([a-z])+.)+[A-Z]$"])

@@ -30,20 +30,20 @@ class Holder:
         assert self.began.wait(LONG)
 
     def _run(self) -> None:
-        with run_token.turn():
+        with run_token.hold():
             self.began.set()
             self.end.wait(LONG)
 
 
 def test_one_thread_at_a_time_has_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(run_token, "PATIENCE", LONG)
+    monkeypatch.setattr(run_token, "MAX_HOLD_SECONDS", LONG)
     inside, most = 0, 0
     guard = threading.Lock()
 
     def work() -> None:
         nonlocal inside, most
         for _ in range(50):
-            with run_token.turn():
+            with run_token.hold():
                 with guard:
                     inside += 1
                     most = max(most, inside)
@@ -61,20 +61,20 @@ def test_one_thread_at_a_time_has_a_turn(monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_a_thread_that_takes_long_delays_the_others_once() -> None:
     holder = Holder()
-    with run_token.turn():
+    with run_token.hold():
         pass
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(run_token, "PATIENCE", 86400)
-        with run_token.turn():
+        patch.setattr(run_token, "MAX_HOLD_SECONDS", 86400)
+        with run_token.hold():
             assert holder.thread.is_alive()
     holder.end.set()
     holder.thread.join()
-    with run_token.turn():  # the late end of the other's turn does no harm
+    with run_token.hold():  # the late end of the other's turn does no harm
         pass
 
 
 def test_who_only_waits_lets_others_have_their_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(run_token, "PATIENCE", LONG)
+    monkeypatch.setattr(run_token, "MAX_HOLD_SECONDS", LONG)
     done, asleep = threading.Event(), threading.Event()
 
     def sleep(_seconds: float) -> None:
@@ -84,23 +84,23 @@ def test_who_only_waits_lets_others_have_their_turns(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr("time.sleep", sleep)
 
     def sleeper() -> None:
-        with run_token.turn(), run_token.interrupted():
+        with run_token.hold(), run_token.release():
             clock.sleep(1)
 
     thread = threading.Thread(target=sleeper)
     thread.start()
     assert asleep.wait(LONG)
-    with run_token.turn():
+    with run_token.hold():
         done.set()
     thread.join()
 
 
 def test_a_turn_inside_a_turn_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(run_token, "PATIENCE", LONG)
-    with run_token.turn():
-        with run_token.turn():
+    monkeypatch.setattr(run_token, "MAX_HOLD_SECONDS", LONG)
+    with run_token.hold():
+        with run_token.hold():
             pass
-        other = threading.Thread(target=lambda: run_token.turn().__enter__(), daemon=True)
+        other = threading.Thread(target=lambda: run_token.hold().__enter__(), daemon=True)
         other.start()
         other.join(0.05)
         assert other.is_alive()  # the outer turn still counts
@@ -109,7 +109,7 @@ def test_a_turn_inside_a_turn_changes_nothing(monkeypatch: pytest.MonkeyPatch) -
 def test_threads_of_processes_without_turns_work_at_the_same_time() -> None:
     run_token.disable()
     holder = Holder()
-    with run_token.turn():
+    with run_token.hold():
         holder.end.set()
     holder.thread.join()
 
@@ -132,9 +132,9 @@ def test_a_thread_that_wakes_after_its_turn_has_come_and_gone_goes_on(monkeypatc
             holders.append(Holder())
             return False
 
-    monkeypatch.setattr(run_token, "PATIENCE", 0.0)
-    monkeypatch.setattr(run_token, "_Turn", SlowToWake)
-    with run_token.turn():
+    monkeypatch.setattr(run_token, "MAX_HOLD_SECONDS", 0.0)
+    monkeypatch.setattr(run_token, "_Waiter", SlowToWake)
+    with run_token.hold():
         assert len(holders) == 2
     holders[1].end.set()
     holders[1].thread.join()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.core.urls import masked_database, masked_transport
+from kilonova.core.urls import mask_database_url, mask_transport_url
 
 
 @pytest.mark.parametrize(
@@ -19,7 +19,7 @@ from kilonova.core.urls import masked_database, masked_transport
     ],
 )
 def test_a_database_address_is_shown_without_its_password(url: str, shown: str) -> None:
-    assert masked_database(url) == shown
+    assert mask_database_url(url) == shown
 
 
 @pytest.mark.parametrize(
@@ -34,4 +34,4 @@ def test_a_database_address_is_shown_without_its_password(url: str, shown: str) 
     ],
 )
 def test_a_brokers_address_is_shown_without_its_passwords(url: str, shown: str) -> None:
-    assert masked_transport(url) == shown
+    assert mask_transport_url(url) == shown

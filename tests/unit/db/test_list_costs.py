@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 import sqlalchemy as sa
 
-from kilonova.api.compute.server_fields import SORTED_BY
+from kilonova.api.compute.server_fields import EFFECTIVE_SORT_KEYS
 from kilonova.compute.servers import listing
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
@@ -27,7 +27,7 @@ from tests.unit.db.rows import server
 SERVERS: Final = 10_000
 START: Final = datetime(2026, 1, 1)
 PAGE: Final = 20
-SORT_KEYS: Final = sorted(SORTED_BY.since.keys() - {"locked"})
+SORT_KEYS: Final = sorted(EFFECTIVE_SORT_KEYS.since.keys() - {"locked"})
 SEARCHED: Final = {"launch_index", "created_at", "launched_at", "terminated_at"}
 """Columns that are no text: every filter on them searches."""
 

@@ -115,7 +115,7 @@ def test_a_deleted_service_is_gone_and_may_come_and_go_again(full: Database) -> 
 
 @pytest.mark.parametrize(("interval", "down", "expected"), [(10, 60, 60), (60, 60, 150), (100, 60, 250)])
 def test_beats_as_rare_as_the_down_time_raise_it(interval: float, down: float, expected: float) -> None:
-    assert liveness.down_after(interval, down) == expected
+    assert liveness.get_down_time(interval, down) == expected
 
 
 @pytest.mark.parametrize(

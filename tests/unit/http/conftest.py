@@ -48,4 +48,4 @@ def echo() -> Echo:
 @pytest.fixture
 def stop_waits_forever(monkeypatch):
     """Take away the timeout of `HttpServer.stop`, so that a test hangs if a connection holds it up."""
-    monkeypatch.setattr("kilonova.http.server.server._ENDS_WITHIN", 86400)
+    monkeypatch.setattr("kilonova.http.server.server._SHUTDOWN_TIMEOUT", 86400)

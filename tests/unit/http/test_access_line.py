@@ -14,7 +14,7 @@ from kilonova.core.metrics import Meters
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import ComputeErrorFormat
 from kilonova.http.metrics import METRICS
-from kilonova.http.middleware import MiddlewareSettings, pipeline
+from kilonova.http.middleware import MiddlewareSettings, build_pipeline
 from kilonova.http.op import AnyOp, AnyRequest, Op
 from kilonova.http.transport import WsgiTransport
 from tests.unit.core.log_capture import (
@@ -28,7 +28,7 @@ from tests.unit.core.metric_values import look
 def weigh(req: AnyRequest) -> dict[str, Any]:
     if req.path["id"] == "none":
         raise NotFound
-    req.say(grams=12, ripe=False)
+    req.add_log_fields(grams=12, ripe=False)
     return {}
 
 
@@ -42,7 +42,7 @@ ROWS: tuple[AnyOp, ...] = (
 def serving(meters: Meters | None = None) -> WsgiTransport:
     app = App(HttpService("orchard", ROWS, None, ComputeErrorFormat()))
     return WsgiTransport(
-        pipeline(app, service="orchard", settings=MiddlewareSettings(meters=meters or Meters(on=False)))
+        build_pipeline(app, service="orchard", settings=MiddlewareSettings(meters=meters or Meters(on=False)))
     )
 
 

@@ -9,7 +9,7 @@ import pytest
 from kilonova.conf.load import load
 from kilonova.core import clock
 from kilonova.core.context import Context, current
-from kilonova.http.auth import IDENTITY_HEADERS, MEMO_SECONDS, Auth, TokenCache
+from kilonova.http.auth import CACHE_SECONDS, IDENTITY_HEADERS, Auth, TokenCache
 from kilonova.http.transport import WsgiTransport
 from tests.unit.http.keystone import CREDENTIALS, Keystone, token
 
@@ -84,10 +84,10 @@ def test_an_expired_token_proves_nothing(auth: Auth, keystone: Keystone) -> None
 def test_a_token_is_checked_again_after_a_minute(auth: Auth, keystone: Keystone, later: Later) -> None:
     keystone.tokens["t"] = token("u1")
     ask(auth, x_auth_token="t")
-    later.offset = MEMO_SECONDS - 1
+    later.offset = CACHE_SECONDS - 1
     ask(auth, x_auth_token="t")
     assert keystone.validations == ["t"]
-    later.offset = MEMO_SECONDS + 1
+    later.offset = CACHE_SECONDS + 1
     ask(auth, x_auth_token="t")
     assert keystone.validations == ["t", "t"]
 
@@ -106,7 +106,7 @@ def test_a_revoked_token_is_refused_at_once_and_others_stay(auth: Auth, keystone
     ask(auth, x_auth_token="t")
     ask(auth, x_auth_token="o")
     del keystone.tokens["t"]
-    auth.forget("t")
+    auth.invalidate("t")
     assert ask(auth, x_auth_token="t") == {}
     assert ask(auth, x_auth_token="o")["HTTP_X_USER_ID"] == "u2"
     assert keystone.validations == ["t", "o", "t"]
@@ -116,13 +116,13 @@ def test_after_a_change_of_grants_every_token_is_checked_again(auth: Auth, keyst
     keystone.tokens["t"] = token("u1", roles=("admin",))
     ask(auth, x_auth_token="t")
     keystone.tokens["t"] = token("u1", roles=("reader",))
-    auth.forget_all()
+    auth.invalidate_all()
     assert ask(auth, x_auth_token="t")["HTTP_X_ROLES"] == "reader"
 
 
 def test_an_answer_from_before_a_revocation_is_not_remembered_after_it(auth: Auth, keystone: Keystone) -> None:
     keystone.tokens["t"] = token("u1")
-    keystone.while_validating = lambda: auth.forget("t")
+    keystone.while_validating = lambda: auth.invalidate("t")
     assert ask(auth, x_auth_token="t")["HTTP_X_USER_ID"] == "u1"
     keystone.while_validating = lambda: None
     del keystone.tokens["t"]
@@ -132,7 +132,7 @@ def test_an_answer_from_before_a_revocation_is_not_remembered_after_it(auth: Aut
 def test_a_token_bound_to_something_is_never_remembered(auth: Auth, keystone: Keystone) -> None:
     keystone.tokens["t"] = token("u1", bind={"x509": "somebody"})
     assert ask(auth, x_auth_token="t")["HTTP_X_USER_ID"] == "u1"
-    assert len(auth._memo) == 0
+    assert len(auth._header_cache) == 0
 
 
 def test_a_token_with_access_rules_is_judged_at_every_request(keystone: Keystone) -> None:

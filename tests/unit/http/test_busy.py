@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.http.app import App
-from kilonova.http.middleware import MiddlewareSettings, pipeline
+from kilonova.http.middleware import MiddlewareSettings, build_pipeline
 from kilonova.http.op import AnyRequest, Op
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
@@ -65,7 +65,7 @@ def test_what_comes_before_the_application_answers_the_same(narrow: Database, ca
             start_response("200 OK", [("Content-Length", "0")])
             return []
 
-    to = WsgiTransport(pipeline(before, service="identity", settings=MiddlewareSettings()))
+    to = WsgiTransport(build_pipeline(before, service="identity", settings=MiddlewareSettings()))
     with narrow.read(), caplog.at_level(logging.INFO, logger="kilonova.access"):
         status, headers, body = to.send("GET", "http://h/x", {}, None)
     assert (status, headers["retry-after"], headers["content-length"]) == (503, "3", str(len(body)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.http.client_address import IN_PROCESS, client_address
+from kilonova.http.client_address import IN_PROCESS, get_client_address
 
 
 @pytest.mark.parametrize(
@@ -22,8 +22,8 @@ from kilonova.http.client_address import IN_PROCESS, client_address
     ],
 )
 def test_one_client_has_one_address(text: str, address: str) -> None:
-    assert client_address({"REMOTE_ADDR": text}) == address
+    assert get_client_address({"REMOTE_ADDR": text}) == address
 
 
 def test_a_call_inside_the_process_has_none() -> None:
-    assert client_address({"REMOTE_ADDR": "127.0.0.1", IN_PROCESS: True}) is None
+    assert get_client_address({"REMOTE_ADDR": "127.0.0.1", IN_PROCESS: True}) is None

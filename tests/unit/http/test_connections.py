@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from kilonova.cmd.support.certificate_generation import make
+from kilonova.cmd.support.certificate_generation import generate
 from kilonova.core import clock
-from kilonova.http.server.settings import ServerSettings, tls_context
+from kilonova.http.server.settings import ServerSettings, create_tls_context
 from tests.unit.http.listening import ask, client, listening, until_closed
 
 GET = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -109,9 +109,9 @@ def test_a_client_that_reads_at_its_own_pace_gets_everything(app: App) -> None:
 @pytest.fixture
 def certificate(tmp_path: Path) -> tuple[ssl.SSLContext, ssl.SSLContext]:
     """For the server, and for its clients."""
-    authority, server, key = make(["localhost"])
+    authority, server, key = generate(["localhost"])
     (tmp_path / "server.pem").write_text(server + key)
-    return tls_context(str(tmp_path / "server.pem"), None), ssl.create_default_context(cadata=authority)
+    return create_tls_context(str(tmp_path / "server.pem"), None), ssl.create_default_context(cadata=authority)
 
 
 @pytest.mark.usefixtures("stop_waits_forever")

@@ -8,21 +8,21 @@ import pytest
 
 from kilonova.api.compute import keypairs, server_fields, server_volume_attachments
 from kilonova.api.compute.rows import OPS
-from kilonova.api.compute.versions import LINES
+from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http import fields as f
 from kilonova.http.op import AnyOp
-from kilonova.http.validate import Body, BodyInvalid, QueryInvalid, QueryReader
+from kilonova.http.validate import BodyInvalid, BodyReader, QueryInvalid, QueryReader
 from kilonova.http.versions import Since, at, parse
 
 UUID = "00000000-0000-4000-8000-000000000000"
 
 
-BODIES: dict[tuple[int, str], tuple[f.Type, Body]] = {}
+BODIES: dict[tuple[int, str], tuple[f.Type, BodyReader]] = {}
 """Bodies that are compiled already, with their types, so that these stay what they are."""
 
 
 def fits(kind: f.Type, value: Any, version: str = "2.104") -> bool:
-    _, body = BODIES.setdefault((id(kind), version), (kind, Body(kind, parse(version))))
+    _, body = BODIES.setdefault((id(kind), version), (kind, BodyReader(kind, parse(version))))
     try:
         body.read(value)
     except BodyInvalid:
@@ -33,7 +33,7 @@ def fits(kind: f.Type, value: Any, version: str = "2.104") -> bool:
 def first(kind: f.Type, value: Any) -> str | None:
     """The first version at which a value fits; the ranges of versions when it stops again."""
     found, inside = [], False
-    for text in LINES:
+    for text in MICROVERSIONS:
         now = fits(kind, value, text)
         if now != inside:
             found.append(text)
@@ -85,7 +85,7 @@ def test_what_fits_a_type(kind: f.Type, good: list[Any], bad: list[Any]) -> None
 
 @pytest.mark.parametrize("text", [*f.TRUE_WORDS, *f.FALSE_WORDS, True, False])
 def test_words_for_truth_become_truth(text: Any) -> None:
-    assert Body(f.BOOL, None).read(text) is (text in f.TRUE_WORDS or text is True)
+    assert BodyReader(f.BOOL, None).read(text) is (text in f.TRUE_WORDS or text is True)
 
 
 @pytest.mark.parametrize("value", ["tRue", "y", "t", "", 1, 0, None, [True]])
@@ -95,19 +95,21 @@ def test_other_words_are_no_truth(value: Any) -> None:
 
 def test_digits_become_numbers_at_any_depth() -> None:
     kind = f.wrap("a", f.Obj(f.Field("n", f.Int()), f.Field("list", f.Arr(f.Obj(f.Field("b", f.BOOL))))))
-    assert Body(kind, None).read({"a": {"n": "007", "list": [{"b": "off"}]}}) == {"a": {"n": 7, "list": [{"b": False}]}}
+    assert BodyReader(kind, None).read({"a": {"n": "007", "list": [{"b": "off"}]}}) == {
+        "a": {"n": 7, "list": [{"b": False}]}
+    }
 
 
 def test_a_refusal_names_the_innermost_field_its_value_and_why() -> None:
     with pytest.raises(BodyInvalid, match=r"^Invalid input for field/attribute n\. Value: x\. "):
-        Body(f.wrap("a", f.Obj(f.Field("n", f.Int()))), None).read({"a": {"n": "x"}})
+        BodyReader(f.wrap("a", f.Obj(f.Field("n", f.Int()))), None).read({"a": {"n": "x"}})
     with pytest.raises(BodyInvalid, match=r"^None is not of type 'object'$"):
-        Body(f.wrap("a", f.Obj()), None).read(None)
+        BodyReader(f.wrap("a", f.Obj()), None).read(None)
 
 
 @pytest.mark.parametrize(("value", "why"), [({}, "'type' is a required property"), (None, "None is not of type")])
 def test_a_refusal_of_an_action_as_a_whole_names_the_action(value: Any, why: str) -> None:
-    body = Body(f.Obj(f.Field("type", f.Int(), required=True)), None, action="reboot")
+    body = BodyReader(f.Obj(f.Field("type", f.Int(), required=True)), None, action="reboot")
     with pytest.raises(BodyInvalid, match=rf"^Invalid input for field/attribute reboot\. Value: {value}\. {why}"):
         body.read(value)
 
@@ -116,19 +118,19 @@ def test_a_refusal_of_an_action_as_a_whole_names_the_action(value: Any, why: str
 def test_a_refusal_of_all_alternatives_names_the_field_and_its_value_too(value: Any) -> None:
     body = {"server": {"name": "s", "flavorRef": "1"}, "os:scheduler_hints": {"group": value}}
     with pytest.raises(BodyInvalid) as caught:
-        Body(server_fields.CREATE, parse("2.1")).read(body)
+        BodyReader(server_fields.CREATE, parse("2.1")).read(body)
     assert caught.value.text == "Invalid input for field/attribute group. Value: web. It is not a UUID."
 
 
 def test_a_refusal_of_all_alternatives_says_what_each_one_expects() -> None:
     body = {"server": {"name": "s", "flavorRef": "1", "networks": "some"}}
     with pytest.raises(BodyInvalid, match=r"Value: some\. .* not of type 'array' and .* one of \['auto', 'none'\]"):
-        Body(server_fields.CREATE, parse("2.37")).read(body)
+        BodyReader(server_fields.CREATE, parse("2.37")).read(body)
 
 
 def test_a_refusal_does_not_echo_all_that_was_sent() -> None:
     with pytest.raises(BodyInvalid) as caught:
-        Body(f.wrap("a", f.Obj()), None).read("x" * 100_000)
+        BodyReader(f.wrap("a", f.Obj()), None).read("x" * 100_000)
     assert len(caught.value.text) < 1000
 
 

@@ -10,7 +10,7 @@ assert rows  # brings every resource's own formats
 
 @pytest.mark.parametrize("word", sorted(formats.FORMATS))
 def test_what_a_person_is_told_of_a_format_is_a_sentence(word: str) -> None:
-    said = formats.words(word)
+    said = formats.get_error_text(word)
     assert said.startswith("It ")
     assert said.endswith(".")
 
@@ -24,7 +24,7 @@ def test_what_a_person_is_told_of_a_format_is_a_sentence(word: str) -> None:
     ],
 )
 def test_bounds_of_integers_are_told(word: str, said: str) -> None:
-    assert formats.words(word) == said
+    assert formats.get_error_text(word) == said
 
 
 @pytest.mark.parametrize(("text", "valid"), [("YQ==", True), ("YQ\r\n== ", True), ("YQ\xa0==", False), ("Y-==", False)])

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from kilonova.api.compute.rows import OPS
-from kilonova.api.compute.versions import LINES
+from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, parse
 from tests.http.bad_input.bodies import places, with_value
@@ -21,7 +21,7 @@ def schemas() -> list[tuple[str, dict[str, Any]]]:
     """Every different body of the Compute API, with the row and version it is of."""
     found: list[tuple[str, dict[str, Any]]] = []
     for op in OPS:
-        for text in LINES:
+        for text in MICROVERSIONS:
             version = parse(text)
             kind = at(op.body, version) if version in op.range else None
             schema = None if kind is None else kind.schema(version)
@@ -72,10 +72,10 @@ def test_whatever_one_takes_the_other_takes(data: st.DataObject) -> None:
     place = data.draw(st.sampled_from(list(places(schema))))
     body = with_value(schema, place, data.draw(VALUES))
     validator = Validator(schema)
-    exact = not any(True for _ in validator._python().iter_errors(body))
-    assert validator.fits(body) == exact, (name, place, body)
+    exact = not any(True for _ in validator._get_python_validator().iter_errors(body))
+    assert validator.is_valid(body) == exact, (name, place, body)
     if not exact:
-        _, _, words, _ = validator.why_not(body)
+        _, _, words, _ = validator.find_best_error(body)
         assert words
 
 
@@ -83,5 +83,5 @@ def test_whatever_one_takes_the_other_takes(data: st.DataObject) -> None:
 def test_a_schema_is_one(schema: dict[str, Any]) -> None:
     jsonschema.Draft4Validator.check_schema(schema)
     before = copy.deepcopy(schema)
-    Validator(schema).fits({})
+    Validator(schema).is_valid({})
     assert schema == before

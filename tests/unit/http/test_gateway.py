@@ -14,7 +14,7 @@ from kilonova.core import json
 from kilonova.http.op import Op
 from kilonova.http.router import Router
 from kilonova.http.server.settings import ServerSettings
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.http.listening import ask, client, listening, until_closed
 
 STREAMED = Router((Op("PUT", "/files/{id}", lambda _: None, stream=True),))
@@ -128,7 +128,7 @@ def test_a_client_that_expects_to_be_told_sends_its_body_only_when_somebody_read
 
 def test_an_upload_is_read_while_it_comes(app: App, port: int) -> None:
     sending = client(port, b"PUT /files/1 HTTP/1.1\r\n" + CHUNKED + b"3\r\nabc\r\n")
-    until(lambda: app.read)
+    wait_until(lambda: app.read)
     assert app.read == [b"abc"]
     sending.sendall(b"10000\r\n" + b"x" * 65536 + b"\r\n0\r\n\r\n")
     assert until_closed(sending).endswith(b"ok")
@@ -247,7 +247,7 @@ def test_requests_that_wait_hold_no_worker(app: App) -> None:
 
     with listening(app, mounted={"/events": waits}) as port:
         waiting = [client(port, b"GET /events/wait HTTP/1.1\r\n" + END) for _ in range(100)]
-        until(lambda: len(arrived) == 100)
+        wait_until(lambda: len(arrived) == 100)
         assert ask(port, b"GET / HTTP/1.1\r\n" + END).endswith(b"ok")
         release.set()
         assert all(until_closed(one).startswith(b"HTTP/1.1 200 ") for one in waiting)

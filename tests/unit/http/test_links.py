@@ -8,14 +8,14 @@ import pytest
 
 from kilonova.api.compute.app import make_app
 from kilonova.core import json
-from kilonova.http.links import link_base
+from kilonova.http.links import get_link_base
 
 LISTENS = {"wsgi.url_scheme": "http", "SERVER_NAME": "controller", "SERVER_PORT": "8774"}
 
 
 @pytest.mark.parametrize("host", ["cloud.test", "cloud.test:8774", "192.0.2.1", "[2001:db8::1]:8774", "my_cloud-1"])
 def test_a_host_that_can_be_one_is_believed_where_nothing_is_configured(host: str) -> None:
-    assert link_base({**LISTENS, "HTTP_HOST": host}) == f"http://{host}"
+    assert get_link_base({**LISTENS, "HTTP_HOST": host}) == f"http://{host}"
 
 
 @pytest.mark.parametrize(
@@ -35,13 +35,13 @@ def test_a_host_that_can_be_one_is_believed_where_nothing_is_configured(host: st
     ],
 )
 def test_any_other_is_replaced_by_the_address_that_is_listened_on(host: str) -> None:
-    assert link_base({**LISTENS, "HTTP_HOST": host}) == "http://controller:8774"
+    assert get_link_base({**LISTENS, "HTTP_HOST": host}) == "http://controller:8774"
 
 
 @pytest.mark.parametrize(("port", "base"), [("443", "https://[::1]"), ("8443", "https://[::1]:8443")])
 def test_the_port_is_named_where_the_scheme_does_not_say_it(port: str, base: str) -> None:
     listens = {"wsgi.url_scheme": "https", "SERVER_NAME": "::1", "SERVER_PORT": port}
-    assert link_base(listens) == base
+    assert get_link_base(listens) == base
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.http.masking import masked_json, masked_url
+from kilonova.http.masking import mask_json, mask_url
 
 
 @pytest.mark.parametrize(
@@ -20,13 +20,13 @@ from kilonova.http.masking import masked_json, masked_url
     ],
 )
 def test_only_the_secrets_of_a_document_are_masked(text: bytes) -> None:
-    assert masked_json(text) == text.replace(b"SECRET", b"***")
+    assert mask_json(text) == text.replace(b"SECRET", b"***")
 
 
 @pytest.mark.parametrize("text", [b'{"password":"SECRET"', b"[" * 900 + b"]" * 900], ids=["cut", "deep"])
 def test_what_cannot_be_read_is_not_kept(text: bytes) -> None:
-    assert masked_json(text) is None
+    assert mask_json(text) is None
 
 
 def test_the_token_of_a_console_is_masked_in_a_path() -> None:
-    assert masked_url("/os-console-auth-tokens/SECRET?a=1") == "/os-console-auth-tokens/***?a=1"
+    assert mask_url("/os-console-auth-tokens/SECRET?a=1") == "/os-console-auth-tokens/***?a=1"

@@ -12,7 +12,7 @@ from kilonova.conf.load import load
 from kilonova.core import ids, json
 from kilonova.core.context import Context, current
 from kilonova.http.auth import Auth
-from kilonova.http.middleware import MiddlewareSettings, pipeline, settings
+from kilonova.http.middleware import MiddlewareSettings, build_pipeline, load_settings
 from kilonova.http.op import Op
 from kilonova.http.router import Router
 from kilonova.http.transport import WsgiTransport
@@ -46,7 +46,7 @@ def call(
 
 @pytest.fixture
 def app(echo: Echo, auth: Auth) -> Any:
-    return pipeline(echo, service="compute", settings=MiddlewareSettings(), auth=auth)
+    return build_pipeline(echo, service="compute", settings=MiddlewareSettings(), auth=auth)
 
 
 def test_a_valid_token_becomes_the_context(app: Any, keystone: Keystone) -> None:
@@ -85,7 +85,7 @@ def test_the_policy_says_who_is_an_administrator(
     echo: Echo, auth: Auth, keystone: Keystone, role: str, expected: bool
 ) -> None:
     keystone.tokens["t"] = token("u1", roles=(role,))
-    app = pipeline(echo, service="compute", settings=MiddlewareSettings(), auth=auth, policy=Admins())
+    app = build_pipeline(echo, service="compute", settings=MiddlewareSettings(), auth=auth, policy=Admins())
     assert json.loads(call(app, HTTP_X_AUTH_TOKEN="t")[2])["caller"]["is_admin"] is expected
 
 
@@ -97,7 +97,7 @@ def test_every_compute_answer_has_both_request_ids(app: Any, path: str) -> None:
 
 
 def test_other_services_have_the_common_request_id_only(echo: Echo) -> None:
-    headers = call(pipeline(echo, service="placement", settings=MiddlewareSettings()), "/")[1]
+    headers = call(build_pipeline(echo, service="placement", settings=MiddlewareSettings()), "/")[1]
     assert "x-openstack-request-id" in headers
     assert "x-compute-request-id" not in headers
 
@@ -153,7 +153,7 @@ def test_a_chunked_body_is_counted_while_it_is_read(app: Any, size: int, status:
 
 def test_only_an_operation_that_reads_its_body_itself_has_no_limit(echo: Echo) -> None:
     streamed = Router((Op("PUT", "/image/{id}/file", lambda _: None, stream=True),))
-    app = pipeline(echo, service="image", settings=MiddlewareSettings(streamed=streamed))
+    app = build_pipeline(echo, service="image", settings=MiddlewareSettings(streamed=streamed))
     size = str(1 << 40)
     assert call(app, "/1/file", method="PUT", SCRIPT_NAME="/image", CONTENT_LENGTH=size)[0] == 200
     assert call(app, "/1/file", method="PUT", SCRIPT_NAME="/image", HTTP_TRANSFER_ENCODING="chunked")[0] == 200
@@ -187,25 +187,25 @@ def test_a_line_feed_in_a_path_cannot_forge_a_log_line(app: Any, caplog: pytest.
 
 def test_cross_origin_pages_are_answered_only_where_configured(echo: Echo) -> None:
     conf = load(overrides={"cors.allowed_origin": ["https://horizon.test"]}, warn=False)
-    app = pipeline(echo, service="compute", settings=settings(conf))
+    app = build_pipeline(echo, service="compute", settings=load_settings(conf))
     allowed = call(app, HTTP_ORIGIN="https://horizon.test")[1]
     assert allowed["access-control-allow-origin"] == "https://horizon.test"
     assert "access-control-allow-origin" not in call(app, HTTP_ORIGIN="https://evil.test")[1]
-    plain = pipeline(echo, service="compute", settings=settings(load(warn=False)))
+    plain = build_pipeline(echo, service="compute", settings=load_settings(load(warn=False)))
     assert "access-control-allow-origin" not in call(plain, HTTP_ORIGIN="https://horizon.test")[1]
 
 
 @pytest.mark.parametrize(("enabled", "scheme"), [(True, "https"), (False, "http")])
 def test_proxy_headers_are_believed_only_where_configured(echo: Echo, enabled: bool, scheme: str) -> None:
     conf = load(overrides={"oslo_middleware.enable_proxy_headers_parsing": enabled}, warn=False)
-    app = pipeline(echo, service="compute", settings=settings(conf))
+    app = build_pipeline(echo, service="compute", settings=load_settings(conf))
     call(app, HTTP_X_FORWARDED_PROTO="https", HTTP_X_FORWARDED_HOST="cloud.test")
     assert echo.environ["wsgi.url_scheme"] == scheme
     assert (echo.environ["HTTP_HOST"] == "cloud.test") is enabled
 
 
 def test_a_pipeline_within_a_pipeline_gives_each_request_its_own_id(echo: Echo, keystone: Keystone, auth: Auth) -> None:
-    inner = WsgiTransport(pipeline(echo, service="placement", settings=MiddlewareSettings()))
+    inner = WsgiTransport(build_pipeline(echo, service="placement", settings=MiddlewareSettings()))
     seen: list[Any] = []
 
     def outer(environ: dict[str, Any], start_response: Any) -> list[bytes]:
@@ -216,7 +216,7 @@ def test_a_pipeline_within_a_pipeline_gives_each_request_its_own_id(echo: Echo, 
         return []
 
     keystone.tokens["t"] = token("u1")
-    call(pipeline(outer, service="compute", settings=MiddlewareSettings(), auth=auth), HTTP_X_AUTH_TOKEN="t")
+    call(build_pipeline(outer, service="compute", settings=MiddlewareSettings(), auth=auth), HTTP_X_AUTH_TOKEN="t")
     mine, after, inner_id = seen
     assert after is mine
     assert inner_id != mine.request_id

@@ -10,19 +10,19 @@ from typing import Any
 import jsonschema
 import pytest
 
-from kilonova.api.compute.app import make_app, openapi_document
+from kilonova.api.compute.app import build_openapi_document, make_app
 from kilonova.api.compute.flavors import FLAVOR
 from kilonova.api.compute.rows import OPS
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.op import AnyOp, Op
-from kilonova.http.openapi import document, plain
+from kilonova.http.openapi import build_document, convert_schema
 from kilonova.http.validate import Validator
-from kilonova.http.versions import at, parse, show
+from kilonova.http.versions import at, format_version, parse
 from tests.http.bad_input.bodies import least, places, with_value
 from tests.unit.http.schema_references import references
 
 NEWEST = VERSIONS.maximum
-DOCUMENT: dict[str, Any] = json.loads(openapi_document())
+DOCUMENT: dict[str, Any] = json.loads(build_openapi_document())
 SERVED = [op for op in OPS if NEWEST in op.range]
 
 
@@ -33,7 +33,7 @@ def described(op: AnyOp) -> dict[str, Any]:
 
 def test_the_frame_is_openapi_3_1() -> None:
     assert DOCUMENT["openapi"] == "3.1.0"
-    assert DOCUMENT["info"] == {"title": "Kilonova Compute", "version": show(VERSIONS.maximum)}
+    assert DOCUMENT["info"] == {"title": "Kilonova Compute", "version": format_version(VERSIONS.maximum)}
     assert DOCUMENT["servers"] == [{"url": "v2.1"}]
     assert set(DOCUMENT) <= {"openapi", "info", "servers", "paths", "components", "security"}
 
@@ -61,7 +61,7 @@ def test_an_operation_says_what_its_row_says(op: AnyOp) -> None:
     in_path = [row["name"] for row in found["parameters"] if row.get("in") == "path"]
     in_query = {row["name"] for row in found["parameters"] if row.get("in") == "query"}
     assert in_path == re.findall(r"{(.*?)}", op.path)
-    assert in_query == set(op.query.known(NEWEST) if op.query else ())
+    assert in_query == set(op.query.get_params(NEWEST) if op.query else ())
     codes = set(map(int, found["responses"]))
     assert {at(op.ok, NEWEST), *at(op.errors, NEWEST)} <= codes
     assert ({401, 406} <= codes) is op.auth
@@ -97,7 +97,7 @@ def test_a_body_in_the_document_takes_what_the_row_takes(op: AnyOp) -> None:
     for place in places(own):
         for value in VALUES:
             body = with_value(own, place, value)
-            if exact.fits(body):
+            if exact.is_valid(body):
                 assert told.is_valid(body), (place, value)
             elif "format" not in json.dumps(own):
                 assert not told.is_valid(body), (place, value)
@@ -113,7 +113,7 @@ def test_a_response_is_described_by_the_view_that_makes_it() -> None:
 
 def test_requests_name_the_version_that_the_document_describes() -> None:
     header = DOCUMENT["components"]["parameters"]["version"]
-    assert (header["required"], header["schema"]) == (True, {"const": f"compute {show(NEWEST)}"})
+    assert (header["required"], header["schema"]) == (True, {"const": f"compute {format_version(NEWEST)}"})
 
 
 def test_a_response_without_a_body_has_no_content() -> None:
@@ -124,14 +124,14 @@ VALUES: tuple[Any, ...] = (None, True, "", [], {}, 1.5, {"x": None})
 
 
 def test_formats_of_our_own_are_told_in_words() -> None:
-    schema = plain({"type": "string", "format": "tag", "properties": {"format": {"format": "uuid"}}})
+    schema = convert_schema({"type": "string", "format": "tag", "properties": {"format": {"format": "uuid"}}})
     assert schema["description"] == "It may hold neither ',' nor '/'."
     assert schema["properties"] == {"format": {"format": "uuid"}}
     assert "tag" not in json.dumps(schema)
 
 
 def test_a_bound_that_excludes_itself_is_a_number() -> None:
-    assert plain({"minimum": 0, "exclusiveMinimum": True}) == {"exclusiveMinimum": 0}
+    assert convert_schema({"minimum": 0, "exclusiveMinimum": True}) == {"exclusiveMinimum": 0}
 
 
 def test_actions_that_answer_differently_are_named_with_their_code() -> None:
@@ -140,7 +140,7 @@ def test_actions_that_answer_differently_are_named_with_their_code() -> None:
         Op("POST", "/x/action", lambda req: None, action="b", ok=200),
         Op("POST", "/x/action", lambda req: None, action="late", since="2.104"),
     )
-    found = document("t", "/", rows, VERSIONS, parse("2.103"), fault={})["paths"]["/x/action"]["post"]
+    found = build_document("t", "/", rows, VERSIONS, parse("2.103"), fault={})["paths"]["/x/action"]["post"]
     bodies = found["requestBody"]["content"]["application/json"]["schema"]["oneOf"]
     assert found["responses"]["202"]["description"] == "Accepted: a"
     assert found["responses"]["409"]["description"] == "Conflict: a"

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.core.errors import Conflict, Forbidden, NotFound, Unavailable, Unsupported
 from kilonova.http.fields import Field, Int, Obj, Param, Query, Str
-from kilonova.http.op import Answer, AnyOp, AnyRequest, Op
+from kilonova.http.op import AnyOp, AnyRequest, Op, Response
 from kilonova.http.versions import Since
 from tests.unit.http.ask import NOBODY, Allow, app, ask
 
@@ -281,7 +281,7 @@ def test_success_codes_follow_the_version() -> None:
 
 
 def test_an_answer_brings_its_own_status_headers_and_bytes() -> None:
-    made = Answer(b"abc", 203, (("Location", "/y"),), "text/csv")
+    made = Response(b"abc", 203, (("Location", "/y"),), "text/csv")
     answer = ask(app(Op("GET", "/x", lambda req: made)), "GET", "/x")
     assert (answer.status, answer.data) == (203, b"abc")
     assert (answer.header("Location"), answer.header("Content-Type")) == (["/y"], ["text/csv"])

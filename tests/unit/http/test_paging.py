@@ -16,11 +16,11 @@ NUMBERS = range(7)
 
 
 def things(req: AnyRequest) -> dict[str, Any]:
-    size = paging.page_size(req, MOST)
+    size = paging.get_page_size(req, MOST)
     after = int(req.query.get("marker", -1))
     found = [number for number in NUMBERS if number > after][:size]
-    link = paging.next_link(req, "things", len(found), size, str(found[-1]) if found else "")
-    return paging.with_links({"things": found}, "things_links", link)
+    link = paging.build_next_link(req, "things", len(found), size, str(found[-1]) if found else "")
+    return paging.add_links({"things": found}, "things_links", link)
 
 
 SERVICE = app(Op("GET", "/things", things, query=Query((paging.LIMIT, paging.MARKER), open=True)))

@@ -15,11 +15,11 @@ from kilonova.core.context import Context
 from kilonova.http.policy import (
     RELOAD_SECONDS,
     Policy,
-    PolicyForbids,
+    PolicyNotAuthorized,
     Rule,
     RuleNotRegistered,
-    compute_rules,
-    credentials,
+    load_compute_rules,
+    to_credentials,
 )
 
 SCOPES: dict[str, dict[str, Any]] = {
@@ -53,7 +53,7 @@ def policy_of(tmp_path: Path, text: str = "", rules: tuple[Rule, ...] | None = N
     for name, value in options.items():
         conf.set_override(name, value, "oslo_policy")
     del policy
-    return Policy(compute_rules() if rules is None else rules, conf, policy_file=str(path))
+    return Policy(load_compute_rules() if rules is None else rules, conf, policy_file=str(path))
 
 
 def assert_equal_to_oslo(policy: Policy, names: list[str]) -> set[bool]:
@@ -63,7 +63,7 @@ def assert_equal_to_oslo(policy: Policy, names: list[str]) -> set[bool]:
     for ctx in contexts():
         for target in TARGETS:
             for name in names:
-                expected = bool(policy.enforcer.enforce(name, target, credentials(ctx)))
+                expected = bool(policy.enforcer.enforce(name, target, to_credentials(ctx)))
                 assert policy.allowed(name, ctx, target) is expected, (name, ctx.to_message(), target)
                 occurred.add(expected)
     return occurred
@@ -73,18 +73,19 @@ def one_of_each_kind() -> list[str]:
     """A rule for each different pair of default and deprecated default: the others are the same trees."""
     return list(
         {
-            (rule.default, rule.deprecated and rule.deprecated[1], rule.scopes): rule.name for rule in compute_rules()
+            (rule.default, rule.deprecated and rule.deprecated[1], rule.scopes): rule.name
+            for rule in load_compute_rules()
         }.values()
     )
 
 
 def test_each_rule_is_there_once() -> None:
-    names = [rule.name for rule in compute_rules()]
+    names = [rule.name for rule in load_compute_rules()]
     assert len(names) == len(set(names)) > 200
 
 
 def test_every_rule_answers_as_oslo_policy_does_for_every_caller(tmp_path: Path) -> None:
-    assert assert_equal_to_oslo(policy_of(tmp_path), [rule.name for rule in compute_rules()]) == {True, False}
+    assert assert_equal_to_oslo(policy_of(tmp_path), [rule.name for rule in load_compute_rules()]) == {True, False}
 
 
 def test_old_defaults_answer_as_oslo_policy_does_where_they_are_still_allowed(tmp_path: Path) -> None:
@@ -135,7 +136,9 @@ def test_a_default_target_is_the_callers_own_project(tmp_path: Path) -> None:
 
 def test_the_refusal_names_the_rule(tmp_path: Path) -> None:
     nobody = Context(user_id="u", project_id="p", overwrite=False)
-    with pytest.raises(PolicyForbids, match=r"^Policy doesn't allow os_compute_api:servers:create to be performed\.$"):
+    with pytest.raises(
+        PolicyNotAuthorized, match=r"^Policy doesn't allow os_compute_api:servers:create to be performed\.$"
+    ):
         policy_of(tmp_path).authorize("os_compute_api:servers:create", nobody)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.http.registration import operations_in
+from kilonova.http.registration import collect_operations
 
 ROW = "from kilonova.http.op import Op\nOPS = (Op('GET', '/{}', lambda req: None),)\n"
 
@@ -22,5 +22,5 @@ def test_every_module_of_a_package_is_found_at_any_depth(tmp_path: Path, monkeyp
     (inner.parent / "prices.py").write_text("PRICES = ()")
     (inner / "apples.py").write_text(ROW.format("apples"))
     monkeypatch.syspath_prepend(tmp_path)
-    found = operations_in(import_module("orchard"), besides=("app",))
+    found = collect_operations(import_module("orchard"), besides=("app",))
     assert [op.path for op in found] == ["/pears", "/apples"]

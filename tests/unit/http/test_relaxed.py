@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.http.fields import AZ_NAME, BASE64, METADATA, NAME, Arr, Field, Int, Obj, Query, wrap
 from kilonova.http.op import AnyOp, Op
-from kilonova.http.validate import Body, BodyInvalid
+from kilonova.http.validate import BodyInvalid, BodyReader
 from tests.unit.http.ask import app, ask
 
 THING = wrap(
@@ -26,7 +26,7 @@ THING = wrap(
 
 
 def read(**values: Any) -> Any:
-    return Body(THING, (2, 1), relaxed=True).read({"thing": {"name": "a"} | values, "other": 1})["thing"]
+    return BodyReader(THING, (2, 1), relaxed=True).read({"thing": {"name": "a"} | values, "other": 1})["thing"]
 
 
 def test_unknown_keys_are_dropped_at_every_depth() -> None:
@@ -57,7 +57,7 @@ def test_what_is_wrong_stays_wrong(values: dict[str, Any]) -> None:
 def test_user_data_may_be_null() -> None:
     assert read(data=None) == {"name": "a"}
     with pytest.raises(BodyInvalid):
-        Body(THING, (2, 1)).read({"thing": {"name": "a", "data": None}})
+        BodyReader(THING, (2, 1)).read({"thing": {"name": "a", "data": None}})
 
 
 def test_key_patterns_still_hold() -> None:
@@ -66,9 +66,9 @@ def test_key_patterns_still_hold() -> None:
 
 def test_the_strict_api_refuses_the_same() -> None:
     with pytest.raises(BodyInvalid):
-        Body(THING, (2, 1)).read({"thing": {"name": "a", "unknown": 1}})
+        BodyReader(THING, (2, 1)).read({"thing": {"name": "a", "unknown": 1}})
     with pytest.raises(BodyInvalid):
-        Body(THING, (2, 1)).read({"thing": {"name": " a "}})
+        BodyReader(THING, (2, 1)).read({"thing": {"name": " a "}})
 
 
 ROWS: tuple[AnyOp, ...] = (

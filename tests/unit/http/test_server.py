@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.core import clock
 from kilonova.http.server.server import HttpServer
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 class App:
@@ -97,7 +97,7 @@ def test_the_address_is_free_afterwards_and_no_thread_is_left(server: HttpServer
     connection.request("GET", "/")
     assert connection.getresponse().read() == b"done"
     again.stop()
-    until(lambda: not any(thread.name.startswith("http") for thread in threading.enumerate()))
+    wait_until(lambda: not any(thread.name.startswith("http") for thread in threading.enumerate()))
 
 
 def test_a_port_that_is_taken_is_an_error_at_once(server: HttpServer, app: App, port: int) -> None:

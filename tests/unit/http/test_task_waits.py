@@ -14,10 +14,10 @@ from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import ComputeErrorFormat
-from kilonova.http.op import SAID, AnyOp, Op, Request
+from kilonova.http.op import LOG_FIELDS, AnyOp, Op, Request
 from kilonova.http.server.settings import ServerSettings
 from kilonova.http.task_waits import TaskWaits
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.http.listening import client, listening, until_closed
 
 
@@ -35,7 +35,7 @@ class Orchard:
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         environ["kilonova.context"] = Context(user_id=environ.get("HTTP_USER", "u"), overwrite=False)
-        self.waited = environ.get(SAID, {}).get("waited", 0.0)
+        self.waited = environ.get(LOG_FIELDS, {}).get("waited", 0.0)
         return self.app(environ, start_response)
 
     def find(self, req: Request[Any, None]) -> str:
@@ -54,7 +54,7 @@ class Orchard:
     def ripen(self, *plums: str) -> None:
         """The task ends."""
         self.plums |= dict.fromkeys(plums, "ripe")
-        self.waits.task_ended(plums)
+        self.waits.notify_task_ended(plums)
 
 
 @contextmanager
@@ -106,7 +106,7 @@ def test_an_object_that_its_task_deletes_is_not_found() -> None:
         waiting = begin(port, "/plums/blue")
         assert served.read.wait(60)
         del served.plums["blue"]
-        served.waits.task_ended(("blue",))
+        served.waits.notify_task_ended(("blue",))
         assert answer(waiting)["itemNotFound"]["code"] == 404
 
 
@@ -118,7 +118,7 @@ def test_a_task_that_does_not_end_is_shown_in_time_and_its_user_does_not_wait_ag
         assert served.waited == 0
         get(port, "/plums/blue", "User: another")
         assert served.waited
-        served.waits.task_ended(("blue",))  # and another task begins
+        served.waits.notify_task_ended(("blue",))  # and another task begins
         get(port, "/plums/blue")
         assert served.waited
 
@@ -137,7 +137,7 @@ def test_nobody_waits_without_need(path: str, headers: tuple[str, ...]) -> None:
 def test_only_so_many_wait_and_their_places_become_free_again() -> None:
     with orchard(most=2) as (served, port):
         waiting = [begin(port, "/plums/blue", f"User: {user}") for user in "ab"]
-        until(lambda: served.waits._waiting == 2)
+        wait_until(lambda: served.waits._waiting == 2)
         assert get(port, "/plums/blue", "User: c") == {"blue": "ripening"}
         served.ripen("blue")
         assert [answer(one) for one in waiting] == [{"blue": "ripe"}] * 2

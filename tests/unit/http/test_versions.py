@@ -17,8 +17,8 @@ from kilonova.http.versions import (
     VersionUnsupported,
     at,
     between,
+    format_version,
     parse,
-    show,
     span,
 )
 from tests.unit.http.ask import app, ask
@@ -29,7 +29,7 @@ COMPUTE = Versions("compute", {"2.1": "a", "2.2": "b", "2.104": "c"}, legacy_hea
 @pytest.mark.parametrize(("text", "version"), [("2.1", (2, 1)), ("2.10", (2, 10)), ("2.0", (2, 0)), ("13.4", (13, 4))])
 def test_a_version_is_two_numbers(text: str, version: tuple[int, int]) -> None:
     assert parse(text) == version
-    assert show(version) == text
+    assert format_version(version) == text
 
 
 @pytest.mark.parametrize(
@@ -86,9 +86,9 @@ def test_versions_are_numbers_not_texts() -> None:
 def test_a_span_shows_itself() -> None:
     assert str(span("2.32-2.32, 2.42-")) == "2.32, 2.42–"
     assert str(span("-2.35")) == "–2.35"
-    assert span("-2.35").words == "up to 2.35"
-    assert span("2.32-2.32, 2.42-").words == "at 2.32 and from 2.42 on"
-    assert span("2.3-2.5").words == "from 2.3 to 2.5"
+    assert span("-2.35").phrase == "up to 2.35"
+    assert span("2.32-2.32, 2.42-").phrase == "at 2.32 and from 2.42 on"
+    assert span("2.3-2.5").phrase == "from 2.3 to 2.5"
     assert (span("2.3").first, span("2.3").last) == ((2, 3), None)
 
 
@@ -142,8 +142,8 @@ def test_the_headers_choose(headers: dict[str, str], version: tuple[int, int]) -
     found = Negotiator(COMPUTE).negotiate(headers)
     assert found.error is None
     assert found.version == version
-    assert dict(found.headers)["OpenStack-API-Version"] == f"compute {show(version)}"
-    assert dict(found.headers)["X-OpenStack-Nova-API-Version"] == show(version)
+    assert dict(found.headers)["OpenStack-API-Version"] == f"compute {format_version(version)}"
+    assert dict(found.headers)["X-OpenStack-Nova-API-Version"] == format_version(version)
     assert [value for name, value in found.headers if name == "Vary"] == [
         "OpenStack-API-Version",
         "X-OpenStack-Nova-API-Version",

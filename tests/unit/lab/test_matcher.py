@@ -30,12 +30,12 @@ A, B, X, Y = (letter * 32 for letter in "abcd")
     ],
 )
 def test_only_what_a_cloud_does_not_generate_counts(old: Any, new: Any, equal: bool) -> None:
-    assert (not Matcher(lenient=False).differences(old, new, "response")) == equal
+    assert (not Matcher(lenient=False).compare(old, new, "response")) == equal
 
 
 def test_a_request_may_differ_in_an_address_only_if_the_cloud_gave_it() -> None:
     responses = Matcher()
     requests = Matcher(responses.partners, request=True)
-    assert requests.differences("10.0.0.3", "10.0.0.4", "request")
-    assert not responses.differences("10.0.0.3", "10.0.0.4", "response")
-    assert not requests.differences("10.0.0.3", "10.0.0.4", "request")
+    assert requests.compare("10.0.0.3", "10.0.0.4", "request")
+    assert not responses.compare("10.0.0.3", "10.0.0.4", "response")
+    assert not requests.compare("10.0.0.3", "10.0.0.4", "request")

@@ -50,7 +50,7 @@ def _remains(directory: Path, work: Callable[[], object]) -> list[Path]:
             patched.setattr(os, name, partial(copying, getattr(os, name)))
         work()
     for copy in copies:
-        StateFiles(copy, durable=False).exchange()
+        StateFiles(copy, durable=False).apply_prepared()
         assert list(copy.glob(".*")) == []
     return copies
 
@@ -66,7 +66,7 @@ def files(tmp_path: Path) -> StateFiles:
 
 
 def test_a_killed_restore_leaves_the_old_state_or_the_new_one(files: StateFiles, tmp_path: Path) -> None:
-    remains = _remains(tmp_path / "state", lambda: (files.prepare("a"), files.exchange()))
+    remains = _remains(tmp_path / "state", lambda: (files.prepare("a"), files.apply_prepared()))
     assert {_version(one) for one in remains} == {1, 2}
 
 

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.bus import NoBroker
+from kilonova.bus.bus import BrokerUnavailable
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.servers import host_agent
 from kilonova.compute.servers.instance_metadata import GuestData
 from kilonova.core import json
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import guest_text
+from kilonova.core.numa.wire import dump_guest
 from kilonova.core.server import BlockDevice, ServerExtra, ServerShare
 from kilonova.metadata import device_addresses, openstack
 from kilonova.metadata.server_data import ServerMetadata
@@ -62,7 +62,7 @@ def test_devices_have_the_addresses_that_the_host_knows() -> None:
 
 def test_dedicated_cpus_are_the_pinned_cpus_of_the_guest() -> None:
     cells = GuestCell(0, cpuset=0b0001, pcpuset=0b0010, memory_mb=1), GuestCell(1, 0b0100, 0b1000, 1)
-    extra = ServerExtra(numa_topology=guest_text(GuestTopology(cells, "mixed")))
+    extra = ServerExtra(numa_topology=dump_guest(GuestTopology(cells, "mixed")))
     assert meta_data(GuestData(server("s"), "cell", extra, (), None, b""))["dedicated_cpus"] == [1, 3]
 
 
@@ -74,7 +74,7 @@ def test_the_host_is_asked_for_addresses_but_the_guest_does_not_depend_on_it(
 
     def ask(*_: object) -> Diagnostics:
         if host == "fails":
-            raise NoBroker
+            raise BrokerUnavailable
         if host == "hangs":
             ended.wait()
         return Diagnostics(1, "libvirt", addresses=(address,))

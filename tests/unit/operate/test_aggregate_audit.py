@@ -7,7 +7,16 @@ from typing import Any
 
 import pytest
 
-from kilonova.operate.aggregate_audit import DEAD, LONELY, ONE_WAY, SYNTAX, Aggregate, CloudState, audit, wanted_traits
+from kilonova.operate.aggregate_audit import (
+    HOST_WITHOUT_AGGREGATE,
+    ONE_WAY,
+    UNUSED_PROPERTY,
+    WRONG_KEY,
+    Aggregate,
+    CloudState,
+    audit,
+    get_required_traits,
+)
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 
 EXTRA_SPECS, TYPES = "AggregateInstanceExtraSpecsFilter", "AggregateTypeAffinityFilter"
@@ -41,7 +50,9 @@ def test_a_zone_and_a_multiplier_are_read_and_hosts_in_an_aggregate_are_not_alon
 
 
 def test_a_host_in_no_aggregate_is_found() -> None:
-    assert [(kind, subject) for kind, subject, _ in found({}, hosts=frozenset({"a", "b"}))] == [(LONELY, "b")]
+    assert [(kind, subject) for kind, subject, _ in found({}, hosts=frozenset({"a", "b"}))] == [
+        (HOST_WITHOUT_AGGREGATE, "b")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -63,7 +74,7 @@ def test_a_property_that_no_enabled_plugin_reads_is_dead(
     metadata: dict[str, str], filters: tuple[str, ...], options: dict[str, Any], words: str
 ) -> None:
     ((kind, subject, text),) = found(metadata, *filters, **options)
-    assert (kind, subject) == (DEAD, "agg")
+    assert (kind, subject) == (UNUSED_PROPERTY, "agg")
     assert words in text
 
 
@@ -80,14 +91,14 @@ def test_a_key_or_value_written_in_another_mechanisms_way_is_found(
     metadata: dict[str, str], options: dict[str, Any], words: str
 ) -> None:
     ((kind, _, text),) = found(metadata, **options)
-    assert kind == SYNTAX
+    assert kind == WRONG_KEY
     assert words in text
 
 
 def test_a_list_of_projects_never_matches_the_request_filter_and_is_fine_for_the_isolation_alone() -> None:
     metadata = {"filter_tenant_id": "p1,p2"}
     limited = found(metadata, TENANCY, limit_tenants_to_placement_aggregate=True)
-    assert [kind for kind, _, _ in limited] == [SYNTAX, ONE_WAY]
+    assert [kind for kind, _, _ in limited] == [WRONG_KEY, ONE_WAY]
     assert "filter_tenant_id1, filter_tenant_id2" in limited[0][2]
     assert kinds(metadata, TENANCY) == [ONE_WAY]
 
@@ -158,7 +169,7 @@ def test_a_trait_locks_both_ways_when_just_the_hosts_of_its_aggregates_have_it(
     having: frozenset[str], expected: str | None
 ) -> None:
     metadata = {"trait:CUSTOM_T": "required"}
-    assert wanted_traits([Aggregate("agg", frozenset(), metadata)]) == {"CUSTOM_T"}
+    assert get_required_traits([Aggregate("agg", frozenset(), metadata)]) == {"CUSTOM_T"}
     result = found(metadata, traits={"CUSTOM_T": having}, enable_isolated_aggregate_filtering=True)
     assert [text for _, _, text in result if expected and expected in text] == [text for _, _, text in result]
     assert bool(result) is (expected is not None)

@@ -17,7 +17,7 @@ from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
 from kilonova.operate.placement import allocations_by_host
-from kilonova.operate.server_claims import Cloud, Suspect
+from kilonova.operate.server_claims import AllocationAuditor, Mismatch
 from kilonova.placement.app import make_app
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
@@ -54,8 +54,8 @@ class Scene:
     database: Database
     hosts: dict[str, str]
 
-    def cloud(self, age: float = 0.0) -> Cloud:
-        return Cloud(self.nova, self.placement, timedelta(seconds=age))
+    def cloud(self, age: float = 0.0) -> AllocationAuditor:
+        return AllocationAuditor(self.nova, self.placement, timedelta(seconds=age))
 
     def server(self, **values: Any) -> str:
         made = Server(ids.new_uuid(), "p", "u", "one", "active", False, False, LONG_AGO, SMALL)
@@ -85,10 +85,10 @@ class Scene:
             self.placement.post_allocations({consumer: body | {"consumer_type": kind}}, version="1.38")
         return consumer
 
-    def suspects(self, age: float = 0.0) -> list[Suspect]:
+    def suspects(self, age: float = 0.0) -> list[Mismatch]:
         """What two looks leave."""
         cloud = self.cloud(age)
-        return list(cloud.confirm(cloud.find_suspects(allocations_by_host.pages(self.database)).suspects))
+        return list(cloud.confirm(cloud.find_mismatches(allocations_by_host.iter_pages(self.database)).suspects))
 
     def found(self, age: float = 0.0) -> list[tuple[str, str]]:
         return [(one.check, one.consumer) for one in self.suspects(age)]
@@ -141,23 +141,23 @@ def test_a_consumer_that_is_no_server_is_an_orphan_and_is_released(scene: Scene,
 
 def test_consumers_of_other_types_are_counted_and_left(scene: Scene) -> None:
     scene.holds(ids.new_uuid(), {"VCPU": 1}, kind="CUSTOM_RESERVATION")
-    looked = scene.cloud().find_suspects(allocations_by_host.pages(scene.database))
+    looked = scene.cloud().find_mismatches(allocations_by_host.iter_pages(scene.database))
     assert (looked.suspects, looked.others) == ([], 1)
 
 
 def test_what_is_young_is_left_on_both_sides(scene: Scene) -> None:
     scene.holds(ids.new_uuid(), {"VCPU": 1})
     scene.server(created_at=clock.utcnow() - timedelta(seconds=1))
-    looked = scene.cloud(age=60).find_suspects(allocations_by_host.pages(scene.database))
+    looked = scene.cloud(age=60).find_mismatches(allocations_by_host.iter_pages(scene.database))
     assert (looked.suspects, looked.too_new) == ([], 2)
-    assert len(scene.cloud(age=0).find_suspects(allocations_by_host.pages(scene.database)).suspects) == 2
+    assert len(scene.cloud(age=0).find_mismatches(allocations_by_host.iter_pages(scene.database)).suspects) == 2
 
 
 def test_a_server_that_the_list_leaves_out_is_no_orphan(scene: Scene) -> None:
     made = scene.holds(scene.server(vm_state="soft-delete"), FITS)
     scene.nova.unlisted.add(made)
     cloud = scene.cloud()
-    looked = cloud.find_suspects(allocations_by_host.pages(scene.database))
+    looked = cloud.find_mismatches(allocations_by_host.iter_pages(scene.database))
     assert [one.consumer for one in looked.suspects] == [made]
     assert list(cloud.confirm(looked.suspects)) == []
 
@@ -165,7 +165,7 @@ def test_a_server_that_the_list_leaves_out_is_no_orphan(scene: Scene) -> None:
 def test_a_consumer_that_was_written_between_the_looks_is_left(scene: Scene) -> None:
     orphan = scene.holds(ids.new_uuid(), {"VCPU": 1})
     cloud = scene.cloud()
-    looked = cloud.find_suspects(allocations_by_host.pages(scene.database))
+    looked = cloud.find_mismatches(allocations_by_host.iter_pages(scene.database))
     scene.holds(orphan, {"VCPU": 2}, generation=1)
     assert list(cloud.confirm(looked.suspects)) == []
 
@@ -303,7 +303,7 @@ def test_dedicated_processors_count_as_processors(scene: Scene) -> None:
 def test_a_server_that_is_gone_by_the_second_look_is_not_said(scene: Scene) -> None:
     server = scene.server()
     cloud = scene.cloud()
-    looked = cloud.find_suspects(allocations_by_host.pages(scene.database))
+    looked = cloud.find_mismatches(allocations_by_host.iter_pages(scene.database))
     del scene.nova.servers[server]
     assert len(looked.suspects) == 1
     assert list(cloud.confirm(looked.suspects)) == []

@@ -9,9 +9,9 @@ import pytest
 from msgspec.structs import replace
 
 from kilonova.core.numa.topology import HostTopology
-from kilonova.core.numa.wire import host_text
-from kilonova.core.pci.devices import Offered, PciDevice
-from kilonova.core.pci.pools import pools_of
+from kilonova.core.numa.wire import dump_host
+from kilonova.core.pci.devices import AssignableDevice, PciDevice
+from kilonova.core.pci.pools import build_pools
 from kilonova.core.scheduling.host_fit import HardwareRequest
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.scheduler.filters import numa_topology_filter, pci_passthrough_filter
@@ -99,7 +99,7 @@ def test_over_commitment_is_bounded_by_the_ratios_of_the_host() -> None:
     ],
 )
 def test_devices_are_near_the_cells_as_their_policy_says(policy: Any, cells: Any, fits: bool) -> None:
-    pool = pools_of([Offered(PciDevice("0000:81:00.0", "10de", "20b5", numa_node=1))])
+    pool = build_pools([AssignableDevice(PciDevice("0000:81:00.0", "10de", "20b5", numa_node=1))])
     verdict = numa(host(cells, pool), flavor(2, cpu_policy="dedicated"), pci_requests=gpus(1, policy))
     assert verdict is not None
     assert verdict.passed == fits, str(verdict)
@@ -125,7 +125,7 @@ def test_a_request_without_devices_passes_every_host() -> None:
 
 
 def test_the_weigher_keeps_devices_for_those_who_want_them() -> None:
-    many = pools_of([Offered(PciDevice(f"0000:{n:02x}:00.0", "10de", "20b5")) for n in range(120)])
+    many = build_pools([AssignableDevice(PciDevice(f"0000:{n:02x}:00.0", "10de", "20b5")) for n in range(120)])
     assert pci.WEIGHER.weigh(request(), [host(()), host((), GPUS), host((), many)]) == [100, 98, 1]
 
 
@@ -144,7 +144,7 @@ def test_a_server_placed_takes_its_cpus_pages_and_devices_from_the_next() -> Non
 
 def test_what_was_claimed_counts_until_the_row_shows_it() -> None:
     asked = flavor(6, 1024, cpu_policy="dedicated")
-    known = row(numa_topology=host_text(HostTopology(CELLS)))
+    known = row(numa_topology=dump_host(HostTopology(CELLS)))
     snapshot = HostSnapshot({known.uuid: known}, {}, Aggregates())
     claimed = UnreportedClaims(WHEN).plus(asked, WHEN, requested_hardware(request(flavor=asked).spec))
     for at, free in ((WHEN, 6), (WHEN - timedelta(seconds=1), 12)):

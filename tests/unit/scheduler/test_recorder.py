@@ -17,7 +17,7 @@ from kilonova.scheduler.explain import recorder as recorders
 from kilonova.scheduler.explain.recorder import Recorder, Retention
 from kilonova.scheduler.trace import Trace
 from kilonova.sql.engine import Database
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 def trace() -> Trace:
@@ -68,10 +68,10 @@ def test_a_database_that_is_away_costs_the_decisions_and_nothing_else(tmp_path: 
     try:
         with running(away) as made:
             made.add(trace())
-            until(lambda: made.dropped)
+            wait_until(lambda: made.dropped)
             api_schema.metadata.create_all(away._writer)
             made.add(trace())
-            until(lambda: made.written)
+            wait_until(lambda: made.written)
         assert (made.written, made.dropped) == (1, 1)
     finally:
         away.dispose()

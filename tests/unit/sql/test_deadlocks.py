@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 
-from kilonova.http.database_unavailable import come_again
+from kilonova.http.database_unavailable import to_retry_error
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql import deadlocks
 from kilonova.sql.engine import Database, is_unreachable
@@ -52,5 +52,5 @@ def test_work_is_repeated_only_after_a_deadlock_and_before_an_effect(
 
 @pytest.mark.parametrize(("number", "outage"), [(1213, False), (1047, True), (1290, True)])
 def test_clients_are_told_to_try_again(number: int, outage: bool) -> None:
-    answer = come_again(mariadb_error(number), "a request")
+    answer = to_retry_error(mariadb_error(number), "a request")
     assert (answer and answer.status, is_unreachable(mariadb_error(number))) == (503, outage)

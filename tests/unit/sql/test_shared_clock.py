@@ -12,7 +12,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.core.clock_skew import ClockSkew
+from kilonova.core.clock_skew import ClockSkewMonitor
 from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 
@@ -92,9 +92,9 @@ def test_a_database_that_is_away_leaves_the_time_as_it_was(database: Database, m
 
 
 def test_a_clock_is_mentioned_again_when_it_changes_and_when_it_is_right(caplog: pytest.LogCaptureFixture) -> None:
-    skew = ClockSkew("this host", "the database's")
+    skew = ClockSkewMonitor("this host", "the database's")
     for seconds in (0, 1.5, 5, 5.5, 9, 8, -1):
-        skew.seen(timedelta(seconds=seconds))
+        skew.record(timedelta(seconds=seconds))
     words = [" ".join(record.getMessage().split()[5:9]).rstrip(":") for record in caplog.records]
     assert words == ["is 5.0 seconds ahead", "is 9.0 seconds ahead", "is right again"]
     assert all(record.levelno == logging.WARNING for record in caplog.records)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import tiers
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tools import run_parts
 
 ROOT = Path(__file__).parents[3]
@@ -104,7 +104,7 @@ def test_a_quarantined_test_is_in_the_last_tier(request, tmp_path):
 def test_a_wait_that_times_out_names_its_condition_and_the_last_value():
     servers = []
     with pytest.raises(AssertionError, match=r"(?s)still \[\] after 0 s.*lambda: servers"):
-        until(lambda: servers, 0)
+        wait_until(lambda: servers, 0)
 
 
 def test_every_target_that_runs_tests_is_a_part_of_the_full_tier():

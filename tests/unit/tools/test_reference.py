@@ -7,7 +7,7 @@ from tools import reference
 
 @pytest.fixture(scope="module")
 def pages() -> dict[str, str]:
-    return reference.pages()
+    return reference.render_pages()
 
 
 def test_there_is_a_page_for_each_table_and_no_other(pages: dict[str, str]) -> None:

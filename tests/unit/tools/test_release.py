@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tools.distribution import ROOT, Failure, copy_tracked, run, tracked
+from tools.distribution import ROOT, Failure, copy_tracked, list_tracked, run
 from tools.release import release
-from tools.sbom import bill_of_materials
+from tools.sbom import build_sbom
 
 pytestmark = pytest.mark.skipif(not (ROOT / ".git").exists(), reason="an unpacked source archive is no repository")
 
@@ -48,10 +48,10 @@ def test_a_release_is_tagged_and_its_wheel_has_every_tracked_file_of_the_package
     assert json.loads(bill.read_text())["metadata"]["component"]["version"] == "1.10.0"
     with zipfile.ZipFile(wheel) as opened:
         in_wheel = {name for name in opened.namelist() if not name.startswith("kilonova-1.10.0.dist-info/")}
-    assert in_wheel == {name for name in tracked(ROOT) if name.startswith("kilonova/")}
+    assert in_wheel == {name for name in list_tracked(ROOT) if name.startswith("kilonova/")}
     with tarfile.open(archive) as source:
         in_archive = {name.partition("/")[2] for name in source.getnames()}
-    assert [name for name in tracked(ROOT) if name not in in_archive and not name.startswith(".")] == []
+    assert [name for name in list_tracked(ROOT) if name not in in_archive and not name.startswith(".")] == []
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_a_release_is_refused_while_changes_are_not_committed(tmp_path: Path) ->
 
 
 def test_the_bill_of_materials_lists_each_locked_package_and_each_browser_library() -> None:
-    components = bill_of_materials(ROOT, "1.0.0", 0)["components"]
+    components = build_sbom(ROOT, "1.0.0", 0)["components"]
     registries = [component["purl"].partition("/")[0] for component in components]
     assert registries.count("pkg:pypi") == len(
         re.findall(r"^\w", (ROOT / "requirements/runtime.lock").read_text(), re.M)
@@ -91,5 +91,5 @@ def test_the_bill_of_materials_lists_each_locked_package_and_each_browser_librar
 
 
 def test_each_folder_with_code_is_a_package() -> None:
-    folders = {Path(name).parent for name in tracked(ROOT) if re.fullmatch(r"kilonova/.*\.py", name)}
+    folders = {Path(name).parent for name in list_tracked(ROOT) if re.fullmatch(r"kilonova/.*\.py", name)}
     assert [folder for folder in sorted(folders) if not (ROOT / folder / "__init__.py").is_file()] == []

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host import connection
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 
 
 def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -26,5 +26,5 @@ def test_callers_do_not_pile_up_behind_a_daemon_that_hangs(monkeypatch: pytest.M
 
     assert not any(answers() for _ in range(3))
     awake.set()
-    until(answers)
+    wait_until(answers)
     assert binding.open.call_count == 1

@@ -14,12 +14,12 @@ from kilonova.core import ids
 from kilonova.db.queries import cell_mappings
 from kilonova.db.schema_sync import prepare_api
 from kilonova.sql.engine import Database
-from kilonova.wiring.broker import NeedsSetting, open_bus
-from kilonova.wiring.region import CellNotMapped, RegionUnknown, own_cell, region
+from kilonova.wiring.broker import RequiredOptionMissing, open_bus
+from kilonova.wiring.region import CellNotMapped, RegionBrokerUnknown, find_own_cell, open_region
 
 
 def test_a_service_needs_the_address_of_its_broker() -> None:
-    with pytest.raises(NeedsSetting, match=r"must set \[DEFAULT\]transport_url for this service"):
+    with pytest.raises(RequiredOptionMissing, match=r"must set \[DEFAULT\]transport_url for this service"):
         open_bus(load(warn=False))
 
 
@@ -37,12 +37,12 @@ def conf(tmp_path: Path) -> Any:
 
 
 def test_a_conductor_of_one_of_several_cells_waits_for_the_region(conf: Any) -> None:
-    with pytest.raises(RegionUnknown, match="none has been started yet"):
-        region(conf, of_cell=True)
+    with pytest.raises(RegionBrokerUnknown, match="none has been started yet"):
+        open_region(conf, of_cell=True)
 
 
 def test_a_cell_is_registered_before_its_services_start(conf: Any) -> None:
     cells = Cells(Database(conf.api_database.connection))
     with pytest.raises(CellNotMapped, match=r"other\.db: make it known with `kilonova cell create_cell`"):
-        own_cell(conf, cells)
+        find_own_cell(conf, cells)
     cells.close()

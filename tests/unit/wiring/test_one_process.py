@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from kilonova.conf.load import ConfigError, load
-from kilonova.http.noauth import NoAuthElsewhere
+from kilonova.http.noauth import NoAuthAddressInvalid
 from kilonova.sql.connectivity import DatabaseUnreachable
 from kilonova.wiring import all_in_one
-from kilonova.wiring.placement import placement_service
+from kilonova.wiring.placement import create_placement_service
 from kilonova.wiring.standalone.databases import DirectoryUnusable, DiskFull
 from tests.scenario.stage import settings
 
@@ -50,9 +50,9 @@ def test_a_placement_that_believes_its_clients_is_neither_part_of_a_cloud_nor_se
     (tmp_path / "kilonova.conf").write_text(f"{config}[placement_database]\nconnection = sqlite:///{tmp_path}/p.db\n")
     conf = load([tmp_path / "kilonova.conf"], application="placement", warn=False)
     for address in ("0.0.0.0", "::", "192.0.2.1", "host.example.com"):
-        with pytest.raises(NoAuthElsewhere, match="loopback"):
-            placement_service(conf, address, 0)
-    placement_service(conf, "127.0.0.1", 0).stop()
+        with pytest.raises(NoAuthAddressInvalid, match="loopback"):
+            create_placement_service(conf, address, 0)
+    create_placement_service(conf, "127.0.0.1", 0).stop()
 
 
 def test_a_directory_that_cannot_be_used_is_one_sentence(tmp_path: Path) -> None:

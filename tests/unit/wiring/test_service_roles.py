@@ -6,7 +6,7 @@ from kilonova.conf.load import load
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import service_roles
 from kilonova.wiring.service_users import ServiceUsers
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.unit.http.keystone import CREDENTIALS, Keystone, token
 
 
@@ -42,7 +42,7 @@ def test_the_check_waits_for_the_identity_service(keystone, check, caplog, monke
     monkeypatch.setattr(check, "_check", lambda group: outcomes.append(real(group)) or outcomes[-1])
     keystone.broken = True
     check.start()
-    until(lambda: outcomes)
+    wait_until(lambda: outcomes)
     keystone.broken = False
-    until(lambda: "lacks the role admin" in caplog.text)
+    wait_until(lambda: "lacks the role admin" in caplog.text)
     assert outcomes[0] is False

@@ -9,9 +9,9 @@ import pytest
 from kilonova.clients.auth import CredentialsUnusable
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.cmd.support import certificate_generation
-from kilonova.conf.former_names import FORMER_NAMES
-from kilonova.conf.load import COMPUTE, load, without_effect
-from kilonova.conf.services import connection_options
+from kilonova.conf.former_names import DEPRECATED_NAMES
+from kilonova.conf.load import COMPUTE, describe_ignored_options, load
+from kilonova.conf.services import get_connection_options
 from kilonova.core import json
 from kilonova.wiring.service_users import ServiceUsers
 from tests.unit.http.keystone import token
@@ -36,7 +36,7 @@ def identity_and_echo(environ, start_response):
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     folder = tmp_path_factory.mktemp("tls")
-    for name, text in zip(("ca", "certificate", "key"), certificate_generation.make(["127.0.0.1"]), strict=True):
+    for name, text in zip(("ca", "certificate", "key"), certificate_generation.generate(["127.0.0.1"]), strict=True):
         (folder / name).write_text(text)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(folder / "certificate", folder / "key")
@@ -67,32 +67,32 @@ def configured(server, tmp_path):
 @pytest.mark.parametrize("group", ["neutron", "cinder", "placement", "glance"])
 def test_a_group_with_credentials_uses_them_and_sends_the_service_token_of_service_user(configured, group):
     users = configured(group, "service_user", "keystone_authtoken")
-    assert users.rest(group).get("/") == [group, "service_user"]
+    assert users.create_client(group).get("/") == [group, "service_user"]
 
 
 @pytest.mark.parametrize("groups", [("service_user", "keystone_authtoken"), ("keystone_authtoken",)])
 def test_a_group_without_credentials_falls_back(configured, groups):
-    assert configured(*groups).rest("cinder").get("/") == [groups[0], groups[0]]
+    assert configured(*groups).create_client("cinder").get("/") == [groups[0], groups[0]]
 
 
 def test_the_only_group_with_credentials_gives_its_own_service_token_and_serves_no_other(configured):
     users = configured("placement")
-    assert users.rest("placement").get("/") == ["placement", "placement"]
+    assert users.create_client("placement").get("/") == ["placement", "placement"]
     with pytest.raises(CredentialsUnusable, match="glance, service_user, keystone_authtoken"):
-        users.rest("glance")
+        users.create_client("glance")
 
 
 @pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
 @pytest.mark.parametrize("group", ["service_user", "keystone_authtoken"])
 def test_the_login_checks_the_certificate_unless_its_group_is_insecure(configured, group):
     with pytest.raises(RemoteUnavailable, match=r"identity.*CERTIFICATE_VERIFY_FAILED"):
-        configured(group, tls="").rest("neutron").get("/")
-    assert configured(group, tls="insecure = true").rest("neutron").get("/") == [group, group]
+        configured(group, tls="").create_client("neutron").get("/")
+    assert configured(group, tls="insecure = true").create_client("neutron").get("/") == [group, group]
 
 
 def test_keystone_authtoken_has_the_timeout_of_keystonemiddleware(tmp_path):
     (tmp_path / "a.conf").write_text("[keystone_authtoken]\nhttp_connect_timeout = 7\n")
-    assert connection_options(load([tmp_path / "a.conf"]), "keystone_authtoken").timeout == 7
+    assert get_connection_options(load([tmp_path / "a.conf"]), "keystone_authtoken").timeout == 7
 
 
 def test_what_installers_write_is_read_or_reported(tmp_path):
@@ -104,10 +104,10 @@ def test_what_installers_write_is_read_or_reported(tmp_path):
     conf = load([path], warn=False)
     assert (conf.quota.cores, conf.pci.device_spec) == (3, ["{}"])
     assert conf.cinder.catalog_info == "block-storage::internalURL"
-    assert without_effect([str(path)], COMPUTE) == [
+    assert describe_ignored_options([str(path)], COMPUTE) == [
         "Option username in [oslo_limit] is known to Nova, not read by Kilonova; it has no effect."
     ]
-    assert [now for now in FORMER_NAMES.values() if now[1] not in conf[now[0]]] == []
+    assert [now for now in DEPRECATED_NAMES.values() if now[1] not in conf[now[0]]] == []
 
 
 @pytest.mark.parametrize(("line", "warned"), [("", False), ("= true", False), ("= false", True)])

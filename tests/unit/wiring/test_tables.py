@@ -16,7 +16,7 @@ from kilonova.sql import migrate
 from kilonova.sql.engine import Database
 from kilonova.sql.migrate import DatabaseEmpty, DatabaseNewer, DatabaseOlder
 from kilonova.wiring import region
-from kilonova.wiring.conductor import CellZeroMissing, conductor
+from kilonova.wiring.conductor import CellZeroMissing, create_conductor_service
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def start(conf: Path) -> Any:
-    return conductor(load([conf], warn=False))
+    return create_conductor_service(load([conf], warn=False))
 
 
 def run(*words: str, conf: Path) -> None:

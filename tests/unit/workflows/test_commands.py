@@ -40,7 +40,7 @@ class Desk:
         self.outbox = CommandOutbox(self.wire, self.agents.get, self.timers, self.pool, limit=limit)  # type: ignore[arg-type]
 
     def open(self, id_: str, host: str = "h1", epoch: int = 1, row: Any = guest_commands.guest_power) -> bool:
-        request = guest_commands.Power(guest_commands.Ticket(CELL, id_, "s", 1, epoch, SERVER, host), "paused")
+        request = guest_commands.Power(guest_commands.CommandId(CELL, id_, "s", 1, epoch, SERVER, host), "paused")
         return self.outbox.open((CELL, id_), host, request.ticket.id, row, request, None)  # type: ignore[arg-type]
 
     def sent(self) -> list[str]:
@@ -192,7 +192,7 @@ def test_a_failed_report_fails_the_step_with_the_agents_code(lab: Lab, retriable
     lab.api.agent.deaf = 1
     lab.open(one(spawn, seen))
     lab.begin()
-    ticket = guest_commands.Ticket(CELL, "w1", "s", 1, 1, SERVER, "host-1")
+    ticket = guest_commands.CommandId(CELL, "w1", "s", 1, 1, SERVER, "host-1")
     lab.engine.deliver_report(calls.CommandReport(ticket, False, {}, "no_disk", "The disk is full.", retriable))
     lab.pool.run()
     assert [(f.code, f.text, f.retriable) for f in seen] == [("no_disk", "The disk is full.", retriable)]
@@ -223,7 +223,7 @@ def test_a_host_without_an_agent_fails_the_step_and_no_host_means_nothing_to_do(
 def test_an_undo_is_another_command_and_its_repetition_yet_another(lab: Lab) -> None:
     tickets: list[str] = []
 
-    def build(api: Any, run: Run, ticket: guest_commands.Ticket) -> guest_commands.Destroy:
+    def build(api: Any, run: Run, ticket: guest_commands.CommandId) -> guest_commands.Destroy:
         tickets.append(ticket.id)
         return guest_commands.Destroy(ticket)
 
@@ -251,7 +251,9 @@ def test_a_report_of_a_step_that_is_over_changes_nothing(lab: Lab) -> None:
     lab.api.agent.deaf = 0
     lab.begin()
     assert lab.states == {"w1": "done"}
-    lab.engine.deliver_report(calls.CommandReport(guest_commands.Ticket(CELL, "w1", "s", 1, 1, SERVER, "host-1"), True))
+    lab.engine.deliver_report(
+        calls.CommandReport(guest_commands.CommandId(CELL, "w1", "s", 1, 1, SERVER, "host-1"), True)
+    )
     lab.pool.run()
     assert (lab.states, seen, lab.engine.live) == ({"w1": "done"}, [], 0)
 

@@ -287,7 +287,7 @@ def test_a_report_that_came_to_the_wrong_conductor_reaches_the_right_one(two: Tw
     two.open(untyped("w", (Step("s", spawn, undo=NOTHING),), on_done=lambda api, run: seen.append(run.state)))
     two.begin("a")
     two.run()
-    ticket = guest_commands.Ticket(CELL, "w1", "s", 1, 1, SERVER, "host-1")
+    ticket = guest_commands.CommandId(CELL, "w1", "s", 1, 1, SERVER, "host-1")
     two.engines["b"].deliver_report(calls.CommandReport(ticket, True, {"x": 1}))
     two.run()
     assert seen == [{"x": 1}]
@@ -326,7 +326,7 @@ def test_an_adopted_command_is_sent_anew_with_the_higher_epoch_and_the_agent_ref
     assert rows(two.api) == {"w1": "done"}
     assert two.api.agent.epochs == {SERVER: 2}
     late = guest_commands.Spawn(
-        guest_commands.Ticket(CELL, "w1", "late", 1, 1, SERVER, "host-2"),
+        guest_commands.CommandId(CELL, "w1", "late", 1, 1, SERVER, "host-2"),
         GuestSpec(SERVER, "n", "n", "p", "u", 1, 64, 1),
     )
     two.api.bus.cast(guest_commands.guest_spawn, late, to="agent-1")

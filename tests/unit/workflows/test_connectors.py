@@ -7,13 +7,13 @@ from typing import Any, NoReturn
 
 import pytest
 
-from kilonova.bus.bus import NoAnswer
+from kilonova.bus.bus import RpcTimeout
 from kilonova.core.context import Context
 from kilonova.workflows.steps.disks import HostUnreachable, get_connector
 
 
 def silent(*_arguments: object, **_options: object) -> NoReturn:
-    raise NoAnswer(topic="agent", name="host_connector", seconds=60)
+    raise RpcTimeout(topic="agent", name="host_connector", seconds=60)
 
 
 @pytest.mark.parametrize("up", [True, False])

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.compute.servers.interfaces import AttachInterface
 from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
-from kilonova.core.scheduling.port_resources import groups_of, with_allocation
+from kilonova.core.scheduling.port_resources import get_request_groups, with_allocation
 from kilonova.workflows import interfaces
 from kilonova.workflows.steps import ports
 
@@ -74,8 +74,8 @@ def test_a_port_is_told_who_gives_its_resources_and_forgets_it_again(
 
 
 def test_the_suffixes_that_were_asked_for_are_those_that_are_looked_up() -> None:
-    assert [group.requester for group in groups_of(interface(OLD_FORM))] == [PORT]
-    assert [group.requester for group in groups_of(interface(GROUPS))] == ["bw", "pps"]
+    assert [group.requester for group in get_request_groups(interface(OLD_FORM))] == [PORT]
+    assert [group.requester for group in get_request_groups(interface(GROUPS))] == ["bw", "pps"]
 
 
 class Crowded:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.calls import Event, Events, Wake, deliver_events, wake_workflow
+from kilonova.bus.calls import Event, Events, WakeWorkflow, deliver_events, wake_workflow
 from kilonova.bus.local import LocalBus
 from kilonova.conductor.service import Conductor
 from kilonova.db.queries import journal as sql
@@ -20,7 +20,7 @@ from kilonova.workflows.engine.context import AgentAddress, NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.workflows.toy import untyped
 
 PARKED = 3_000
@@ -78,15 +78,15 @@ def test_thousands_of_parked_workflows_hold_no_thread_connection_or_transaction(
     )
     for number in range(PARKED):
         engine.wake("cell", f"w{number}")
-    until(lambda: api.count("parked") == PARKED)
-    until(lambda: all(not entry.busy for entry in engine._entries.values()))
+    wait_until(lambda: api.count("parked") == PARKED)
+    wait_until(lambda: all(not entry.busy for entry in engine._entries.values()))
     assert threading.active_count() - before <= 9  # eight workers and one for all deadlines
     assert api.cell.in_use == 0
     assert sum(entry.run is not None for entry in engine._entries.values()) <= 200
     for start in range(0, PARKED, 1000):
         engine.deliver([Event("cell", f"s{number}", "go") for number in range(start, start + 1000)])
-    until(lambda: api.count("done") == PARKED)
-    until(lambda: engine.live == 0)
+    wait_until(lambda: api.count("done") == PARKED)
+    wait_until(lambda: engine.live == 0)
     with api.cell.read() as connection:
         assert connection.driver.execute("SELECT count(*) FROM workflow_events").fetchone()[0] == 0
     engine.close()
@@ -120,7 +120,7 @@ def test_one_thread_at_most_has_a_workflow_and_no_wake_up_is_lost(api: World) ->
         thread.start()
     for thread in senders:
         thread.join()
-    until(lambda: api.count("done") == 8)
+    wait_until(lambda: api.count("done") == 8)
     assert worst == [1]
     assert calls[0] > 8
     engine.close()
@@ -134,13 +134,13 @@ def test_a_conductor_serves_its_rows_keeps_its_lease_and_finds_what_nobody_told_
     )
     conductor.start(api.bus)
     api.insert(2)
-    api.bus.cast(wake_workflow, Wake("cell", "w0"))
-    until(lambda: api.count("parked") == 2)  # one told, one found
+    api.bus.cast(wake_workflow, WakeWorkflow("cell", "w0"))
+    wait_until(lambda: api.count("parked") == 2)  # one told, one found
     time.sleep(3.2)  # longer than the lease
     other = Engine(api, [], NullRecorder(), me="b")
     assert other.poll() == 0
     api.bus.cast(deliver_events, Events((Event("cell", "s0", "go"), Event("cell", "s1", "go"))))
-    until(lambda: api.count("done") == 2)
+    wait_until(lambda: api.count("done") == 2)
     conductor.close()
     other.close()
 
@@ -149,7 +149,7 @@ def test_deadlines_fire_by_themselves(api: World) -> None:
     api.insert(1)
     engine = Engine(api, [untyped("w", (Step("s", wait_for("never", 0.05), undo=NOTHING),))], NullRecorder(), me="a")
     engine.wake("cell", "w0")
-    until(lambda: api.count("done") == 1)
+    wait_until(lambda: api.count("done") == 1)
     engine.close()
 
 
@@ -168,12 +168,12 @@ def test_closing_lets_the_running_step_end_and_the_next_process_goes_on(api: Wor
     assert began.wait(60)
     closing = threading.Thread(target=engine.close)
     closing.start()
-    until(lambda: engine._stopped)
+    wait_until(lambda: engine._stopped)
     go.set()
     closing.join(60)
     assert seen == ["slow"]
     again = Engine(api, [untyped("w", steps)], NullRecorder(), me="a")
     again.recover()
-    until(lambda: api.count("done") == 1)
+    wait_until(lambda: api.count("done") == 1)
     assert seen == ["slow", "t"]
     again.close()

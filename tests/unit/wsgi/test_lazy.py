@@ -17,8 +17,8 @@ from kilonova.db.schema_sync import prepare_api
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
-from kilonova.wiring.placement import placement_app
-from kilonova.wsgi.lazy import VARIABLE, Lazy
+from kilonova.wiring.placement import create_placement_app
+from kilonova.wsgi.lazy import VARIABLE, LazyApplication
 
 
 @pytest.fixture(autouse=True)
@@ -59,7 +59,7 @@ def ask(app: Any, path: str = "/") -> tuple[int, bytes]:
 
 def test_it_is_built_once_however_many_ask_first() -> None:
     build = Built()
-    app = Lazy("x", build)
+    app = LazyApplication("x", build)
     threads = [threading.Thread(target=ask, args=(app,)) for _ in range(8)]
     for thread in threads:
         thread.start()
@@ -69,7 +69,7 @@ def test_it_is_built_once_however_many_ask_first() -> None:
 
 
 def test_what_is_not_there_is_503_and_tried_again(caplog: pytest.LogCaptureFixture) -> None:
-    app = Lazy("x", Built(Unavailable("The tables are older."), RuntimeError("a defect")))
+    app = LazyApplication("x", Built(Unavailable("The tables are older."), RuntimeError("a defect")))
     assert [ask(app)[0] for _ in range(3)] == [503, 503, 200]
     assert "The tables are older." in caplog.text
 
@@ -78,14 +78,14 @@ def test_a_configuration_file_that_is_not_there_is_503_and_in_the_log(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setenv(VARIABLE, "/nowhere/kilonova.conf")
-    status, body = ask(Lazy("x", Built()))
+    status, body = ask(LazyApplication("x", Built()))
     assert status == 503
     assert b"nowhere" not in body
     assert "/nowhere/kilonova.conf" in caplog.text
 
 
 def test_another_process_builds_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
-    app = Lazy("x", Built())
+    app = LazyApplication("x", Built())
     assert ask(app) == (200, b"1")
     pid = os.getpid()
     monkeypatch.setattr("kilonova.wsgi.lazy.os.getpid", lambda: pid + 1)
@@ -100,7 +100,7 @@ def test_importing_an_entry_point_opens_nothing(name: str, tmp_path: Path) -> No
 
 
 def test_placement_is_served_as_configured(tmp_path: Path) -> None:
-    app = Lazy("placement", placement_app, application="placement")
+    app = LazyApplication("placement", create_placement_app, application="placement")
     room = Database(f"sqlite:///{tmp_path}/placement.db")
     prepare(room)
     room.dispose()

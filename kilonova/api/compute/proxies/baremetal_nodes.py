@@ -13,7 +13,7 @@ from kilonova.http.views import Getter, Out, View
 _PATH, _RULE = "/os-baremetal-nodes", "os_compute_api:os-baremetal-nodes:"
 
 
-class UseIronic(Invalid):
+class NodeChangeUnsupported(Invalid):
     """The request tries to change a bare metal node, which is possible only through Ironic."""
 
     code, message = (
@@ -22,7 +22,7 @@ class UseIronic(Invalid):
     )
 
 
-def _property(name: str) -> Getter:
+def _property_getter(name: str) -> Getter:
     """Return a getter for a numeric entry of the node's `properties`, formatted as a string."""
     return lambda record, req: str(record.node["properties"].get(name) or 0)
 
@@ -32,9 +32,9 @@ NODE = View(
     Out("id", lambda record, req: record.node["uuid"]),
     Out("host", lambda record, req: "IRONIC MANAGED"),
     Out("task_state", lambda record, req: record.node["provision_state"]),
-    Out("cpus", _property("cpus")),
-    Out("memory_mb", _property("memory_mb")),
-    Out("disk_gb", _property("local_gb")),
+    Out("cpus", _property_getter("cpus")),
+    Out("memory_mb", _property_getter("memory_mb")),
+    Out("disk_gb", _property_getter("local_gb")),
     Out("interfaces", lambda record, req: [{"address": address} for address in record.addresses]),
     Out("instance_uuid", lambda record, req: record.node["instance_uuid"], at={"show": "2.1"}),
 )
@@ -42,24 +42,24 @@ NODE = View(
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the bare metal nodes."""
-    return {"nodes": NODE.many(baremetal_nodes.list_all(req.api), req)}
+    return {"nodes": NODE.render_list(baremetal_nodes.list_all(req.api), req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show a bare metal node with its interfaces."""
-    return {"node": NODE.one(baremetal_nodes.find(req.api, req.path["id"]), req)}
+    return {"node": NODE.render(baremetal_nodes.find(req.api, req.path["id"]), req)}
 
 
-def refuse(req: ComputeRequest) -> NoReturn:
+def reject(req: ComputeRequest) -> NoReturn:
     """Reject the request, as Nova does: nodes can be changed only through the bare metal service."""
-    raise UseIronic
+    raise NodeChangeUnsupported
 
 
 OPS: Final = (
     Op("GET", _PATH, index, policy=_RULE + "list", errors=(404, 501), until="2.35"),
-    Op("POST", _PATH, refuse, errors=(400,), until="2.35"),
+    Op("POST", _PATH, reject, errors=(400,), until="2.35"),
     Op("GET", _PATH + "/{id}", show, policy=_RULE + "show", errors=(404, 501), until="2.35"),
-    Op("DELETE", _PATH + "/{id}", refuse, errors=(400,), until="2.35"),
-    Op("POST", _PATH + "/{id}/action", refuse, action="add_interface", errors=(400,), until="2.35"),
-    Op("POST", _PATH + "/{id}/action", refuse, action="remove_interface", errors=(400,), until="2.35"),
+    Op("DELETE", _PATH + "/{id}", reject, errors=(400,), until="2.35"),
+    Op("POST", _PATH + "/{id}/action", reject, action="add_interface", errors=(400,), until="2.35"),
+    Op("POST", _PATH + "/{id}/action", reject, action="remove_interface", errors=(400,), until="2.35"),
 )

@@ -26,17 +26,19 @@ FLOATING_IP = View(
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the floating IPs of the project."""
-    return {"floating_ips": FLOATING_IP.many(floating_ips.list_all(req.api, req.ctx), req)}
+    return {"floating_ips": FLOATING_IP.render_list(floating_ips.list_all(req.api, req.ctx), req)}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
     """Allocate a floating IP."""
-    return {"floating_ip": FLOATING_IP.one(floating_ips.allocate(req.api, req.ctx, (req.body or {}).get("pool")), req)}
+    return {
+        "floating_ip": FLOATING_IP.render(floating_ips.allocate(req.api, req.ctx, (req.body or {}).get("pool")), req)
+    }
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show a floating IP."""
-    return {"floating_ip": FLOATING_IP.one(floating_ips.find(req.api, req.ctx, req.path["id"]), req)}
+    return {"floating_ip": FLOATING_IP.render(floating_ips.find(req.api, req.ctx, req.path["id"]), req)}
 
 
 def delete(req: ComputeRequest) -> None:

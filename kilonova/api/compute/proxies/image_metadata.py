@@ -48,16 +48,18 @@ def delete(req: ComputeRequest) -> None:
     image_metadata.remove(req.api, req.ctx, req.path["image_id"], req.path["id"])
 
 
-def _op(method: str, suffix: str, handler: Callable[[ComputeRequest], Any], **options: Any) -> Op[ApiContext, object]:
+def _build_op(
+    method: str, suffix: str, handler: Callable[[ComputeRequest], Any], **options: Any
+) -> Op[ApiContext, object]:
     faults: dict[type[KilonovaError], int] = {} if method == "GET" else {ImageConflict: 409}
     return Op(method, "/images/{image_id}/metadata" + suffix, handler, faults=faults, until="2.38", **options)
 
 
 OPS: Final = (
-    _op("GET", "", index, errors=(403, 404)),
-    _op("POST", "", create, body=ALL, errors=(400, 403, 404)),
-    _op("PUT", "", update_all, body=ALL, errors=(400, 403, 404)),
-    _op("GET", "/{id}", show, errors=(403, 404)),
-    _op("PUT", "/{id}", update, body=ITEM, errors=(400, 403, 404)),
-    _op("DELETE", "/{id}", delete, ok=204, errors=(403, 404)),
+    _build_op("GET", "", index, errors=(403, 404)),
+    _build_op("POST", "", create, body=ALL, errors=(400, 403, 404)),
+    _build_op("PUT", "", update_all, body=ALL, errors=(400, 403, 404)),
+    _build_op("GET", "/{id}", show, errors=(403, 404)),
+    _build_op("PUT", "/{id}", update, body=ITEM, errors=(400, 403, 404)),
+    _build_op("DELETE", "/{id}", delete, ok=204, errors=(403, 404)),
 )

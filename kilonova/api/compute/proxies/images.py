@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ComputeRequest
-from kilonova.api.compute.server_view import links_to
+from kilonova.api.compute.server_view import build_links
 from kilonova.clients.images import ImageConflict
 from kilonova.compute import images
 from kilonova.http import paging
 from kilonova.http.fields import Param, Query
-from kilonova.http.links import replaced_prefix
+from kilonova.http.links import replace_prefix
 from kilonova.http.op import Op
 from kilonova.http.paging import LIMIT, MARKER
 from kilonova.http.views import ABSENT, Out, View, item
@@ -27,24 +27,24 @@ LIST = Query((LIMIT, MARKER, *(Param(name) for name in images.FILTERS)), open=Tr
 NO_QUERY = Query(open=True)
 
 
-def _links(record: Any, req: ComputeRequest) -> list[dict[str, str]]:
+def _format_links(record: Any, req: ComputeRequest) -> list[dict[str, str]]:
     """Return an image's self and bookmark links, and an alternate link to its URL in the image service."""
-    address = replaced_prefix(req.api.images.address, req.api.settings.glance_link_prefix)
+    address = replace_prefix(req.api.images.address, req.api.settings.glance_link_prefix)
     alternate = {
         "rel": "alternate",
         "type": "application/vnd.openstack.image",
         "href": f"{address}/images/{record['id']}",
     }
-    return [*links_to(req, "images", record["id"]), alternate]
+    return [*build_links(req, "images", record["id"]), alternate]
 
 
-def _server(record: Any, req: ComputeRequest) -> Any:
+def _format_server(record: Any, req: ComputeRequest) -> Any:
     """Return the id and links of the server that a snapshot was taken from; ABSENT for other images."""
     server = record.get("instance_uuid")
-    return ABSENT if server is None else {"id": server, "links": links_to(req, "servers", server)}
+    return ABSENT if server is None else {"id": server, "links": build_links(req, "servers", server)}
 
 
-def _disk_config(record: Any, req: ComputeRequest) -> Any:
+def _format_disk_config(record: Any, req: ComputeRequest) -> Any:
     automatic = images.get_auto_disk_config(record)
     return ABSENT if automatic is None else "AUTO" if automatic else "MANUAL"
 
@@ -53,7 +53,7 @@ IMAGE = View(
     "image",
     Out("id", item("id")),
     Out("name", lambda record, req: record.get("name")),
-    Out("links", _links),
+    Out("links", _format_links),
     Out("minRam", lambda record, req: int(record.get("min_ram") or 0), at=_FULL),
     Out("minDisk", lambda record, req: int(record.get("min_disk") or 0), at=_FULL),
     Out("metadata", lambda record, req: images.get_properties(record), at=_FULL),
@@ -62,17 +62,17 @@ IMAGE = View(
     Out("status", lambda record, req: _STATUS.get(record["status"], "UNKNOWN"), at=_FULL),
     Out("progress", lambda record, req: _PROGRESS.get(record["status"], 0), at=_FULL),
     Out("OS-EXT-IMG-SIZE:size", lambda record, req: record.get("size") or 0, at=_FULL),
-    Out("server", _server, at=_FULL),
-    Out("OS-DCF:diskConfig", _disk_config, at=_FULL),
+    Out("server", _format_server, at=_FULL),
+    Out("OS-DCF:diskConfig", _format_disk_config, at=_FULL),
 )
 
 
 def _list(req: ComputeRequest, shape: str, collection: str) -> dict[str, Any]:
     max_limit = req.api.settings.max_limit
-    size = paging.page_size(req, max_limit) or max_limit
+    size = paging.get_page_size(req, max_limit) or max_limit
     records = images.list_records(req.api, req.ctx, req.query, size)
-    links = paging.next_link(req, collection, len(records), size, records[-1]["id"] if records else "")
-    return paging.with_links({"images": IMAGE.many(records, req, shape)}, "images_links", links)
+    links = paging.build_next_link(req, collection, len(records), size, records[-1]["id"] if records else "")
+    return paging.add_links({"images": IMAGE.render_list(records, req, shape)}, "images_links", links)
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
@@ -87,7 +87,7 @@ def detail(req: ComputeRequest) -> dict[str, Any]:
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show an image."""
-    return {"image": IMAGE.one(images.fetch_image(req.api, req.ctx, req.path["id"]), req)}
+    return {"image": IMAGE.render(images.fetch_image(req.api, req.ctx, req.path["id"]), req)}
 
 
 def delete(req: ComputeRequest) -> None:

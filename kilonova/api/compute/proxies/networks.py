@@ -14,21 +14,21 @@ from kilonova.http.op import Op
 from kilonova.http.views import ABSENT, Out, View, item
 
 _RULE = "os_compute_api:os-networks:"
-_OF_SUBNETS = (
+_SUBNET_KEYS = (
     "cidr", "netmask", "gateway", "broadcast", "dns1", "dns2", "cidr_v6", "gateway_v6", "netmask_v6",
 )  # fmt: skip
-_FOR_ADMINISTRATORS = (
+_ADMIN_KEYS = (
     "created_at", "updated_at", "deleted_at", "deleted", "injected", "bridge", "vlan", "vpn_public_address",
     "vpn_public_port", "vpn_private_address", "dhcp_start", "project_id", "host", "bridge_interface", "multi_host",
     "priority", "rxtx_base", "mtu", "dhcp_server", "enable_dhcp", "share_address",
 )  # fmt: skip
 
 
-def _null(network: Any, req: ComputeRequest) -> None:
+def _get_null(network: Any, req: ComputeRequest) -> None:
     return None
 
 
-def _null_for_administrators(network: Any, req: ComputeRequest) -> Any:
+def _get_null_if_admin(network: Any, req: ComputeRequest) -> Any:
     return None if req.ctx.is_admin else ABSENT
 
 
@@ -36,19 +36,19 @@ NETWORK = View(
     "network",
     Out("id", item("id")),
     Out("label", item("name")),
-    *(Out(key, _null) for key in _OF_SUBNETS),
-    *(Out(key, _null_for_administrators) for key in _FOR_ADMINISTRATORS),
+    *(Out(key, _get_null) for key in _SUBNET_KEYS),
+    *(Out(key, _get_null_if_admin) for key in _ADMIN_KEYS),
 )
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the networks that the caller may see."""
-    return {"networks": NETWORK.many(networks.list_all(req.api, req.ctx), req)}
+    return {"networks": NETWORK.render_list(networks.list_all(req.api, req.ctx), req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show a network."""
-    return {"network": NETWORK.one(networks.find(req.api, req.ctx, req.path["id"]), req)}
+    return {"network": NETWORK.render(networks.find(req.api, req.ctx, req.path["id"]), req)}
 
 
 OPS: Final = (

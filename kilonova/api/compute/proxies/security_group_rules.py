@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ComputeRequest
-from kilonova.api.compute.server_security_groups import rule_view
+from kilonova.api.compute.server_security_groups import format_rule
 from kilonova.clients.rest import RemoteConflict
 from kilonova.compute import security_groups
 from kilonova.compute.security_group_rules import to_neutron_rule
@@ -13,7 +13,7 @@ from kilonova.http.fields import UUID, Field, Int, Obj, Str, nullable, wrap
 from kilonova.http.op import Op
 
 _RULE = "os_compute_api:os-security-groups:rule:"
-_NEW = wrap(
+_CREATE = wrap(
     "security_group_rule",
     Obj(
         Field("parent_group_id", UUID, required=True),
@@ -33,7 +33,7 @@ def create(req: ComputeRequest) -> dict[str, Any]:
     ports = body.get("from_port"), body.get("to_port")
     neutron_rule = to_neutron_rule(body.get("ip_protocol"), *ports, cidr=body.get("cidr"), source=body.get("group_id"))
     rule, source = security_groups.add_rule(req.api, req.ctx, body["parent_group_id"], neutron_rule)
-    return {"security_group_rule": rule_view(rule, source)}
+    return {"security_group_rule": format_rule(rule, source)}
 
 
 def delete(req: ComputeRequest) -> None:
@@ -43,7 +43,7 @@ def delete(req: ComputeRequest) -> None:
 
 OPS: Final = (
     Op(
-        "POST", "/os-security-group-rules", create, policy=_RULE + "create", body=_NEW, errors=(400, 403, 404),
+        "POST", "/os-security-group-rules", create, policy=_RULE + "create", body=_CREATE, errors=(400, 403, 404),
         faults={RemoteConflict: 400}, until="2.35",
     ),
     Op(

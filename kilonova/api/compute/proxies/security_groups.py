@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ComputeRequest
-from kilonova.api.compute.server_security_groups import group_view
+from kilonova.api.compute.server_security_groups import format_group
 from kilonova.clients.rest import RemoteConflict
 from kilonova.compute import security_groups
 from kilonova.compute.security_groups import SecurityGroups
@@ -21,8 +21,8 @@ _GROUP = wrap(
 _LIST = Query((Param("limit", NONNEG), Param("offset", NONNEG), Param("all_tenants")))
 
 
-def _one(result: SecurityGroups) -> dict[str, Any]:
-    return {"security_group": group_view(result.groups[0], result.sources)}
+def _format_response(result: SecurityGroups) -> dict[str, Any]:
+    return {"security_group": format_group(result.groups[0], result.sources)}
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
@@ -31,24 +31,24 @@ def index(req: ComputeRequest) -> dict[str, Any]:
     max_limit = req.api.settings.max_limit
     start, size = req.query.get("offset", 0), min(req.query.get("limit") or max_limit, max_limit)
     result = security_groups.list_page(req.api, req.ctx, start, size, everywhere=all_projects)
-    return {"security_groups": [group_view(group, result.sources) for group in result.groups]}
+    return {"security_groups": [format_group(group, result.sources) for group in result.groups]}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
     """Create a security group."""
     body = req.body["security_group"]
-    return _one(security_groups.create(req.api, req.ctx, body["name"], body["description"]))
+    return _format_response(security_groups.create(req.api, req.ctx, body["name"], body["description"]))
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show a security group with its rules."""
-    return _one(security_groups.find(req.api, req.ctx, req.path["id"]))
+    return _format_response(security_groups.find(req.api, req.ctx, req.path["id"]))
 
 
 def update(req: ComputeRequest) -> dict[str, Any]:
     """Change the name and the description of a security group."""
     body = req.body["security_group"]
-    return _one(security_groups.change(req.api, req.ctx, req.path["id"], body["name"], body["description"]))
+    return _format_response(security_groups.change(req.api, req.ctx, req.path["id"], body["name"], body["description"]))
 
 
 def delete(req: ComputeRequest) -> None:
@@ -56,20 +56,20 @@ def delete(req: ComputeRequest) -> None:
     security_groups.delete(req.api, req.ctx, req.path["id"])
 
 
-_REFUSED: Final[dict[type[KilonovaError], int]] = {RemoteConflict: 400}
+_FAULTS: Final[dict[type[KilonovaError], int]] = {RemoteConflict: 400}
 OPS: Final = (
     Op("GET", "/os-security-groups", index, policy=_RULE + "get", query=_LIST, errors=(404,), until="2.35"),
     Op(
         "POST", "/os-security-groups", create, policy=_RULE + "create", body=_GROUP, errors=(400, 403),
-        faults=_REFUSED, until="2.35",
+        faults=_FAULTS, until="2.35",
     ),
     Op("GET", "/os-security-groups/{id}", show, policy=_RULE + "show", errors=(400, 404), until="2.35"),
     Op(
         "PUT", "/os-security-groups/{id}", update, policy=_RULE + "update", body=_GROUP, errors=(400, 404),
-        faults=_REFUSED, until="2.35",
+        faults=_FAULTS, until="2.35",
     ),
     Op(
         "DELETE", "/os-security-groups/{id}", delete, policy=_RULE + "delete", ok=202, errors=(400, 404),
-        faults=_REFUSED, until="2.35",
+        faults=_FAULTS, until="2.35",
     ),
 )  # fmt: skip

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.proxies.volumes import PAGE, page_of, renamed
+from kilonova.api.compute.proxies.volumes import PAGE, get_page_params, to_cinder_fields
 from kilonova.api.compute.requests import ComputeRequest
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute import volumes
@@ -13,7 +13,7 @@ from kilonova.http.op import Op
 from kilonova.http.views import Out, View, item
 
 _RULE = "os_compute_api:os-volumes:snapshots:"
-_NEW = wrap(
+_CREATE = wrap(
     "snapshot",
     Obj(
         Field("volume_id", Str(), required=True),
@@ -37,18 +37,20 @@ SNAPSHOT = View(
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the snapshots of the project's volumes."""
-    return {"snapshots": SNAPSHOT.many(req.api.volumes.list_snapshots(req.ctx, **page_of(req)), req)}
+    return {"snapshots": SNAPSHOT.render_list(req.api.volumes.list_snapshots(req.ctx, **get_page_params(req)), req)}
 
 
 def create(req: ComputeRequest) -> dict[str, Any]:
     """Create a snapshot of a volume."""
-    fields = renamed(req.body["snapshot"])
-    return {"snapshot": SNAPSHOT.one(req.api.volumes.create_snapshot(req.ctx, fields.pop("volume_id"), **fields), req)}
+    fields = to_cinder_fields(req.body["snapshot"])
+    return {
+        "snapshot": SNAPSHOT.render(req.api.volumes.create_snapshot(req.ctx, fields.pop("volume_id"), **fields), req)
+    }
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show a volume snapshot."""
-    return {"snapshot": SNAPSHOT.one(req.api.volumes.show_snapshot(req.ctx, req.path["id"]), req)}
+    return {"snapshot": SNAPSHOT.render(req.api.volumes.show_snapshot(req.ctx, req.path["id"]), req)}
 
 
 def delete(req: ComputeRequest) -> None:
@@ -59,7 +61,7 @@ def delete(req: ComputeRequest) -> None:
 OPS: Final = (
     Op("GET", "/os-snapshots", index, policy=_RULE + "list", query=PAGE, until="2.35"),
     Op(
-        "POST", "/os-snapshots", create, policy=_RULE + "create", body=_NEW, errors=(400, 403),
+        "POST", "/os-snapshots", create, policy=_RULE + "create", body=_CREATE, errors=(400, 403),
         faults={VolumeUnusable: 400}, until="2.35",
     ),
     Op("GET", "/os-snapshots/detail", index, policy=_RULE + "detail", query=PAGE, until="2.35"),

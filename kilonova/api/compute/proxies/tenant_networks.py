@@ -12,22 +12,22 @@ from kilonova.http.views import Out, View, item
 _RULE = "os_compute_api:os-tenant-networks:"
 
 
-def _no_range(network: Any, req: ComputeRequest) -> str:
+def _get_cidr(network: Any, req: ComputeRequest) -> str:
     """Return the string `None` (not null), as Nova does: CIDRs belong to subnets, not to networks."""
     return "None"
 
 
-NETWORK = View("network", Out("id", item("id")), Out("label", item("name")), Out("cidr", _no_range))
+NETWORK = View("network", Out("id", item("id")), Out("label", item("name")), Out("cidr", _get_cidr))
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the networks that the caller may see."""
-    return {"networks": NETWORK.many(networks.list_all(req.api, req.ctx), req)}
+    return {"networks": NETWORK.render_list(networks.list_all(req.api, req.ctx), req)}
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show a network."""
-    return {"network": NETWORK.one(networks.find(req.api, req.ctx, req.path["id"]), req)}
+    return {"network": NETWORK.render(networks.find(req.api, req.ctx, req.path["id"]), req)}
 
 
 OPS: Final = (

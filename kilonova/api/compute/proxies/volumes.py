@@ -8,12 +8,12 @@ from kilonova.api.compute.requests import ComputeRequest
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute import volumes
 from kilonova.http.fields import NONNEG, POSINT, Any_, Field, Map, Obj, Param, Query, Str, wrap
-from kilonova.http.op import Answer, Op
+from kilonova.http.op import Op, Response
 from kilonova.http.views import Out, View, item
 
 _RULE = "os_compute_api:os-volumes:"
-_NAMES = {"display_name": "name", "display_description": "description"}
-_NEW = wrap(
+_CINDER_NAMES = {"display_name": "name", "display_description": "description"}
+_CREATE = wrap(
     "volume",
     Obj(
         Field("size", POSINT, required=True),
@@ -28,15 +28,15 @@ _NEW = wrap(
 PAGE = Query((Param("limit", NONNEG), Param("offset", NONNEG)))
 
 
-def _attachments(volume: Any, req: ComputeRequest) -> list[dict[str, str]]:
+def _format_attachments(volume: Any, req: ComputeRequest) -> list[dict[str, str]]:
     """Return the volume's server attachments, or `[{}]` if it has none."""
     attachments = [
-        _attachment(volume["id"], attachment) for attachment in volume["attachments"] if attachment["server_id"]
+        _format_attachment(volume["id"], attachment) for attachment in volume["attachments"] if attachment["server_id"]
     ]
     return attachments or [{}]
 
 
-def _attachment(volume_id: str, attachment: Any) -> dict[str, str]:
+def _format_attachment(volume_id: str, attachment: Any) -> dict[str, str]:
     device = {"device": attachment["device"]} if attachment["device"] else {}
     return {"id": volume_id, "volumeId": volume_id, "serverId": attachment["server_id"], **device}
 
@@ -53,36 +53,36 @@ VOLUME = View(
     Out("volumeType", item("volume_type")),
     Out("snapshotId", item("snapshot_id")),
     Out("metadata", item("metadata")),
-    Out("attachments", _attachments),
+    Out("attachments", _format_attachments),
 )
 
 
-def page_of(req: ComputeRequest) -> dict[str, int]:
+def get_page_params(req: ComputeRequest) -> dict[str, int]:
     """Return the `limit` and `offset` of the query, as parameters for the volume service."""
     max_limit = req.api.settings.max_limit
     return {"limit": min(req.query.get("limit") or max_limit, max_limit), "offset": req.query.get("offset", 0)}
 
 
-def renamed(body: dict[str, Any]) -> dict[str, Any]:
+def to_cinder_fields(body: dict[str, Any]) -> dict[str, Any]:
     """Return the request body with its keys renamed for the volume service."""
-    return {_NAMES.get(name, name): value for name, value in body.items()}
+    return {_CINDER_NAMES.get(name, name): value for name, value in body.items()}
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:
     """List the volumes of the project."""
-    return {"volumes": VOLUME.many(req.api.volumes.list_volumes(req.ctx, **page_of(req)), req)}
+    return {"volumes": VOLUME.render_list(req.api.volumes.list_volumes(req.ctx, **get_page_params(req)), req)}
 
 
-def create(req: ComputeRequest) -> Answer:
+def create(req: ComputeRequest) -> Response:
     """Create a volume."""
-    volume = volumes.create(req.api, req.ctx, **renamed(req.body["volume"]))
+    volume = volumes.create(req.api, req.ctx, **to_cinder_fields(req.body["volume"]))
     location = f"{req.collection_url}/os-volumes/{volume['id']}"
-    return Answer({"volume": VOLUME.one(volume, req)}, headers=(("Location", location),))
+    return Response({"volume": VOLUME.render(volume, req)}, headers=(("Location", location),))
 
 
 def show(req: ComputeRequest) -> dict[str, Any]:
     """Show a volume."""
-    return {"volume": VOLUME.one(req.api.volumes.show(req.ctx, req.path["id"]), req)}
+    return {"volume": VOLUME.render(req.api.volumes.show(req.ctx, req.path["id"]), req)}
 
 
 def delete(req: ComputeRequest) -> None:
@@ -92,7 +92,7 @@ def delete(req: ComputeRequest) -> None:
 
 OPS: Final = (
     Op("GET", "/os-volumes", index, policy=_RULE + "list", query=PAGE, until="2.35"),
-    Op("POST", "/os-volumes", create, policy=_RULE + "create", body=_NEW, errors=(400, 403, 404), until="2.35"),
+    Op("POST", "/os-volumes", create, policy=_RULE + "create", body=_CREATE, errors=(400, 403, 404), until="2.35"),
     Op("GET", "/os-volumes/detail", index, policy=_RULE + "detail", query=PAGE, until="2.35"),
     Op("GET", "/os-volumes/{id}", show, policy=_RULE + "show", errors=(404,), until="2.35"),
     Op(

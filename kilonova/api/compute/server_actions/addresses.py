@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import addresses
 from kilonova.compute.servers.actions import ServerLocked
 from kilonova.core.errors import KilonovaError
@@ -40,30 +40,30 @@ def remove_floating(req: ServerRequest) -> None:
     addresses.disassociate(req.api, req.ctx, req.target, req.body["address"])
 
 
-def inject(req: ServerRequest) -> None:
+def inject_network_info(req: ServerRequest) -> None:
     """Refresh a server's network information from the network service."""
     addresses.inject_network_info(req.api, req.ctx, req.target)
 
 
 OPS: Final = (
     Op(
-        "POST", _PATH, add_fixed, action="addFixedIp", policy=_FIXED + "add", target=server_of, body=_NETWORK, ok=202,
+        "POST", _PATH, add_fixed, action="addFixedIp", policy=_FIXED + "add", target=find_server, body=_NETWORK, ok=202,
         errors=(400, 404), faults=_LOCKED, until="2.43",
     ),
     Op(
-        "POST", _PATH, remove_fixed, action="removeFixedIp", policy=_FIXED + "remove", target=server_of, body=_ADDRESS,
+        "POST", _PATH, remove_fixed, action="removeFixedIp", policy=_FIXED + "remove", target=find_server, body=_ADDRESS,
         ok=202, errors=(400, 404), faults=_LOCKED, until="2.43",
     ),
     Op(
-        "POST", _PATH, add_floating, action="addFloatingIp", policy=_FLOATING + "add", target=server_of,
+        "POST", _PATH, add_floating, action="addFloatingIp", policy=_FLOATING + "add", target=find_server,
         body=_ADDRESS.plus(Field("fixed_address", IP)), ok=202, errors=(400, 403, 404), until="2.43",
     ),
     Op(
-        "POST", _PATH, remove_floating, action="removeFloatingIp", policy=_FLOATING + "remove", target=server_of,
+        "POST", _PATH, remove_floating, action="removeFloatingIp", policy=_FLOATING + "remove", target=find_server,
         body=_ADDRESS, ok=202, errors=(400, 403, 404, 409), until="2.43",
     ),
     Op(
-        "POST", _PATH, inject, action="injectNetworkInfo", policy="os_compute_api:os-admin-actions:inject_network_info",
-        target=server_of, body=Any_, ok=202, errors=(404, 409),
+        "POST", _PATH, inject_network_info, action="injectNetworkInfo", policy="os_compute_api:os-admin-actions:inject_network_info",
+        target=find_server, body=Any_, ok=202, errors=(404, 409),
     ),
 )  # fmt: skip

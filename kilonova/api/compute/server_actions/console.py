@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import console_log, remote_consoles
 from kilonova.http.fields import Enum, Field, Int, Obj, wrap
 from kilonova.http.op import Op
@@ -22,26 +22,26 @@ def get_output(req: ServerRequest) -> dict[str, Any]:
 
 def open_vnc(req: ServerRequest) -> dict[str, Any]:
     """Open the VNC console of a server."""
-    return _opened(req, "vnc")
+    return _open_console(req, "vnc")
 
 
 def open_spice(req: ServerRequest) -> dict[str, Any]:
     """Open the SPICE console of a server."""
-    return _opened(req, "spice")
+    return _open_console(req, "spice")
 
 
 def open_serial(req: ServerRequest) -> dict[str, Any]:
     """Open the serial console of a server."""
-    return _opened(req, "serial")
+    return _open_console(req, "serial")
 
 
-def _opened(req: ServerRequest, protocol: str) -> dict[str, Any]:
+def _open_console(req: ServerRequest, protocol: str) -> dict[str, Any]:
     console_type = req.body["type"]
     url = remote_consoles.open_console(req.api, req.ctx, req.target, protocol, console_type)
     return {"console": {"type": console_type, "url": url}}
 
 
-def _open(action: str, handler: Callable[[ServerRequest], dict[str, Any]], *types: str) -> ServerOp:
+def _build_console_op(action: str, handler: Callable[[ServerRequest], dict[str, Any]], *types: str) -> ServerOp:
     return Op(
         "POST",
         "/servers/{id}/action",
@@ -49,7 +49,7 @@ def _open(action: str, handler: Callable[[ServerRequest], dict[str, Any]], *type
         action=action,
         policy="os_compute_api:os-remote-consoles",
         policy_first=True,
-        target=server_of,
+        target=find_server,
         body=Obj(Field("type", Enum(*types), required=True)),
         errors=(400, 404, 409, 501),
         until="2.5",
@@ -58,16 +58,16 @@ def _open(action: str, handler: Callable[[ServerRequest], dict[str, Any]], *type
 
 
 OPS: Final = (
-    _open("os-getVNCConsole", open_vnc, "novnc", "xvpvnc"),
-    _open("os-getSPICEConsole", open_spice, "spice-html5"),
-    _open("os-getSerialConsole", open_serial, "serial"),
+    _build_console_op("os-getVNCConsole", open_vnc, "novnc", "xvpvnc"),
+    _build_console_op("os-getSPICEConsole", open_spice, "spice-html5"),
+    _build_console_op("os-getSerialConsole", open_serial, "serial"),
     Op(
         "POST",
         "/servers/{id}/action",
         get_output,
         action="os-getConsoleOutput",
         policy="os_compute_api:os-console-output",
-        target=server_of,
+        target=find_server,
         body=_BODY,
         errors=(404, 409, 501),
         response=wrap("output", TEXT),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import delete
 from kilonova.compute.servers import restore as restoring
 from kilonova.http.fields import Any_
@@ -26,11 +26,11 @@ def force_delete(req: ServerRequest) -> None:
 
 OPS: Final = (
     Op(
-        "POST", "/servers/{id}/action", restore, action="restore", policy=_POLICY + "restore", target=server_of,
+        "POST", "/servers/{id}/action", restore, action="restore", policy=_POLICY + "restore", target=find_server,
         body=Any_, ok=202, errors=(403, 404, 409),
     ),
     Op(
-        "POST", "/servers/{id}/action", force_delete, action="forceDelete", policy=_POLICY + "force", target=server_of,
+        "POST", "/servers/{id}/action", force_delete, action="forceDelete", policy=_POLICY + "force", target=find_server,
         body=Any_, ok=202, errors=(404, 409),
     ),
 )  # fmt: skip

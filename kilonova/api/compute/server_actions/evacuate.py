@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers.evacuate import evacuate as start_evacuation
 from kilonova.http.fields import BOOL, FQDN, Field, Obj, Str
 from kilonova.http.op import Op
@@ -31,7 +31,7 @@ _BODY: Final = Obj(
 OPS: Final = (
     Op(
         "POST", "/servers/{id}/action", evacuate, action="evacuate", policy="os_compute_api:os-evacuate",
-        target=server_of, body=_BODY, errors=(400, 403, 404, 409),
+        target=find_server, body=_BODY, errors=(400, 403, 404, 409),
         flags={"empty_answer": "2.14", "scheduled": "2.29", "stopped": "2.95"},
         response=Since(Obj(Field("adminPass", TEXT)), ("2.14", None)),
     ),

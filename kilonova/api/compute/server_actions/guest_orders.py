@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import change_password
 from kilonova.compute.servers.action_start import start_action
 from kilonova.http.fields import Field, Null, Obj, Str
@@ -15,7 +15,7 @@ def set_password(req: ServerRequest) -> None:
     change_password.change(req.api, req.ctx, req.target, req.body["adminPass"])
 
 
-def crash_dump(req: ServerRequest) -> None:
+def trigger_crash_dump(req: ServerRequest) -> None:
     """Trigger a crash dump in the server's guest."""
     start_action(req.api, req.ctx, req.target, "trigger_crash_dump")
 
@@ -27,7 +27,7 @@ OPS: tuple[ServerOp, ...] = (
         set_password,
         action="changePassword",
         policy="os_compute_api:os-admin-password",
-        target=server_of,
+        target=find_server,
         body=Obj(Field("adminPass", Str(), required=True)),
         ok=202,
         errors=(404, 409, 501),
@@ -35,10 +35,10 @@ OPS: tuple[ServerOp, ...] = (
     Op(
         "POST",
         "/servers/{id}/action",
-        crash_dump,
+        trigger_crash_dump,
         action="trigger_crash_dump",
         policy="os_compute_api:servers:trigger_crash_dump",
-        target=server_of,
+        target=find_server,
         body=Null,
         since="2.17",
         ok=202,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import live_migration
 from kilonova.http.fields import BOOL, FALSE_WORDS, TRUE_WORDS, Enum, Field, Obj, Str
 from kilonova.http.op import Op
@@ -38,7 +38,7 @@ OPS: tuple[ServerOp, ...] = (
         action="os-migrateLive",
         policy=_RULE,
         also=(_RULE + ":host",),
-        target=server_of,
+        target=find_server,
         body=_BODY,
         ok=202,
         errors=(400, 403, 404, 409),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.action_start import start_action
 from kilonova.http.fields import Any_, AnyOf, Enum, Field, Null, Obj, Str
@@ -16,7 +16,7 @@ from kilonova.http.versions import Since
 _SERVERS = "os_compute_api:servers:"
 
 
-def _start(name: str) -> Callable[[ServerRequest], None]:
+def _build_handler(name: str) -> Callable[[ServerRequest], None]:
     def handler(req: ServerRequest) -> None:
         start_action(req.api, req.ctx, req.target, name)
 
@@ -45,14 +45,14 @@ def reset(req: ServerRequest) -> None:
     lock_and_reset.reset(req.api, req.ctx, req.target, req.body["state"])
 
 
-def _power(action: str, policy: str, errors: tuple[int, ...] = (404, 409)) -> ServerOp:
+def _build_power_op(action: str, policy: str, errors: tuple[int, ...] = (404, 409)) -> ServerOp:
     return Op(
         "POST",
         "/servers/{id}/action",
-        _start(action),
+        _build_handler(action),
         action=action,
         policy=policy,
-        target=server_of,
+        target=find_server,
         body=Any_,
         ok=202,
         errors=errors,
@@ -63,28 +63,28 @@ _REBOOT = Obj(Field("type", Enum("HARD", "Hard", "hard", "SOFT", "Soft", "soft")
 _REASON = AnyOf(Null, Obj(Field("locked_reason", Str(1, 255))))
 
 OPS: Final = (
-    _power("os-start", _SERVERS + "start"),
-    _power("os-stop", _SERVERS + "stop"),
+    _build_power_op("os-start", _SERVERS + "start"),
+    _build_power_op("os-stop", _SERVERS + "stop"),
     Op(
-        "POST", "/servers/{id}/action", reboot, action="reboot", policy=_SERVERS + "reboot", target=server_of,
+        "POST", "/servers/{id}/action", reboot, action="reboot", policy=_SERVERS + "reboot", target=find_server,
         body=_REBOOT, ok=202, errors=(404, 409),
     ),
-    _power("pause", "os_compute_api:os-pause-server:pause", (404, 409, 501)),
-    _power("unpause", "os_compute_api:os-pause-server:unpause", (404, 409, 501)),
-    _power("suspend", "os_compute_api:os-suspend-server:suspend", (400, 403, 404, 409)),
-    _power("resume", "os_compute_api:os-suspend-server:resume", (404, 409)),
+    _build_power_op("pause", "os_compute_api:os-pause-server:pause", (404, 409, 501)),
+    _build_power_op("unpause", "os_compute_api:os-pause-server:unpause", (404, 409, 501)),
+    _build_power_op("suspend", "os_compute_api:os-suspend-server:suspend", (400, 403, 404, 409)),
+    _build_power_op("resume", "os_compute_api:os-suspend-server:resume", (404, 409)),
     Op(
         "POST", "/servers/{id}/action", lock, action="lock", policy="os_compute_api:os-lock-server:lock",
-        target=server_of, body=Since(Any_, ("2.73", _REASON)), ok=202, errors=(404,), flags={"reason": "2.73"},
+        target=find_server, body=Since(Any_, ("2.73", _REASON)), ok=202, errors=(404,), flags={"reason": "2.73"},
     ),
     Op(
         "POST", "/servers/{id}/action", unlock, action="unlock", policy="os_compute_api:os-lock-server:unlock",
-        also=("os_compute_api:os-lock-server:unlock:unlock_override",), target=server_of, body=Any_, ok=202,
+        also=("os_compute_api:os-lock-server:unlock:unlock_override",), target=find_server, body=Any_, ok=202,
         errors=(404,),
     ),
     Op(
         "POST", "/servers/{id}/action", reset, action="os-resetState",
-        policy="os_compute_api:os-admin-actions:reset_state", target=server_of, ok=202, errors=(404,),
+        policy="os_compute_api:os-admin-actions:reset_state", target=find_server, ok=202, errors=(404,),
         body=Obj(Field("state", Enum("active", "error"), required=True)),
     ),
 )  # fmt: skip

@@ -7,27 +7,27 @@ from typing import Final
 from kilonova.api.compute.requests import ServerOp, ServerRequest
 from kilonova.api.compute.server_fields import REBUILD
 from kilonova.api.compute.server_view import SERVER
-from kilonova.api.compute.servers import SHOWN, server_of, shown
+from kilonova.api.compute.servers import VIEW_RULES, find_server, format_server
 from kilonova.compute.servers.guest_features import SharesAttached
 from kilonova.compute.servers.rebuild import rebuild as start_rebuild
 from kilonova.compute.servers.volume_status import VolumeBusy
 from kilonova.http.fields import Field, wrap
-from kilonova.http.op import Answer, Op
+from kilonova.http.op import Op, Response
 from kilonova.http.response_types import TEXT
 
 _RULE: Final = "os_compute_api:servers:rebuild"
 
 
-def rebuild(req: ServerRequest) -> Answer:
+def rebuild(req: ServerRequest) -> Response:
     """Rebuild a server's root disk from an image, and optionally change the server's attributes."""
     if req.body.get("trusted_image_certificates"):
         req.authorize(_RULE + ":trusted_certs", req.target)
     reimage = req.flag("reimage")
     updated, password = start_rebuild(req.api, req.ctx, req.target, req.body, reimage_allowed=reimage)
-    document = shown(req, updated, "rebuild")
+    document = format_server(req, updated, "rebuild")
     if password is not None and req.api.settings.enable_instance_password:
         document["adminPass"] = password
-    return Answer({"server": document}, headers=(("Location", document["links"][0]["href"]),))
+    return Response({"server": document}, headers=(("Location", document["links"][0]["href"]),))
 
 
 OPS: tuple[ServerOp, ...] = (
@@ -37,8 +37,8 @@ OPS: tuple[ServerOp, ...] = (
         rebuild,
         action="rebuild",
         policy=_RULE,
-        also=(*SHOWN, _RULE + ":trusted_certs"),
-        target=server_of,
+        also=(*VIEW_RULES, _RULE + ":trusted_certs"),
+        target=find_server,
         body=REBUILD,
         ok=202,
         errors=(400, 403, 404, 409),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.api.compute.requests import ServerOp, ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.rescue import rescue as start_rescue
 from kilonova.http.fields import UUID, Any_, AnyOf, Field, Null, Obj, Str
@@ -40,7 +40,7 @@ OPS: tuple[ServerOp, ...] = (
         rescue,
         action="rescue",
         policy="os_compute_api:os-rescue",
-        target=server_of,
+        target=find_server,
         body=_BODY,
         errors=(400, 404, 409, 501),
         flags={"volume_backed": "2.87"},
@@ -52,7 +52,7 @@ OPS: tuple[ServerOp, ...] = (
         unrescue,
         action="unrescue",
         policy="os_compute_api:os-unrescue",
-        target=server_of,
+        target=find_server,
         body=Any_,
         ok=202,
         errors=(404, 409, 501),

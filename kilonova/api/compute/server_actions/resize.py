@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.hosts import HostNotFound
 from kilonova.compute.servers import resize as resizing
 from kilonova.http.fields import FLAVOR_REF, FQDN, Any_, AnyOf, Enum, Field, Null, Obj, Type
@@ -47,19 +47,19 @@ _HOST: Final = Since[Type | None](Any_, ("2.56", AnyOf(Null, Obj(Field("host", A
 OPS: Final = (
     Op(
         "POST", "/servers/{id}/action", resize, action="resize", policy=_SERVERS + "resize", also=(_CROSS_CELL,),
-        target=server_of, body=_FLAVOR, ok=202, errors=(400, 401, 403, 404, 409),
+        target=find_server, body=_FLAVOR, ok=202, errors=(400, 401, 403, 404, 409),
     ),
     Op(
         "POST", "/servers/{id}/action", migrate, action="migrate", policy=_MIGRATE, also=(_MIGRATE + ":host",),
-        target=server_of, body=_HOST, ok=202, errors=(400, 403, 404, 409), faults={HostNotFound: 400},
+        target=find_server, body=_HOST, ok=202, errors=(400, 403, 404, 409), faults={HostNotFound: 400},
         flags={"host": "2.56"},
     ),
     Op(
         "POST", "/servers/{id}/action", confirm, action="confirmResize", policy=_SERVERS + "confirm_resize",
-        target=server_of, body=Any_, ok=204, errors=(400, 404, 409),
+        target=find_server, body=Any_, ok=204, errors=(400, 404, 409),
     ),
     Op(
         "POST", "/servers/{id}/action", revert, action="revertResize", policy=_SERVERS + "revert_resize",
-        target=server_of, body=Any_, ok=202, errors=(400, 404, 409),
+        target=find_server, body=Any_, ok=202, errors=(400, 404, 409),
     ),
 )  # fmt: skip

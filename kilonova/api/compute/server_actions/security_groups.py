@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import security_groups
 from kilonova.http.fields import Field, Obj, Str
 from kilonova.http.op import Op
 
 _RULE = "os_compute_api:os-security-groups:"
-_NAMED = Obj(Field("name", Str(1), required=True))
+_BODY = Obj(Field("name", Str(1), required=True))
 
 
 def add(req: ServerRequest) -> None:
@@ -26,11 +26,11 @@ def remove(req: ServerRequest) -> None:
 
 OPS: Final = (
     Op(
-        "POST", "/servers/{id}/action", add, action="addSecurityGroup", policy=_RULE + "add", target=server_of,
-        body=_NAMED, ok=202, errors=(400, 404, 409),
+        "POST", "/servers/{id}/action", add, action="addSecurityGroup", policy=_RULE + "add", target=find_server,
+        body=_BODY, ok=202, errors=(400, 404, 409),
     ),
     Op(
         "POST", "/servers/{id}/action", remove, action="removeSecurityGroup", policy=_RULE + "remove",
-        target=server_of, body=_NAMED, ok=202, errors=(400, 404, 409),
+        target=find_server, body=_BODY, ok=202, errors=(400, 404, 409),
     ),
 )  # fmt: skip

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kilonova.api.compute.requests import ServerRequest
-from kilonova.api.compute.servers import server_of
+from kilonova.api.compute.servers import find_server
 from kilonova.compute.hosts import HostNotFound
 from kilonova.compute.servers import shelve as shelving
 from kilonova.compute.servers.volume_zones import VolumeInOtherZone
@@ -42,16 +42,16 @@ _UNSHELVE: Final = Since[Type | None](
 
 OPS: Final = (
     Op(
-        "POST", "/servers/{id}/action", shelve, action="shelve", policy=_RULE + "shelve", target=server_of,
+        "POST", "/servers/{id}/action", shelve, action="shelve", policy=_RULE + "shelve", target=find_server,
         body=Any_, ok=202, errors=(400, 403, 404, 409),
     ),
     Op(
         "POST", "/servers/{id}/action", offload, action="shelveOffload", policy=_RULE + "shelve_offload",
-        target=server_of, body=Any_, ok=202, errors=(400, 404, 409),
+        target=find_server, body=Any_, ok=202, errors=(400, 404, 409),
     ),
     Op(
         "POST", "/servers/{id}/action", unshelve, action="unshelve", policy=_RULE + "unshelve",
-        also=(_RULE + "unshelve_to_host",), target=server_of, body=_UNSHELVE, ok=202, errors=(400, 403, 404, 409),
+        also=(_RULE + "unshelve_to_host",), target=find_server, body=_UNSHELVE, ok=202, errors=(400, 403, 404, 409),
         faults={HostNotFound: 400, VolumeInOtherZone: 409}, flags={"destination": "2.77"},
     ),
 )  # fmt: skip

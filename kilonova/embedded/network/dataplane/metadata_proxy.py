@@ -20,7 +20,7 @@ from kilonova.embedded.network.dataplane.listeners import Listeners
 from kilonova.embedded.network.dataplane.model import Network, Port
 from kilonova.embedded.network.dataplane.network_namespace import list_service_addresses
 from kilonova.embedded.network.dataplane.reconciler import ReconcileResult
-from kilonova.http.server.environ import of_scope
+from kilonova.http.server.environ import from_scope
 from kilonova.rootless.client import RootlessNamespace
 
 _MAX_CONNECTIONS: Final = 8  # of one port
@@ -114,7 +114,7 @@ class MetadataProxy:
             "client": (peer, 0),
             "server": (str(names.SERVICE_IPV4), 80),
         }
-        environ = of_scope(scope) | {
+        environ = from_scope(scope) | {
             "HTTP_X_INSTANCE_ID": port.server,
             "HTTP_X_INSTANCE_ID_SIGNATURE": self._sign(port.server),
             "HTTP_X_TENANT_ID": port.project,
@@ -126,7 +126,7 @@ class MetadataProxy:
         def start_response(status: str, headers: list[tuple[str, str]], _error: Any = None) -> None:
             head[:] = f"HTTP/1.1 {status}", *(f"{name}: {value}" for name, value in headers), "Connection: close"
 
-        with run_token.turn():
+        with run_token.hold():
             body = b"".join(self._app(environ, start_response))
         return "\r\n".join((*head, "", "")).encode("latin-1") + body
 

@@ -10,7 +10,7 @@ from xml.etree import ElementTree as ET
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.numa import cpus
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import read_guest
+from kilonova.core.numa.wire import load_guest
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import properties
@@ -41,11 +41,11 @@ def build_cpu_model(settings: LibvirtSettings) -> ET.Element:
 
 def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cells: Sequence[CellFacts]) -> None:
     """Add the guest's CPU and memory elements to the domain. cells: the host's NUMA nodes."""
-    claimed = read_guest(spec.numa_topology) if spec.numa_topology else None
+    claimed = load_guest(spec.numa_topology) if spec.numa_topology else None
     all_cpus = sum(cell.cpus for cell in cells)
-    shared = cpus.parse(settings.cpu_shared_set, every=all_cpus) if settings.cpu_shared_set else 0
+    shared = cpus.parse(settings.cpu_shared_set, all_cpus=all_cpus) if settings.cpu_shared_set else 0
     add(domain, "memory", spec.memory_mb, unit="MiB")
-    add(domain, "vcpu", spec.vcpus, cpuset=cpus.text(shared) if shared and not claimed else None)
+    add(domain, "vcpu", spec.vcpus, cpuset=cpus.format_mask(shared) if shared and not claimed else None)
     domain.append(build_cpu_model(settings))
     for row, count in zip(properties.TOPOLOGY, _choose_topology(spec, claimed), strict=True):
         put(domain, row.becomes, count)
@@ -72,7 +72,7 @@ def _choose_topology(spec: GuestSpec, claimed: GuestTopology | None) -> tuple[in
 
 
 def _add_cell(domain: ET.Element, cell: GuestCell) -> None:
-    members = cpus.text(cell.cpuset | cell.pcpuset)
+    members = cpus.format_mask(cell.cpuset | cell.pcpuset)
     element = add(domain, "cpu/numa/cell", id=cell.id, cpus=members, memory=cell.memory_mb, unit="MiB")
     add(domain, "numatune/memnode", cellid=cell.id, mode="strict", nodeset=cell.host_cell)
     if (cell.page_size or 0) > _SMALL_PAGE_KB:
@@ -84,21 +84,21 @@ def _add_pinning(domain: ET.Element, claimed: GuestTopology, floating: Mapping[i
     """Pin the vCPUs and emulator threads. floating: by host cell, the CPU mask for unpinned vCPUs."""
     used = isolated = 0
     for cell in claimed.cells:
-        masks = dict.fromkeys(cpus.members(cell.cpuset), floating[cell.host_cell or 0])
-        masks |= {vcpu: cpus.of([host_cpu]) for vcpu, host_cpu in cell.pinning}
+        masks = dict.fromkeys(cpus.list_cpus(cell.cpuset), floating[cell.host_cell or 0])
+        masks |= {vcpu: cpus.to_mask([host_cpu]) for vcpu, host_cpu in cell.pinning}
         isolated |= cell.emulator
         for vcpu, mask in sorted(masks.items()):
-            add(domain, "cputune/vcpupin", vcpu=vcpu, cpuset=cpus.text(mask))
+            add(domain, "cputune/vcpupin", vcpu=vcpu, cpuset=cpus.format_mask(mask))
             used |= mask
     emulator = shared if claimed.emulator_threads == "share" else isolated
-    add(domain, "cputune/emulatorpin", cpuset=cpus.text(emulator or used))
+    add(domain, "cputune/emulatorpin", cpuset=cpus.format_mask(emulator or used))
 
 
 def _add_realtime(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec) -> None:
     if not properties.REALTIME.get_value(spec):
         return
-    all_cpus, mask = cpus.first(spec.vcpus), properties.REALTIME_MASK.get_value(spec)
-    chosen = cpus.text(cpus.parse(mask, every=all_cpus) if mask else all_cpus)
+    all_cpus, mask = cpus.range_mask(spec.vcpus), properties.REALTIME_MASK.get_value(spec)
+    chosen = cpus.format_mask(cpus.parse(mask, all_cpus=all_cpus) if mask else all_cpus)
     priority = settings.realtime_scheduler_priority
     add(domain, properties.REALTIME.becomes, vcpus=chosen, scheduler="fifo", priority=priority)
     add(domain, "memoryBacking/nosharepages")

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
-from kilonova.bus.calls import CHANGED_UNSEEN
+from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN
 from kilonova.core import clock, states
 from kilonova.core.concurrency import threads
 from kilonova.virt.driver import Changed, GuestState, HypervisorUnreachable
@@ -151,7 +151,7 @@ class Watcher:
             if reason is None or before == guest.power_state:
                 return
             self._known[server] = guest.power_state
-        changed(self._host.name, guest, CHANGED_UNSEEN if unseen else reason)
+        changed(self._host.name, guest, CHANGED_WHILE_AGENT_DOWN if unseen else reason)
 
     def _read(self, server: str) -> tuple[GuestState | None, str | None]:
         with errors.ignore(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):

@@ -35,7 +35,7 @@ def _parse_cell(cell: ET.Element) -> CellFacts:
     sockets = {int(cpu["socket_id"]) for cpu in online}
     return CellFacts(
         id=int(cell.attrib["id"]),
-        cpus=cpus.of(int(cpu["id"]) for cpu in online),
+        cpus=cpus.to_mask(int(cpu["id"]) for cpu in online),
         cores=tuple(sorted({cpus.parse(cpu["siblings"]) for cpu in online})),
         memory_mb=int(cell.findtext("memory", "0")) // 1024,
         pages=tuple((int(pages.attrib["size"]), int(pages.text or 0)) for pages in cell.iterfind("pages")),

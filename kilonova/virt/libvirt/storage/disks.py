@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.bus.guest import Disk, GuestSpec, Image
-from kilonova.core.image_properties import boot_images
+from kilonova.core.image_properties import get_boot_images
 from kilonova.disk_images import files, qemu_img, subprocesses
 from kilonova.disk_images.checks import ImageRefused
 from kilonova.disk_images.files import GIB, MIB
@@ -112,7 +112,7 @@ def _prepare_from_image(host: Hypervisor, image: Image, disk: Disk, path: Path, 
 def _prepare_direct_boot(
     host: Hypervisor, spec: GuestSpec, image: Image, directory: GuestDirectory, suffix: str = ""
 ) -> Iterator[Drive]:
-    for role, source in boot_images(image.properties).items():
+    for role, source in get_boot_images(image.properties).items():
         path = directory.path / f"{role}{suffix}"
         if not path.exists():
             cached = image_cache.fetch(host, source, limit=2 * GIB)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.api.compute.server_view import SERVER
-from kilonova.api.compute.versions import LINES
+from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http.versions import parse, span
 from kilonova.http.views import ABSENT
 
@@ -81,10 +81,10 @@ def expected(shape: str, version: tuple[int, int]) -> dict[str, str | None]:
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-@pytest.mark.parametrize("text", LINES)
+@pytest.mark.parametrize("text", MICROVERSIONS)
 def test_a_shape_has_just_the_keys_of_its_version(shape: str, text: str) -> None:
     version = parse(text)
-    plan = SERVER.plan(version, shape)
+    plan = SERVER.get_plan(version, shape)
     keys = [key for key, _, _ in plan]
     assert len(keys) == len(set(keys)), "no key twice"
     assert {key: gate for key, _, gate in plan} == expected(shape, version), "a new key needs a line in TABLE"
@@ -106,7 +106,7 @@ class Asking:
 def test_a_gate_is_asked_once_for_a_whole_list_and_hides_its_keys() -> None:
     for rules, shown in (((), False), ((ATTRIBUTES,), True)):
         asking = Asking(*rules)
-        keys = [key for key, _ in SERVER._open(asking, "detail", None)]
+        keys = [key for key, _ in SERVER._get_allowed_getters(asking, "detail", None)]
         assert ("OS-EXT-SRV-ATTR:host" in keys) is shown
         assert asking.asked == 1
 
@@ -124,6 +124,6 @@ HOST_STATUS = "os_compute_api:servers:show:host_status"
     ],
 )
 def test_two_rules_show_the_status_of_the_host(rules: tuple[str, ...], status: str, shown: str | None) -> None:
-    (get,) = [get for key, get, _ in SERVER.plan((2, 16), "show") if key == "host_status"]
+    (get,) = [get for key, get, _ in SERVER.get_plan((2, 16), "show") if key == "host_status"]
     found = get(SimpleNamespace(host_status=status), Asking(*rules))
     assert found == (ABSENT if shown is None else shown)

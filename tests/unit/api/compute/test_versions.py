@@ -10,18 +10,18 @@ from typing import Any
 import pytest
 
 from kilonova.api.compute import versions
-from kilonova.api.compute.app import make_app, openapi_document
+from kilonova.api.compute.app import build_openapi_document, make_app
 from tools import reference
 
 
 @pytest.fixture
 def newer(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """The table of versions with one more line."""
-    lines = {**versions.LINES, "2.999": "Servers have a colour."}
+    lines = {**versions.MICROVERSIONS, "2.999": "Servers have a colour."}
     monkeypatch.setattr(versions, "VERSIONS", replace(versions.VERSIONS, lines=lines))
-    openapi_document.cache_clear()
+    build_openapi_document.cache_clear()
     yield
-    openapi_document.cache_clear()
+    build_openapi_document.cache_clear()
 
 
 def ask(path: str, **headers: str) -> tuple[dict[str, str], Any]:
@@ -43,6 +43,6 @@ def test_one_more_line_in_the_table_is_announced_everywhere() -> None:
     _, described = ask("/openapi.json")
     assert described["info"]["version"] == "2.999"
     assert "From 2.1 to 2.999" in described["components"]["parameters"]["version"]["description"]
-    page = reference.pages()["microversions.md"]
+    page = reference.render_pages()["microversions.md"]
     assert "## Compute, 2.1–2.999" in page
     assert "| 2.999 | Servers have a colour. |" in page

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.calls import ConsoleOutput, console_output
+from kilonova.bus.calls import GetConsoleOutput, console_output
 from kilonova.compute.servers import host_agent
 from kilonova.core.context import Context
 from tests.unit.db.rows import server
@@ -19,5 +19,7 @@ def test_the_user_is_told_at_once_and_not_which_host_it_is(agent: Any, monkeypat
     api: Any = SimpleNamespace(agent_of=lambda _host: agent)
     found = server("s", host="secret")
     with pytest.raises(host_agent.HostUnreachable) as refused:
-        host_agent.call_agent(api, Context(overwrite=False), found, console_output, ConsoleOutput("secret", found.uuid))
+        host_agent.call_agent(
+            api, Context(overwrite=False), found, console_output, GetConsoleOutput("secret", found.uuid)
+        )
     assert refused.value.text == f"The host of instance {found.uuid} does not answer."

@@ -11,8 +11,8 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.operate.placement import importing, mirror_consumers
-from kilonova.operate.placement.importing import ChangedHere, ImportOptions, MadeHere, Outcome
-from kilonova.operate.placement.mirror_providers import NameTakenHere
+from kilonova.operate.placement.importing import ImportOptions, ImportResult, LocalChangesExist, LocalProvidersExist
+from kilonova.operate.placement.mirror_providers import ProviderNameConflict
 from kilonova.operate.placement.source import SourceUnusable
 from kilonova.placement.store import schema
 from kilonova.sql.connectivity import DatabaseUnreachable
@@ -40,7 +40,7 @@ def database(database: Database) -> Database:
 
 def bring(
     store: Store, there: There, *, merge: bool = False, overwrite: bool = False, dry_run: bool = False
-) -> Outcome:
+) -> ImportResult:
     options = ImportOptions(merge=merge, overwrite=overwrite, dry_run=dry_run)
     return importing.run(store.database, there.url, options, lambda *_: None)
 
@@ -138,7 +138,7 @@ def test_what_was_made_here_is_refused_kept_or_overwritten(store: Store, there: 
     mine = store.provider("mine", VCPU=8)
     consumer = ids.new_uuid()
     store.claim(consumer, {mine: {"VCPU": 5}})
-    with pytest.raises(MadeHere, match=r"1 providers .*mine"):
+    with pytest.raises(LocalProvidersExist, match=r"1 providers .*mine"):
         bring(store, there)
     assert named(store).keys() == {"mine"}
     assert bring(store, there, merge=True).equal
@@ -154,7 +154,7 @@ def test_what_was_made_here_is_refused_kept_or_overwritten(store: Store, there: 
 def test_a_provider_made_here_keeps_its_name_from_the_source(store: Store, there: There) -> None:
     a_host(there, "same")
     store.provider("same")
-    with pytest.raises(NameTakenHere, match="same"):
+    with pytest.raises(ProviderNameConflict, match="same"):
         bring(store, there, merge=True)
 
 
@@ -163,7 +163,7 @@ def test_a_database_that_others_wrote_to_since_is_not_overwritten_unasked(store:
     bring(store, there)
     uuid = named(store)["host"].uuid
     store.claim(ids.new_uuid(), {uuid: {"VCPU": 1}})
-    with pytest.raises(ChangedHere, match="1 transactions"):
+    with pytest.raises(LocalChangesExist, match="1 transactions"):
         bring(store, there)
     assert store.used(uuid)["VCPU"] == 1
     there.claim({host: {"VCPU": 4}})
@@ -202,7 +202,7 @@ def test_an_import_that_breaks_leaves_the_database_as_it_was_and_may_be_repeated
 def test_a_result_that_differs_is_not_written(store: Store, there: There, monkeypatch: pytest.MonkeyPatch) -> None:
     host = a_host(there)
     there.claim({host: {"VCPU": 1}})
-    monkeypatch.setattr(mirror_consumers, "mirror", lambda *_: 0)
+    monkeypatch.setattr(mirror_consumers, "sync", lambda *_: 0)
     outcome = bring(store, there)
     assert (outcome.equal, outcome.written) == (False, False)
     differ = {row.what: (row.source, row.here) for row in outcome.compared if row.source != row.here}

@@ -7,7 +7,7 @@ from pathlib import Path
 import sqlalchemy as sa
 
 from kilonova.core import ids
-from kilonova.operate.placement.status import Check, Result, checks
+from kilonova.operate.placement.status import Check, Result, run_checks
 from kilonova.placement.store import schema
 from kilonova.placement.store.claims import Claim
 from kilonova.sql.engine import Database
@@ -15,7 +15,7 @@ from tests.unit.placement.store.conftest import INCOMPLETE, Store
 
 
 def by_name(database: Database) -> dict[str, Check]:
-    return {check.name: check for check in checks(database, INCOMPLETE.project_id)}
+    return {check.name: check for check in run_checks(database, INCOMPLETE.project_id)}
 
 
 def test_a_database_in_order_succeeds_in_every_check_and_is_counted(store: Store) -> None:
@@ -50,14 +50,14 @@ def test_a_provider_without_a_root_is_a_failure(store: Store) -> None:
 
 def test_checks_end_with_the_one_that_the_others_need(tmp_path: Path) -> None:
     empty = Database(f"sqlite:///{tmp_path}/empty.db")
-    found = checks(empty, INCOMPLETE.project_id)
+    found = run_checks(empty, INCOMPLETE.project_id)
     assert [(check.name, check.result) for check in found] == [
         ("Database", Result.SUCCESS),
         ("Revision", Result.FAILURE),
     ]
     empty.dispose()
     away = Database("postgresql://nobody:secret@127.0.0.1:1/placement")
-    (check,) = checks(away, INCOMPLETE.project_id)
+    (check,) = run_checks(away, INCOMPLETE.project_id)
     assert check.result is Result.FAILURE
     assert "does not answer" in check.details
     assert "secret" not in check.details

@@ -15,7 +15,7 @@ import pytest
 from kilonova.bus.guest import Disk, GuestSpec, Image, Vif
 from kilonova.conf.load import ConfigError, load
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import guest_text
+from kilonova.core.numa.wire import dump_guest
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import properties
@@ -105,7 +105,7 @@ def test_the_reference_has_every_row() -> None:
 
 def test_the_guest_gets_what_the_agent_has_claimed() -> None:
     cell = GuestCell(0, 0b0111, 0b1000, 512, 2048, host_cell=1, pinning=((3, 6),), emulator=1 << 7)
-    claimed = guest_text(GuestTopology((cell,), "mixed", emulator_threads="isolate"))
+    claimed = dump_guest(GuestTopology((cell,), "mixed", emulator_threads="isolate"))
     made = domain({}, numa_topology=claimed, pci_devices=("0000:81:02.1",))
     assert values(made, "cputune/vcpupin/@cpuset") == ["4-5", "4-5", "4-5", "6"]
     assert values(made, "cputune/emulatorpin/@cpuset") == ["7"]
