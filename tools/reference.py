@@ -24,7 +24,7 @@ from kilonova.core import states
 from kilonova.core.aliases import ALIASES
 from kilonova.core.metrics import Metric
 from kilonova.core.public_api import AREAS
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.policy import RELOAD_SECONDS, Rule, load_compute_rules
 from kilonova.http.versions import ALWAYS, Since, Versions, format_version
 from kilonova.lab.faults.kinds import KINDS, Parameter
@@ -41,7 +41,7 @@ FOLDER = Path(__file__).parents[1] / "docs/reference"
 NOTICE = "<!-- Made by `make docs` from the declared rows. Changes made here are lost. -->"
 
 SERVICES = (
-    ("Compute", "/compute/v2.1", "kilonova.api.compute.rows"),
+    ("Compute", "/compute/v2.1", "kilonova.api.compute.operations"),
     ("Placement", "/placement", "kilonova.placement.app"),
     ("Scheduler", "/scheduler", "kilonova.api.scheduler.app"),
     ("Laboratory", "/lab", "kilonova.lab.app"),

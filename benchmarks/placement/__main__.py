@@ -20,12 +20,12 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.cloud import Figures
-from benchmarks.placement import measures, queries, services
-from benchmarks.placement.filling import fill_kilonova, fill_peer
-from benchmarks.placement.inside import measure_internals
+from benchmarks.placement import http_measurements, queries, services
+from benchmarks.placement.datasets import SHAPES, Dataset
+from benchmarks.placement.in_process import measure_internals
+from benchmarks.placement.load_dataset import fill_kilonova, fill_peer
+from benchmarks.placement.results_table import format_table
 from benchmarks.placement.services import Service
-from benchmarks.placement.table import format_table
-from benchmarks.placement.worlds import SHAPES, Dataset
 from benchmarks.target import RequestFailed
 from tests.deploy.servers import databases
 
@@ -43,25 +43,31 @@ def list_measurements(world: Dataset, args: argparse.Namespace) -> Iterator[tupl
     candidate_queries = queries.build_candidate_queries(world)
     for name, path in candidate_queries.items():
         least = 1 if world.shape == "wide" else 3
-        yield f"candidates: {name}", partial(measures.measure_get, paths=[path], seconds=seconds, min_requests=least)
+        yield (
+            f"candidates: {name}",
+            partial(http_measurements.measure_get, paths=[path], seconds=seconds, min_requests=least),
+        )
     if world.shape == "wide":
         return
     sample = random.Random(1).sample(range(world.hosts), min(50, world.hosts))
     read = queries.build_read_queries(world, sample)
     for name, paths in read.items():
-        yield f"get: {name}", partial(measures.measure_get, paths=paths, seconds=seconds, min_requests=3)
+        yield f"get: {name}", partial(http_measurements.measure_get, paths=paths, seconds=seconds, min_requests=3)
     for name, paths in (
         ("provider", read["provider"]),
         ("candidates, limit 10", [candidate_queries["simple, limit 10"]]),
     ):
-        yield f"8 clients: {name}", partial(measures.measure_throughput, paths=paths, clients=CLIENTS, seconds=seconds)
-    claims = partial(measures.measure_claims, dataset=world, seconds=seconds)
+        yield (
+            f"8 clients: {name}",
+            partial(http_measurements.measure_throughput, paths=paths, clients=CLIENTS, seconds=seconds),
+        )
+    claims = partial(http_measurements.measure_claims, dataset=world, seconds=seconds)
     yield "claims: 1 client", partial(claims, clients=1)
     yield "claims: 8 clients", partial(claims, clients=CLIENTS)
     yield "claims: 8 clients, 10 hosts", partial(claims, clients=CLIENTS, hot=10)
-    yield "claims: until 10 hosts are full", partial(measures.check_overcommit, dataset=world, clients=CLIENTS)
+    yield "claims: until 10 hosts are full", partial(http_measurements.check_overcommit, dataset=world, clients=CLIENTS)
     beside = partial(
-        measures.measure_reads_during_writes,
+        http_measurements.measure_reads_during_writes,
         dataset=world,
         path=candidate_queries["simple, limit 1000"],
         seconds=seconds,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from benchmarks.placement.worlds import NETS, PROJECTS, WIDE_CLASS, Dataset
+from benchmarks.placement.datasets import NETS, PROJECTS, WIDE_CLASS, Dataset
 
 _SMALL = "resources=VCPU:2,MEMORY_MB:2048,DISK_GB:20"
 _PARTS = "resources=DISK_GB:20&resources_C=VCPU:2,MEMORY_MB:2048"

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import sqlalchemy as sa
 
-from benchmarks.placement.worlds import CUSTOM_TRAITS, NETS, WIDE_CLASS
+from benchmarks.placement.datasets import CUSTOM_TRAITS, NETS, WIDE_CLASS
 from benchmarks.target import Api, issue_token, list_process_tree
 from tests.deploy.processes import ROOT, Process, end
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from benchmarks.scheduler.world import Region, RequestKind, build_request_kinds, create_region
+from benchmarks.scheduler.dataset import Region, RequestKind, build_request_kinds, create_region
 from kilonova.bus.calls import SelectDestinations
 from kilonova.core import ids
 from kilonova.core.context import Context

@@ -20,8 +20,8 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.core.errors import KilonovaError
 from kilonova.core.numa.fit import add_all_usage
 from kilonova.core.numa.guest_topology import build_guest_topology
+from kilonova.core.numa.serialization import dump_guest, dump_host, load_guest
 from kilonova.core.numa.topology import HostTopology, Limits
-from kilonova.core.numa.wire import dump_guest, dump_host, load_guest
 from kilonova.core.pci import pools as pci
 from kilonova.core.pci.devices import AssignableDevice
 from kilonova.core.pci.placement import to_addresses
@@ -46,7 +46,7 @@ class _Hardware:
 
 @dataclass(frozen=True, slots=True)
 class FreeResources:
-    """A host's free NUMA resources and PCI pools, serialized by `core.numa.wire` and `core.pci.pools`."""
+    """A host's free NUMA resources and PCI pools, serialized by `core.numa.serialization` and `core.pci.pools`."""
 
     numa_topology: str | None = None
     pci_stats: str | None = None

@@ -15,9 +15,9 @@ import msgspec
 
 from kilonova.agent.claims import Claims
 from kilonova.bus import guest_commands
-from kilonova.bus.call import Call
 from kilonova.bus.calls import DISK_KEPT, ConsoleText, GetConsoleOutput, Guest, Guests, ListGuests
 from kilonova.bus.guest import GuestSpec
+from kilonova.bus.rpc_method import Call
 from kilonova.core import context
 from kilonova.core.errors import KilonovaError, TryAgain
 from kilonova.virt.driver import (

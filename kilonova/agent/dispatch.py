@@ -24,9 +24,9 @@ from kilonova.agent.claims import Claims
 from kilonova.agent.commands import COMMANDS, Command, CommandUnfinished
 from kilonova.agent.state import AgentState
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.interface import Bus
 from kilonova.core import phases
 from kilonova.core.concurrency.pool import Pool
 from kilonova.core.context import Context

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus
 from kilonova.bus.calls import GetConfigDrive
 from kilonova.bus.guest import GuestSpec
+from kilonova.bus.interface import Bus
 from kilonova.clients.images import Images
 from kilonova.core import context, phases
 from kilonova.virt.driver import ImageData

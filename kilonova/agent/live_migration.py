@@ -18,8 +18,8 @@ from kilonova.agent.claims import Claims
 from kilonova.agent.commands import Command, CommandUnfinished, Result
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus import live_migration as live
-from kilonova.bus.bus import Bus
 from kilonova.bus.calls import Event, Events, deliver_events
+from kilonova.bus.interface import Bus
 from kilonova.bus.live_migration import Phase, Plan, Progress, Steering
 from kilonova.core import clock
 from kilonova.core.context import Context

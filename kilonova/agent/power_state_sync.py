@@ -12,8 +12,8 @@ from collections.abc import Callable
 from typing import Final
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus
 from kilonova.bus.calls import GuestChanged
+from kilonova.bus.interface import Bus
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.driver import Driver, GuestNotFound, GuestState, HypervisorUnreachable, Lifecycle, need
 

@@ -16,8 +16,8 @@ from kilonova.agent.claims import NO_FREE_RESOURCES, Claims, FreeResources
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus
 from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply, HostReport, HostReports
+from kilonova.bus.interface import Bus
 from kilonova.core import clock
 from kilonova.core.clock_skew import ClockSkewMonitor
 from kilonova.core.liveness import SERVICE_VERSION

@@ -36,7 +36,6 @@ from kilonova.agent.resource_tracker import FIRST_BATCH_SIZE, Providers, Resourc
 from kilonova.agent.settings import AgentSettings
 from kilonova.agent.state import AgentState
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus, Handler
 from kilonova.bus.calls import (
     CacheImages,
     Connector,
@@ -54,6 +53,7 @@ from kilonova.bus.calls import (
 )
 from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
+from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import steer_migration
 from kilonova.core import clock, seeds
 from kilonova.core.context import Context

@@ -24,9 +24,9 @@ from kombu.exceptions import KombuError
 from oslo_config import cfg
 
 from kilonova.bus import codec, transient_queues
-from kilonova.bus.answer import check_handlers, handle_message
-from kilonova.bus.bus import BrokerUnavailable, BrokerUnreachable, Handler, NoConsumer, RpcTimeout
-from kilonova.bus.call import Call, Rep, Req
+from kilonova.bus.dispatcher import check_handlers, handle_message
+from kilonova.bus.interface import BrokerUnavailable, BrokerUnreachable, Handler, NoConsumer, RpcTimeout
+from kilonova.bus.rpc_method import Call, Rep, Req
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock
 from kilonova.core.concurrency.pool import Pool

@@ -13,11 +13,11 @@ from typing import Any, Literal
 import msgspec
 
 from kilonova.bus import guest_commands, live_migration
-from kilonova.bus.call import Call
 from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.rpc_method import Call
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.decision import Decision
 from kilonova.core.scheduling.eligibility import EligibilityMatrix, FilterSwitch, Subject
@@ -138,7 +138,7 @@ class Connector(msgspec.Struct, frozen=True):
 class HostReport(msgspec.Struct, frozen=True, omit_defaults=True):
     """An agent's report of one hypervisor's resources. Only hosts that changed since the last report need one.
 
-    numa_topology, pci_stats: serialized by `core.numa.wire` and `core.pci.pools`; None if the host has none.
+    numa_topology, pci_stats: serialized by `core.numa.serialization` and `core.pci.pools`; None if the host has none.
     """
 
     host: str

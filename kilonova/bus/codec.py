@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from kilonova.bus.call import Call
 from kilonova.bus.calls import CALLS
+from kilonova.bus.rpc_method import Call
 from kilonova.core.context import Context
 from kilonova.core.errors import KINDS, Invalid, KilonovaError, kind_of
 

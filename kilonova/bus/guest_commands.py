@@ -9,8 +9,8 @@ from typing import Any, Literal
 
 import msgspec
 
-from kilonova.bus.call import Call
 from kilonova.bus.guest import Disk, GuestSpec, Image, Share, Version, Vif
+from kilonova.bus.rpc_method import Call
 
 
 class CommandId(msgspec.Struct, frozen=True):

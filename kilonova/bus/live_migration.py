@@ -9,9 +9,9 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from kilonova.bus.call import Call
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.rpc_method import Call
 
 ABORTED: Final = "migration_aborted"
 """The error_code of `guest_migrate` after an abort, either on request or on timeout."""

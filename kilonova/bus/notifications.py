@@ -113,13 +113,13 @@ def from_conf(conf: Any) -> Notifications:
     """
     if not set(conf.oslo_messaging_notifications.driver) - {"", "noop"}:
         return Notifications(None)
-    from kilonova.bus import notifier
+    from kilonova.bus import oslo_notifier
 
-    options = notifier.build_notifier_options(conf)
+    options = oslo_notifier.build_notifier_options(conf)
     topics = tuple(conf.notifications.versioned_notifications_topics)
     formats_by_option = {"both": (True, False), "versioned": (True,), "unversioned": (False,)}
     formats = frozenset(formats_by_option[conf.notifications.notification_format])
-    return Notifications(lambda: notifier.Notifier(options, topics), formats)
+    return Notifications(lambda: oslo_notifier.Notifier(options, topics), formats)
 
 
 def wrap_versioned(name: str, version: str, data: Mapping[str, Any]) -> dict[str, Any]:

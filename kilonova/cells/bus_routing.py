@@ -9,9 +9,9 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus, Handler, NoConsumer
-from kilonova.bus.call import Call, Rep, Req
 from kilonova.bus.calls import Events
+from kilonova.bus.interface import Bus, Handler, NoConsumer
+from kilonova.bus.rpc_method import Call, Rep, Req
 from kilonova.cells.cell_databases import API
 from kilonova.core.context import Context
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 from kilonova.cells.cell_databases import CELL0
 from kilonova.core import ids
 from kilonova.core.errors import Conflict, Invalid, NotFound
-from kilonova.core.urls import mask_database_url, mask_transport_url
+from kilonova.core.url_masking import mask_database_url, mask_transport_url
 from kilonova.db.queries import cell_mappings, hosts, servers, services
 from kilonova.sql import urls
 from kilonova.sql.engine import Database

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from kilonova.bus.bus import Bus
+from kilonova.bus.interface import Bus
 from kilonova.bus.notifications import Notifications
 from kilonova.cells.cell_databases import API, Cells
 from kilonova.clients.accelerators import Accelerators

@@ -14,8 +14,8 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus, Handler
 from kilonova.bus.calls import AgentHeartbeat, GuestChanged, HeartbeatReply, HostReport, HostReports, HostsChanged
+from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import ProgressReport, migration_progress
 from kilonova.conductor import guest_states
 from kilonova.core import clock, json, liveness

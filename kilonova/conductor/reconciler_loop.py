@@ -19,8 +19,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Handler
 from kilonova.bus.calls import ListReconcilers, Reconcile, ReconcileResult, ReconcilerInfo, ReconcilerList
+from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor import metrics
 from kilonova.conductor.reconcilers import (

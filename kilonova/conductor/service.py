@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from kilonova.bus.bus import Bus, Handler
 from kilonova.bus.calls import CommandReport, Event, Events, WakeWorkflow, command_report
+from kilonova.bus.interface import Bus, Handler
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
 from kilonova.workflows.engine.context import EngineContext, Recorder

@@ -18,8 +18,8 @@ from typing import Any, Final
 from urllib.parse import parse_qs
 
 from kilonova.compute.servers.remote_consoles import FoundConsole
-from kilonova.consoleproxy import files
-from kilonova.consoleproxy.guest import connect
+from kilonova.consoleproxy import static_files
+from kilonova.consoleproxy.guest_connection import connect
 from kilonova.consoleproxy.origin import is_allowed
 from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.core import clock
@@ -151,12 +151,12 @@ async def _forward_to_user(reader: StreamReader, send: Send) -> None:
 
 async def _send_file(scope: Message, send: Send) -> None:
     path = scope["path"].removeprefix(scope.get("root_path", ""))
-    file = files.read(path) if scope["method"] in ("GET", "HEAD") else None
-    status, content = (200, file) if file else (404, files.File("text/plain", b"There is nothing here.\n"))
+    file = static_files.read(path) if scope["method"] in ("GET", "HEAD") else None
+    status, content = (200, file) if file else (404, static_files.File("text/plain", b"There is nothing here.\n"))
     headers = [
         (b"content-type", content.content_type.encode()),
         (b"content-length", str(len(content.body)).encode()),
-        *files.HEADERS,
+        *static_files.HEADERS,
     ]
     await send({"type": "http.response.start", "status": status, "headers": headers})
     await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else content.body})

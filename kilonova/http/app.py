@@ -1,4 +1,4 @@
-"""A service's WSGI application: routes each request, then runs the checks (`http.checks`) and the handler."""
+"""A service's WSGI application: routes each request, then runs the checks (`http.request_checks`) and the handler."""
 
 from __future__ import annotations
 
@@ -10,9 +10,8 @@ from typing import Any, Generic
 from kilonova.core import json
 from kilonova.core.errors import KilonovaError, NotFound
 from kilonova.http import faults
-from kilonova.http.checks import BODY_FIRST, Check, choose_operation
 from kilonova.http.error_format import REASONS, ErrorFormat, format_unauthorized
-from kilonova.http.op import (
+from kilonova.http.operation import (
     INTERCEPT,
     OPERATION,
     AnyOp,
@@ -25,6 +24,7 @@ from kilonova.http.op import (
     Response,
     compile_op,
 )
+from kilonova.http.request_checks import BODY_FIRST, Check, choose_operation
 from kilonova.http.router import Route, Router
 from kilonova.http.versions import Version, Versions, build_negotiator
 from kilonova.sql import deadlocks

@@ -7,7 +7,7 @@ import logging
 from kilonova.core.errors import KilonovaError, TryAgain, Unavailable
 from kilonova.http import database_unavailable
 from kilonova.http.error_format import ErrorResponse, build_authenticate_header
-from kilonova.http.op import AnyRequest
+from kilonova.http.operation import AnyRequest
 from kilonova.http.versions import VersionUnsupported
 
 LOG = logging.getLogger(__name__)

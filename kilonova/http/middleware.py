@@ -25,7 +25,7 @@ from kilonova.http import database_unavailable
 from kilonova.http.auth import Authenticator, set_anonymous_context
 from kilonova.http.error_format import REASONS, format_plain_error
 from kilonova.http.metrics import REQUESTS
-from kilonova.http.op import LOG_FIELDS, OPERATION, SERVICE, Headers
+from kilonova.http.operation import LOG_FIELDS, OPERATION, SERVICE, Headers
 from kilonova.http.router import Router
 
 ACCESS = logging.getLogger("kilonova.access")

@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from kilonova.http import formats
+from kilonova.http import string_formats
 from kilonova.http.error_format import REASONS
 from kilonova.http.fields import Param, Schema
-from kilonova.http.op import IMPLICIT_STATUSES, AnyOp
+from kilonova.http.operation import IMPLICIT_STATUSES, AnyOp
 from kilonova.http.versions import ALWAYS, Version, Versions, at, format_version
 
 Document = dict[str, Any]
@@ -210,7 +210,7 @@ def convert_schema(schema: Any) -> Any:
     format_name = schema.get("format")
     if isinstance(format_name, str) and format_name not in _KNOWN_FORMATS:
         del converted["format"]
-        converted["description"] = formats.get_error_text(format_name)
+        converted["description"] = string_formats.get_error_text(format_name)
     if converted.get("exclusiveMinimum") is True:
         converted["exclusiveMinimum"] = converted.pop("minimum")
     return converted

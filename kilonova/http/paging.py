@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import parse_qsl, urlencode
 
 from kilonova.http.fields import NONNEG, Param, Str
-from kilonova.http.op import AnyRequest
+from kilonova.http.operation import AnyRequest
 
 LIMIT = Param("limit", NONNEG)
 MARKER = Param("marker", Str())

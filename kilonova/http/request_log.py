@@ -14,11 +14,11 @@ from typing import Any, Final
 from kilonova.clients.rest import Response, parse_error
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.http.call_capture import Exchange, with_observers
 from kilonova.http.delayed_response import DELAY_KEY
-from kilonova.http.exchange import Exchange, with_observers
 from kilonova.http.masking import MASK, mask_json
 from kilonova.http.middleware import WsgiApp
-from kilonova.http.op import OPERATION, SERVICE
+from kilonova.http.operation import OPERATION, SERVICE
 from kilonova.sql.trace import StatementTrace
 
 REQUEST_LOG: Final = "kilonova.request_log"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 
 
 @dataclass(slots=True)

@@ -11,7 +11,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from kilonova.core.errors import Invalid
-from kilonova.http import formats
+from kilonova.http import string_formats
 from kilonova.http.fields import Converter, Query, Schema, Type
 from kilonova.http.versions import Version
 
@@ -62,7 +62,8 @@ class Validator:
             import jsonschema_rs
 
             checks = {
-                format_name: formats.get_validator(format_name) for format_name in set(_iter_formats(self.schema))
+                format_name: string_formats.get_validator(format_name)
+                for format_name in set(_iter_formats(self.schema))
             }
             self._gate = jsonschema_rs.Draft4Validator(self.schema, formats=checks, validate_formats=True).is_valid
         return self._gate(value) or not any(True for _ in self._get_python_validator().iter_errors(value))
@@ -81,7 +82,7 @@ class Validator:
 
             checker = jsonschema.FormatChecker(formats=())
             for format_name in set(_iter_formats(self.schema)):
-                checker.checkers[format_name] = (_skip_non_strings(formats.get_validator(format_name)), ())
+                checker.checkers[format_name] = (_skip_non_strings(string_formats.get_validator(format_name)), ())
             self._words = jsonschema.Draft4Validator(self.schema, format_checker=checker)
         return self._words
 
@@ -89,7 +90,7 @@ class Validator:
 def _get_message(error: jsonschema.ValidationError) -> str:
     """Return a validation error's message. If a value matches none of several schemas, list what each expects."""
     if error.validator == "format":
-        return formats.get_error_text(str(error.validator_value))
+        return string_formats.get_error_text(str(error.validator_value))
     if error.context:
         return " and ".join(dict.fromkeys(_get_message(inner) for inner in error.context))
     return str(error.message)

@@ -10,15 +10,15 @@ from kilonova.core import json
 from kilonova.core.errors import Forbidden
 from kilonova.http import openapi
 from kilonova.http.app import App, HttpService
-from kilonova.http.checks import BODY_FIRST
 from kilonova.http.error_format import COMPUTE_FAULT
+from kilonova.http.kilonova_api_common import OwnErrorFormat, with_discovery_documents
 from kilonova.http.middleware import WsgiApp
-from kilonova.http.op import AnyRequest, Op
-from kilonova.http.own_api import OwnErrorFormat, with_discovery_documents
+from kilonova.http.operation import AnyRequest, Op
+from kilonova.http.request_checks import BODY_FIRST
 from kilonova.http.versions import Versions
 from kilonova.lab import clouds, snapshots
 from kilonova.lab.calls import api as calls
-from kilonova.lab.calls import comparisons
+from kilonova.lab.calls import diff_and_replay_api
 from kilonova.lab.faults import api as faults
 from kilonova.lab.lab_context import LabContext
 
@@ -26,7 +26,7 @@ VERSIONS: Final = Versions(
     "lab", {"1.0": "Reset, snapshots, clouds, faults and recordings."}, vary=("openstack-api-version",)
 )
 
-OPS: tuple[Op[LabContext, Any], ...] = (*snapshots.OPS, *clouds.OPS, *faults.OPS, *calls.OPS, *comparisons.OPS)
+OPS: tuple[Op[LabContext, Any], ...] = (*snapshots.OPS, *clouds.OPS, *faults.OPS, *calls.OPS, *diff_and_replay_api.OPS)
 
 
 class LabForbidden(Forbidden):

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.conf.all_in_one import DEFAULT_HOSTS, MAX_SEED
-from kilonova.conf.client_entries import build_client_entries
+from kilonova.conf.clouds_yaml import build_client_entries
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
 from kilonova.http.fields import AnyOf, Arr, Field, Int, Null, Obj, Raw, Str, wrap
-from kilonova.http.op import Op
-from kilonova.lab.controls import CloudManager, LabCloud
+from kilonova.http.operation import Op
+from kilonova.lab.cloud_controls import CloudManager, LabCloud
 from kilonova.lab.lab_context import LabRequest
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from kilonova.http.op import Request
+from kilonova.http.operation import Request
 from kilonova.lab.calls.recorder import Recorder
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.replay import Replay
-from kilonova.lab.controls import CloudControls
+from kilonova.lab.cloud_controls import CloudControls
 from kilonova.lab.faults.injector import FaultInjector
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.http.fields import BOOL, Arr, Field, Int, Obj, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.lab.lab_context import LabRequest
 from kilonova.lab.state_files import CloudSnapshot
 

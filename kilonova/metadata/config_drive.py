@@ -6,8 +6,8 @@ Agents have no database access, so they fetch the files from a conductor with th
 from __future__ import annotations
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Handler
 from kilonova.bus.calls import ConfigDrive, GetConfigDrive
+from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import instance_metadata
 from kilonova.core import json

@@ -9,7 +9,7 @@ from typing import Any
 
 from kilonova.core import json
 from kilonova.core.numa import cpus
-from kilonova.core.numa.wire import load_guest
+from kilonova.core.numa.serialization import load_guest
 from kilonova.metadata.devices import list_devices
 from kilonova.metadata.dynamic_vendor_data import STATIC
 from kilonova.metadata.network_data import build_network_data

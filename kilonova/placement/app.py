@@ -5,9 +5,9 @@ from __future__ import annotations
 from kilonova.conf.load import load
 from kilonova.core.metrics import OFF, Meters
 from kilonova.http.app import App, HttpService
-from kilonova.http.checks import BODY_LAST
+from kilonova.http.operation_discovery import collect_operations
 from kilonova.http.policy import Policy
-from kilonova.http.registration import collect_operations
+from kilonova.http.request_checks import BODY_LAST
 from kilonova.placement import api
 from kilonova.placement.api.common import add_standard_headers
 from kilonova.placement.api.requests import PlacementOp

@@ -11,9 +11,9 @@ from typing import Any
 from kilonova.core import json
 from kilonova.core.errors import KilonovaError
 from kilonova.http import versions
-from kilonova.http.checks import MalformedJson, MediaTypeUnsupported
 from kilonova.http.error_format import REASONS, ErrorResponse
 from kilonova.http.fields import Arr, Field, Int, Obj, Str
+from kilonova.http.request_checks import MalformedJson, MediaTypeUnsupported
 from kilonova.http.validate import BodyInvalid, QueryInvalid
 from kilonova.placement.errors import UNDEFINED
 from kilonova.placement.versions import VERSIONS

@@ -7,7 +7,7 @@ from functools import cache
 
 from kilonova.core import json
 from kilonova.http import openapi
-from kilonova.http.op import Op, Response
+from kilonova.http.operation import Op, Response
 from kilonova.http.versions import Version
 from kilonova.placement.api.common import UUID_PATTERN
 from kilonova.placement.api.requests import PlacementOp, PlacementRequest

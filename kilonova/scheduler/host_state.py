@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from kilonova.clients.placement import ProviderUsage
 from kilonova.core import aliases
 from kilonova.core.numa.fit import Misfit
+from kilonova.core.numa.serialization import load_host
 from kilonova.core.numa.topology import Limits
-from kilonova.core.numa.wire import load_host
 from kilonova.core.pci.placement import to_addresses
 from kilonova.core.pci.pools import NoDevice
 from kilonova.core.pci.pools import from_json as read_pools

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from kilonova.bus.calls import SelectDestinations
-from kilonova.bus.notification_parts import build_flavor_payload, get_flavor_fields
+from kilonova.bus.notification_payloads import build_flavor_payload, get_flavor_fields
 from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError

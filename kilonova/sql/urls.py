@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, make_url
 
 from kilonova.core.errors import Invalid
-from kilonova.core.urls import mask_database_url
+from kilonova.core.url_masking import mask_database_url
 
 _DRIVERS: Final = {
     "sqlite": "sqlite", "postgresql": "postgresql+psycopg", "mysql": "mysql+pymysql", "mariadb": "mariadb+pymysql",

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from kilonova.cmd.main import script
 from kilonova.conf.all_in_one import Secrets
-from kilonova.conf.client_entries import build_client_entries
+from kilonova.conf.clouds_yaml import build_client_entries
 from kilonova.core.concurrency import threads
 from kilonova.testing.lab import Lab, LabError
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.disk_images import files, qemu_img
-from kilonova.tiny_image import disk, trees
+from kilonova.tiny_image import disk, filesystems
 from kilonova.tiny_image.packages import ImageNotBuilt, Packages
 
 NAME: Final = "tiny"
@@ -22,7 +22,7 @@ PROPERTIES: Final = {
 _PACKAGES: Final = (
     ("linux-image-cloud-amd64", "linux-image-virtual"),  # Debian, Ubuntu
     ("systemd-boot-efi", "systemd"),  # since and before 2023
-    *((name,) for name in ("busybox-static", "ca-certificates", *trees.PROGRAMS)),
+    *((name,) for name in ("busybox-static", "ca-certificates", *filesystems.PROGRAMS)),
     *((name,) for name in ("mtools", "syslinux", "syslinux-common", "zstd")),
 )
 
@@ -51,8 +51,8 @@ def build(target: Path) -> None:
 def _build(work: Path, target: Path) -> None:
     packages = Packages(work / "packages")
     packages.fetch(_PACKAGES)
-    trees.make_root(packages, work / "root")
-    trees.make_initrd(packages, work / "initial", work / "initrd")
+    filesystems.make_root(packages, work / "root")
+    filesystems.make_initrd(packages, work / "initial", work / "initrd")
     disk.write(packages, work / "root", work / "initrd", work / "disk")
     with files.create_atomically(target) as partial:
         qemu_img.convert(work / "disk", "raw", partial, "qcow2")

@@ -84,7 +84,7 @@ class Usage:
 class DedicatedResources:
     """The host resources dedicated to one guest: its NUMA topology and PCI device addresses.
 
-    numa_topology is serialized by `core.numa.wire`.
+    numa_topology is serialized by `core.numa.serialization`.
     """
 
     server: str

@@ -12,8 +12,8 @@ from kilonova.http.app import App, HttpService, StartResponse, mount
 from kilonova.http.client_address import get_client_address
 from kilonova.http.error_format import ComputeErrorFormat
 from kilonova.http.fields import Field, Obj, Str
-from kilonova.http.op import Op, Request, Response
-from kilonova.webui import files, sign_in
+from kilonova.http.operation import Op, Request, Response
+from kilonova.webui import sign_in, static_files
 from kilonova.webui.sign_in import WebUiContext
 
 WsgiApp = Callable[[dict[str, Any], StartResponse], Iterable[bytes]]
@@ -84,13 +84,13 @@ def make_app(page: WebUiContext, apis: WsgiApp, settings: middleware.MiddlewareS
         fallback: WsgiApp = operations if path in _OPERATION_PATHS else apis
         if environ["REQUEST_METHOD"] not in ("GET", "HEAD"):
             return fallback(environ, start)
-        if path.startswith("/page/") and (name := path.removeprefix("/page/")) in files.list_names():
-            return files.send(name, page.consoles, environ, start)
+        if path.startswith("/page/") and (name := path.removeprefix("/page/")) in static_files.list_names():
+            return static_files.send(name, page.consoles, environ, start)
         if path.endswith("/openapi.json") and "HTTP_X_KILONOVA_PAGE" in environ:
-            return files.send_compressed(apis, environ, start)
+            return static_files.send_compressed(apis, environ, start)
         if path == "/" and not _is_browser(environ.get("HTTP_ACCEPT", "")):
             return apis(environ, lambda status, headers, *more: start(status, [*headers, ("Vary", "Accept")], *more))
-        if (path.removesuffix("/") or "/") in files.DOCUMENTS:
+        if (path.removesuffix("/") or "/") in static_files.DOCUMENTS:
             return _send_document(page, environ, start)
         return fallback(environ, start)
 
@@ -98,15 +98,15 @@ def make_app(page: WebUiContext, apis: WsgiApp, settings: middleware.MiddlewareS
 
 
 def _is_browser(accept: str) -> bool:
-    types = files.parse_accept(accept)
+    types = static_files.parse_accept(accept)
     return "text/html" in types and "application/json" not in types and not accept.startswith(_JAVA)
 
 
 def _send_document(page: WebUiContext, environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
     """Send an HTML page of the web UI. Redirects first if the trailing slash is wrong, because links are relative."""
     path = environ.get("PATH_INFO", "")
-    if path in files.DOCUMENTS:
-        return files.send(files.DOCUMENTS[path], page.consoles, environ, start)
+    if path in static_files.DOCUMENTS:
+        return static_files.send(static_files.DOCUMENTS[path], page.consoles, environ, start)
     uri = environ.get("REQUEST_URI") or environ.get("SCRIPT_NAME", "")
     prefix = quote(uri.partition("?")[0].rpartition("/")[2], safe="%")
     start("302 Found", [("Location", f"..{path[:-1]}" if path else f"./{prefix}/"), ("Content-Length", "0")])

@@ -15,7 +15,7 @@ from typing import Any, Final
 from kilonova.clients.rest import Doc, RemoteUnavailable, Response, Transport, TransportError, parse_error, to_exception
 from kilonova.core import json
 from kilonova.core.errors import TryAgain, Unauthenticated
-from kilonova.webui import keys
+from kilonova.webui import one_time_keys
 
 _MAX_CONCURRENT: Final = 2
 """Maximum concurrent requests to the identity service. They are unauthenticated, so they must not take all workers."""
@@ -86,12 +86,12 @@ def by_key(page: WebUiContext, client: str, host: str, key: str) -> Doc:
     be a loopback name to prevent DNS rebinding. Raises KeyRefused if the key or the host is not accepted.
     """
     owner = page.owner
-    if owner is None or not keys.is_loopback(host) or not keys.is_valid(owner.state_dir, key):
+    if owner is None or not one_time_keys.is_loopback(host) or not one_time_keys.is_valid(owner.state_dir, key):
         raise KeyRefused
     session = by_password(page, client, "admin", owner.admin_password, "admin")  # if this fails, the key stays valid
-    if not keys.consume(owner.state_dir, key):
+    if not one_time_keys.consume(owner.state_dir, key):
         raise KeyRefused
-    return session | {"next_key": keys.issue(owner.state_dir)}
+    return session | {"next_key": one_time_keys.issue(owner.state_dir)}
 
 
 def revoke(page: WebUiContext, client: str, token: str) -> None:

@@ -7,19 +7,19 @@ that each process imports only the code that it runs.
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from kilonova.wiring.parts import Cloud
-    from kilonova.wiring.standalone.up import all_in_one
+    from kilonova.wiring.process_components import Cloud
+    from kilonova.wiring.standalone.up_process import all_in_one
 
 __all__ = ["Cloud", "all_in_one"]
 
 
 def __getattr__(name: str) -> Any:
     if name == "all_in_one":
-        from kilonova.wiring.standalone.up import all_in_one
+        from kilonova.wiring.standalone.up_process import all_in_one
 
         return all_in_one
     if name == "Cloud":
-        from kilonova.wiring.parts import Cloud
+        from kilonova.wiring.process_components import Cloud
 
         return Cloud
     raise AttributeError(name)

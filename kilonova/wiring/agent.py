@@ -13,7 +13,7 @@ from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
 from kilonova.wiring.broker import open_bus
 from kilonova.wiring.drivers import open_driver
-from kilonova.wiring.parts import Cloud, Part, create_process
+from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.service_users import ServiceUsers
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.bus.bus import Bus
+from kilonova.bus.interface import Bus
 from kilonova.core.errors import Invalid
 
 

@@ -18,8 +18,8 @@ from kilonova.http.request_log import with_request_log
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.sql import derived_table_checks
-from kilonova.wiring.parts import Cloud, Part, WsgiApp, mount_apps
-from kilonova.wiring.region import RegionConnections, open_region
+from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
+from kilonova.wiring.region_connections import RegionConnections, open_region
 from kilonova.wiring.webui import add_web_ui_with_keystone
 from kilonova.wiring.www_authenticate import get_auth_uri
 

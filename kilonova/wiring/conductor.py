@@ -23,8 +23,8 @@ from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.sql import derived_table_checks
 from kilonova.wiring.metrics import create_meters
-from kilonova.wiring.parts import Cloud, Part, create_process, mount_apps
-from kilonova.wiring.region import RegionConnections, find_own_cell, open_region
+from kilonova.wiring.process_components import Cloud, Part, create_process, mount_apps
+from kilonova.wiring.region_connections import RegionConnections, find_own_cell, open_region
 from kilonova.wiring.service_roles import RoleCheck
 from kilonova.workflows.action_notifications import ActionNotifications
 from kilonova.workflows.catalogue import WORKFLOWS

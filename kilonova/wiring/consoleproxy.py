@@ -12,8 +12,8 @@ from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.consoleproxy.settings import from_conf
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
-from kilonova.wiring.parts import Cloud, Part, mount_apps
-from kilonova.wiring.region import open_region
+from kilonova.wiring.process_components import Cloud, Part, mount_apps
+from kilonova.wiring.region_connections import open_region
 
 ALL_IN_ONE_PATH = "/console"
 """The URL path of the console proxy in an all-in-one cloud."""

@@ -41,13 +41,13 @@ from kilonova.embedded.volumes import app as volumes
 from kilonova.embedded.volumes import quotas as volume_quotas
 from kilonova.http import middleware
 from kilonova.http.auth import Auth, Authenticator
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.policy import Policy
 from kilonova.http.router import Router
 from kilonova.http.transport import SocketTransport
-from kilonova.lab.calls import comparisons
+from kilonova.lab.calls import diff_and_replay_api
 from kilonova.sql.engine import Database
-from kilonova.wiring.parts import Clients, ComputeCallbacks, WsgiApp, build_clients
+from kilonova.wiring.process_components import Clients, ComputeCallbacks, WsgiApp, build_clients
 from kilonova.wiring.service_users import ServiceUsers
 from kilonova.wiring.www_authenticate import get_auth_uri
 
@@ -97,7 +97,7 @@ class EmbeddedSettings:
 @cache
 def build_streamed_router(*prefixes: str) -> Router:
     """Return a router of the operations that stream their request body, by full path under each prefix."""
-    services: dict[str, tuple[AnyOp, ...]] = {"image": images.OPS, "lab": comparisons.OPS}
+    services: dict[str, tuple[AnyOp, ...]] = {"image": images.OPS, "lab": diff_and_replay_api.OPS}
     rows = [(f"/{name}{op.path}", op) for name, ops in services.items() for op in ops if op.stream]
     return Router(replace(op, path=prefix + path) for prefix in prefixes for path, op in rows)
 

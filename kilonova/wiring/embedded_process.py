@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urljoin
 
-from kilonova.conf import databases
+from kilonova.conf import database_urls
 from kilonova.conf.all_in_one import Secrets
 from kilonova.conf.http_server import build_server_url
 from kilonova.http.policy import Policy, load_compute_rules
@@ -19,7 +19,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import RequiredOptionMissing
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
-from kilonova.wiring.parts import Cloud, DeferredApp, WsgiApp, mount_apps
+from kilonova.wiring.process_components import Cloud, DeferredApp, WsgiApp, mount_apps
 
 LOG = logging.getLogger(__name__)
 
@@ -41,10 +41,10 @@ def create_embedded_service(conf: Any) -> Cloud:
             raise RequiredOptionMissing(group="embedded", name=name)
     LOG.warning(WARNING)
     base = (options.base_url or build_server_url(conf, options.listen, options.listen_port)).rstrip("/")
-    root, opened, open_database = DeferredApp(), [], databases.build_opener(conf)
+    root, opened, open_database = DeferredApp(), [], database_urls.build_opener(conf)
 
     def database(service: str) -> Database:
-        opened.append(open_database(databases.get_embedded_url(conf, service)))
+        opened.append(open_database(database_urls.get_embedded_url(conf, service)))
         return opened[-1]
 
     Path(conf.state_path).mkdir(parents=True, exist_ok=True)

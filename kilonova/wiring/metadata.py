@@ -12,8 +12,8 @@ from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import openstack
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
-from kilonova.wiring.parts import Cloud, Part, WsgiApp, mount_apps
-from kilonova.wiring.region import RegionConnections, open_region
+from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
+from kilonova.wiring.region_connections import RegionConnections, open_region
 
 LOG = logging.getLogger(__name__)
 

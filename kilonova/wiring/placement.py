@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.conf import databases
+from kilonova.conf import database_urls
 from kilonova.conf.http_server import build_server_url
 from kilonova.http import middleware
 from kilonova.http.auth import Auth, Authenticator
@@ -21,7 +21,7 @@ from kilonova.sql.engine import Database
 from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import RequiredOptionMissing
 from kilonova.wiring.metrics import create_meters
-from kilonova.wiring.parts import Cloud, WsgiApp, mount_apps
+from kilonova.wiring.process_components import Cloud, WsgiApp, mount_apps
 from kilonova.wiring.www_authenticate import get_auth_uri
 
 
@@ -60,7 +60,7 @@ def create_placement_service(conf: Any, host: str, port: int) -> Cloud:
 
 
 def _open_prepared_database(conf: Any) -> Database:
-    database = databases.open_database(conf, "placement_database")
+    database = database_urls.open_database(conf, "placement_database")
     prepare_placement(database)
     derived_table_checks.correct_at_start(project_usages.derived_tables(database))
     return database

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from kilonova.bus.bus import Bus
+from kilonova.bus.interface import Bus
 from kilonova.cells.host_discovery import HostDiscovery
 from kilonova.conductor.heartbeat import SCHEDULER, Heartbeat
-from kilonova.conf import databases
+from kilonova.conf import database_urls
 from kilonova.core import liveness
 from kilonova.db.schema_sync import require_cell
 from kilonova.scheduler.request_context import ExternalServices
-from kilonova.wiring.parts import Cloud, Part, create_process
 from kilonova.wiring.placement_preflight import check_placement
-from kilonova.wiring.region import open_region
+from kilonova.wiring.process_components import Cloud, Part, create_process
+from kilonova.wiring.region_connections import open_region
 from kilonova.wiring.scheduler_core import create_scheduler
 
 
@@ -42,7 +42,7 @@ def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:
         parts.append(Heartbeat(first_cell.database, scheduler_name, SCHEDULER, conf.report_interval))
     if (interval := conf.scheduler.discover_hosts_in_cells_interval) > 0:
         down_time = liveness.get_down_time(conf.report_interval, conf.service_down_time)
-        opener = databases.build_opener(conf)
+        opener = database_urls.build_opener(conf)
         parts.append(HostDiscovery(shared.cells, opener, scheduler_name, interval=interval, down_time=down_time))
     return create_process(parts, shared.databases, scheduling.reload)
 

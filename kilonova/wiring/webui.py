@@ -12,16 +12,18 @@ from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.http import middleware
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.transport import WsgiTransport, create_socket_transport
-from kilonova.webui import keys
+from kilonova.webui import one_time_keys
 from kilonova.webui.app import make_app
 from kilonova.webui.sign_in import KeySignInSettings, WebUiContext
-from kilonova.wiring.parts import WsgiApp
+from kilonova.wiring.process_components import WsgiApp
 from kilonova.wiring.service_users import CREDENTIALS
 
 
 def add_web_ui(apis: WsgiApp, services: Iterable[str], conf: Any, settings: AllInOneSettings) -> WsgiApp:
     """Wrap an all-in-one cloud's APIs with the web UI. On loopback it accepts one-time sign-in keys."""
-    with_keys = keys.is_loopback(settings.host) and not settings.temporary  # no command issues keys for lab clouds
+    with_keys = (
+        one_time_keys.is_loopback(settings.host) and not settings.temporary
+    )  # no command issues keys for lab clouds
     page = WebUiContext(
         services=tuple(sorted(services)),
         consoles=_list_console_urls(conf),

@@ -13,7 +13,7 @@ from typing import Any
 
 import requests
 
-from kilonova.webui import keys
+from kilonova.webui import one_time_keys
 
 SECONDS = 60  # a busy machine is slow
 
@@ -37,7 +37,7 @@ class Cloud:
         return subprocess.check_output(command, text=True, timeout=3 * SECONDS)
 
     def page_url(self) -> str:
-        return keys.build_sign_in_url(self.state_dir, self.url)
+        return one_time_keys.build_sign_in_url(self.state_dir, self.url)
 
     def password(self, user: str) -> str:
         return str(json.loads((self.state_dir / "secrets.json").read_text())[f"{user}_password"])

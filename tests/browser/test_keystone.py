@@ -13,7 +13,7 @@ from kilonova.conf.load import load
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.wiring.compute_api import create_api_app
-from kilonova.wiring.region import open_region
+from kilonova.wiring.region_connections import open_region
 from tests.browser.tabs import open_tab, sign_in
 from tests.deploy import peers
 from tests.deploy.deployment import Deployment, Ports, configuration, make_tables

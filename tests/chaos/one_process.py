@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from kilonova.conf.databases import CELL0_FILE, FILES
+from kilonova.conf.database_urls import CELL0_FILE, FILES
 from tests.deploy.deployment import Deployment, Ports
 from tests.deploy.processes import Process, assert_no_thread_crashed, end
 from tests.http.compute.cloud import ComputeClient, login

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import VERSIONS
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.policy import load_compute_rules
 from kilonova.http.versions import Version, at, parse
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kilonova.api.compute.removed import OPS as REMOVED
-from kilonova.api.compute.rows import OPS
-from kilonova.http.op import AnyOp
+from kilonova.api.compute.operations import OPS
+from kilonova.api.compute.removed_operations import OPS as REMOVED
+from kilonova.http.operation import AnyOp
 from kilonova.http.policy import load_compute_rules
 
 OPEN = {

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from kilonova.bus import calls
-from kilonova.bus.bus import BrokerUnavailable
+from kilonova.bus.interface import BrokerUnavailable
 from kilonova.conf.load import load
 from kilonova.core.errors import Unavailable
 from tests.rabbitmq import OwnBroker

@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from kilonova.core import ids
 from tests.deploy.extra_processes import extra, free_port
 from tests.http.compute.cloud import BASE
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.full, pytest.mark.parametrize("people", ["postgresql"]
 def test_an_operator_releases_the_allocations_of_an_unknown_consumer(people, monkeypatch, capsys):
     admin, consumer = people.admin, ids.new_uuid()
     client = RestClient("scheduler", f"{BASE}/scheduler", people.made.transport(), FixedToken(admin.token))
-    monkeypatch.setattr(scheduler_api, "create_scheduler_client", lambda _arguments: client)
+    monkeypatch.setattr(api_clients, "create_scheduler_client", lambda _arguments: client)
     provider = admin.get("/resource_providers", service=PLACEMENT)["resource_providers"][0]["uuid"]
     body = {"allocations": [{"resource_provider": {"uuid": provider}, "resources": {"VCPU": 1}}]}
     assert admin.status("PUT", f"/allocations/{consumer}", body, service=PLACEMENT) == 204

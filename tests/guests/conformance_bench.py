@@ -6,8 +6,8 @@ import os
 from dataclasses import replace
 
 from kilonova.core import ids
+from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import dump_guest
 from kilonova.virt.conformance import DriverHarness, Rule
 from kilonova.virt.driver import Passwords, Quiescing
 from kilonova.virt.libvirt.driver import LibvirtDriver

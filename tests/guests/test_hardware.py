@@ -13,8 +13,8 @@ import pytest
 
 from kilonova.bus.guest import GuestSpec, Image
 from kilonova.core import states
+from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import dump_guest
 from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.libvirt.domain_xml import properties

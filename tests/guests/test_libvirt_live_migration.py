@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from kilonova.bus.guest import Disk
 from kilonova.core import states
+from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import dump_guest
 from kilonova.rootless.client import RootlessNamespace
 from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
+from kilonova.core.numa.serialization import load_host
 from kilonova.core.numa.topology import HostTopology
-from kilonova.core.numa.wire import load_host
 from kilonova.core.pci.pools import from_json
 from tests.scenario.stage import Stage
 

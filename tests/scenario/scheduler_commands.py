@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from tests.http.compute.cloud import BASE
 from tests.scenario.stage import Stage
 from tests.support.waiting import wait_until
@@ -35,8 +35,8 @@ def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
         return RestClient("compute", f"{BASE}/compute/v2.1", here.transport, FixedToken(here.admin.token))
 
     monkeypatch.setenv("COLUMNS", "80")
-    monkeypatch.setattr(scheduler_api, "create_scheduler_client", client)
-    monkeypatch.setattr(scheduler_api, "create_compute_client", compute)
+    monkeypatch.setattr(api_clients, "create_scheduler_client", client)
+    monkeypatch.setattr(api_clients, "create_compute_client", compute)
     return run
 
 

@@ -16,7 +16,7 @@ import sqlalchemy as sa
 
 from kilonova.conductor import reconciler_loop, reconcilers
 from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
-from kilonova.wiring.standalone.up import CloudRouter
+from kilonova.wiring.standalone.up_process import CloudRouter
 from tests.databases import CLOUD, Places
 from tests.deploy.servers import SERVERS, databases
 from tests.scenario.busy_cloud import at_work

@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from tests.databases import Places
 from tests.http.compute.cloud import BASE
 from tests.scenario.scheduler_commands import SERVICE, Command, command, decided
@@ -159,7 +159,7 @@ def test_a_request_that_failed_as_a_whole_has_no_winner_and_its_owner_learns_why
 
     preview = command("explain", server, "--owner")
     owner = RestClient("scheduler", BASE + SERVICE, here.transport, FixedToken(demo.token))
-    monkeypatch.setattr(scheduler_api, "create_scheduler_client", lambda _: owner)
+    monkeypatch.setattr(api_clients, "create_scheduler_client", lambda _: owner)
     assert command("explain", server) == preview
     for told in (unwrapped(preview), demo.get(f"/servers/{server}")["server"]["fault"]["message"]):
         assert (told.endswith(reason), "sim-" in told) == (True, False)
@@ -284,10 +284,10 @@ def test_who_is_no_administrator_is_told_whose_credentials_to_take(
 ) -> None:
     way, token = here.transport, FixedToken(here.demo.token)
     monkeypatch.setattr(
-        scheduler_api, "create_scheduler_client", lambda _: RestClient("scheduler", BASE + SERVICE, way, token)
+        api_clients, "create_scheduler_client", lambda _: RestClient("scheduler", BASE + SERVICE, way, token)
     )
     monkeypatch.setattr(
-        scheduler_api, "create_compute_client", lambda _: RestClient("compute", f"{BASE}/compute/v2.1", way, token)
+        api_clients, "create_compute_client", lambda _: RestClient("compute", f"{BASE}/compute/v2.1", way, token)
     )
     for words in (("explain", "1", "--all"), ("capacity", "--flavor", "m1.tiny"), ("record", "/tmp/x")):
         code, text = command(*words)

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
-from kilonova.cmd.support import lab_api, scheduler_api
+from kilonova.cmd.support import api_clients, lab_api
 from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
-from kilonova.lab.faults import active
+from kilonova.lab.faults import active_faults
 from kilonova.wiring import all_in_one
 from tests.scenario.laboratory import LAB, add_fault, clear_faults, command, listening
 from tests.scenario.stage import IMAGE, NETWORK, PLACEMENT, VOLUME, Stage, act, becomes, boot, create, delete, settings
@@ -186,7 +186,7 @@ def test_wrong_faults_are_refused_with_the_reason(cloud: Stage, monkeypatch: pyt
     assert "status" in refused(400, "slow-build", status=500)
     assert "seconds" in refused(400, "slow-build", seconds=-1)
     assert "no fault x" in cloud.admin.refused(404, "DELETE", "/faults/x", service=LAB)
-    monkeypatch.setattr(active, "MAX_FAULTS", 0)
+    monkeypatch.setattr(active_faults, "MAX_FAULTS", 0)
     assert "Remove some" in refused(409, "slow-build")
 
 
@@ -220,9 +220,7 @@ def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
 def test_a_cloud_that_other_machines_reach_has_no_laboratory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud = all_in_one(replace(settings(tmp_path), host="192.0.2.1"))
     client = RestClient("lab", cloud.base_url + LAB, WsgiTransport(cloud.app), FixedToken(""))
-    monkeypatch.setattr(
-        scheduler_api, "create_sibling_client", lambda *_: client
-    )  # no socket can listen at that address
+    monkeypatch.setattr(api_clients, "create_sibling_client", lambda *_: client)  # no socket can listen at that address
     try:
         with pytest.raises(lab_api.LabNotFound):
             lab_api.call(Namespace(), "GET", "/faults")

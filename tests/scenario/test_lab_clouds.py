@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from kilonova.wiring.standalone import lab_clouds
-from kilonova.wiring.standalone.up import CloudRouter
+from kilonova.wiring.standalone.up_process import CloudRouter
 from tests.http.compute.cloud import login
 from tests.scenario.many_clouds import LAB, Extra, built, lab_cloud, order, reset, restore, save
 from tests.scenario.stage import NETWORK, VOLUME, Stage, stage

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers import state
 from kilonova.core import clock
@@ -30,7 +30,7 @@ def here(tmp_path, monkeypatch, loops):
     monkeypatch.setattr(ReconcilerLoop, "start", lambda loop: loops.append(loop))  # the tests say when it runs
     with stage(tmp_path / "state") as made:
         client = RestClient("scheduler", f"{BASE}/scheduler", made.transport, FixedToken(made.admin.token))
-        monkeypatch.setattr(scheduler_api, "create_scheduler_client", lambda _arguments: client)
+        monkeypatch.setattr(api_clients, "create_scheduler_client", lambda _arguments: client)
         yield made
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from kilonova.core.errors import Unavailable
 from kilonova.db.queries import journal_history
 from kilonova.workflows.steps import ports
@@ -44,8 +44,8 @@ def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
         def client(path: str) -> Callable[[object], RestClient]:
             return lambda _: RestClient("compute", BASE + path, here.transport, FixedToken(user.token))
 
-        monkeypatch.setattr(scheduler_api, "create_scheduler_client", client(SERVICE))
-        monkeypatch.setattr(scheduler_api, "create_compute_client", client(COMPUTE))
+        monkeypatch.setattr(api_clients, "create_scheduler_client", client(SERVICE))
+        monkeypatch.setattr(api_clients, "create_compute_client", client(COMPUTE))
         return main(["story", server]), "".join(capsys.readouterr())
 
     return run

@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from kilonova.api.compute import rows as compute
+from kilonova.api.compute import operations
 from kilonova.api.scheduler import app as scheduler
 from kilonova.embedded.identity import app as identity
 from kilonova.embedded.images import app as images
 from kilonova.embedded.network import app as network
 from kilonova.embedded.volumes import app as volumes
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement import app as placement
 from tests.http.compute.cloud import PASSWORD, ComputeClient, boot
@@ -56,7 +56,7 @@ def test_behind_a_proxy_each_client_has_its_own_attempts(cloud: Stage) -> None:
 
 
 SERVICES: dict[str, tuple[AnyOp, ...]] = {
-    "/compute/v2.1": compute.OPS, "/identity": identity.OPS, "/image": images.OPS, "/networking": network.OPS,
+    "/compute/v2.1": operations.OPS, "/identity": identity.OPS, "/image": images.OPS, "/networking": network.OPS,
     "/volume": volumes.OPS, "/placement": placement.OPS, "/scheduler": scheduler.OPS,
 }  # fmt: skip
 

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from kilonova.http.task_waits import TaskWaits
+from kilonova.http.long_polling import TaskWaits
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
-from kilonova.wiring.standalone import up
+from kilonova.wiring.standalone import up_process
 from tests.http.compute.cloud import BASE, ComputeClient, login
 from tests.ports import free_port
 from tests.scenario import stage as at
@@ -38,7 +38,7 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[at.Stage]:
     directory = tmp_path_factory.mktemp("waits") / "state"
     config = "[simulated]\n" + "".join(f"{name}_delay = 0.1\n" for name in ("spawn", "destroy", "power", "disk"))
     with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(up, "TaskWaits", partial(TaskWaits, timeout=_LONGEST))
+        patched.setattr(up_process, "TaskWaits", partial(TaskWaits, timeout=_LONGEST))
         cloud = all_in_one(at.settings(directory, port=free_port(), config=config))
     try:
         cloud.start()

@@ -13,7 +13,7 @@ from kilonova.compute import scheduling_recording
 from kilonova.compute.scheduling_recording import RecordedRequest, Recording, RecordingInvalid
 from kilonova.core import json
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec
-from kilonova.operate.replay import ReplayOptions, ReplayResult, count_moved, replay
+from kilonova.operate.scheduler_replay import ReplayOptions, ReplayResult, count_moved, replay
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.states import SMALL, aggregate, row
 

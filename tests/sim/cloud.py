@@ -18,9 +18,9 @@ from typing import Any, Final
 
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
-from kilonova.bus.bus import Handler, NoConsumer
-from kilonova.bus.call import Call
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
+from kilonova.bus.interface import Handler, NoConsumer
+from kilonova.bus.rpc_method import Call
 from kilonova.cells.cell_databases import Cells
 from kilonova.clients.accelerators import HttpAccelerators
 from kilonova.clients.baremetal import HttpBareMetal

@@ -21,8 +21,8 @@ from kilonova.core import ids, json
 from kilonova.http.transport import WsgiTransport
 from kilonova.placement.app import OPS
 from kilonova.sql.engine import Database
-from kilonova.wiring.parts import WsgiApp
 from kilonova.wiring.placement import create_placement_app
+from kilonova.wiring.process_components import WsgiApp
 
 _IMPORTED_AS_IT_IS: Final = ("gabbi", "os", "os_resource_classes", "os_traits")
 _UNTYPED: Final = "1.37"  # from 1.38 on a consumer has a type, and theirs have none

@@ -15,8 +15,8 @@ from kilonova.core import json
 from kilonova.http.server.server import HttpServer
 from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.schema import metadata
-from kilonova.wiring.parts import WsgiApp
 from kilonova.wiring.placement import create_placement_app
+from kilonova.wiring.process_components import WsgiApp
 from tests.databases import Shared
 from tests.deploy.peers import ENVIRONMENT
 from tests.ports import free_port

@@ -19,7 +19,7 @@ from typing import Any
 
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from kilonova.cells.cell_databases import Cells
 from kilonova.clients.accelerators import HttpAccelerators
 from kilonova.clients.baremetal import HttpBareMetal

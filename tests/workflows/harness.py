@@ -26,7 +26,7 @@ from typing import Any, Literal
 
 import sqlalchemy as sa
 
-from kilonova.bus.bus import Bus
+from kilonova.bus.interface import Bus
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.core.context import preserved

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 
 from kilonova.agent.image_sources import AgentSources
-from kilonova.bus.call import Call
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest import Disk, GuestSpec, Version
+from kilonova.bus.in_process import LocalBus
 from kilonova.bus.live_migration import DriverData, Plan, Progress
-from kilonova.bus.local import LocalBus
+from kilonova.bus.rpc_method import Call
 from kilonova.clients.network import HttpNetwork
 from kilonova.clients.rest import TransportError
 from kilonova.compute.servers import volume_swap

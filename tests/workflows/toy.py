@@ -9,7 +9,7 @@ from typing import Any
 
 from kilonova.bus import calls, guest_commands
 from kilonova.bus.guest import GuestSpec
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from kilonova.core.context import Context, preserved
 from kilonova.core.errors import NotFound, Unavailable
 from kilonova.db import cell_schema

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import aggregates, cached_images
 from kilonova.compute.aggregates import Aggregate, ZoneConflict
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.http.fields import AZ_NAME, FQDN, METADATA_NULL, NAME, UUID, Arr, Field, Obj, Query, Str, nullable, wrap
-from kilonova.http.formats import is_printable, register
-from kilonova.http.formats import is_valid_name as is_name
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.http.response_types import FLAG, LABELS, NUMBER, TEXT_OR_NONE, TEXTS
+from kilonova.http.string_formats import is_printable, register
+from kilonova.http.string_formats import is_valid_name as is_name
 from kilonova.http.views import Out, View
 
 AggregateRequest = Request[ApiContext, Aggregate]

@@ -7,14 +7,14 @@ from functools import cache
 from typing import Any
 
 from kilonova.api.compute import versions
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute.operations import OPS
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
 from kilonova.http import openapi
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import COMPUTE_FAULT, ComputeErrorFormat
 from kilonova.http.links import get_link_base, with_link_prefix
-from kilonova.http.op import Policy
+from kilonova.http.operation import Policy
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import assisted_snapshots
 from kilonova.compute.assisted_snapshots import AssistedSnapshot
 from kilonova.compute.servers.actions import ServerHasNoHost, WrongState
 from kilonova.core import json
 from kilonova.core.errors import Invalid, KilonovaError
 from kilonova.http.fields import Enum, Field, Obj, Param, Query, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.validate import BodyInvalid, BodyReader
 
 _PATH, _RULE = "/os-assisted-volume-snapshots", "os_compute_api:os-assisted-volume-snapshots:"

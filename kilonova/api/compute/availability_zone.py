@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import availability_zones
 from kilonova.compute.availability_zones import Zone
 from kilonova.core import clock
 from kilonova.http.fields import Arr, Query, Raw, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import FLAG, whole
 from kilonova.http.views import Out, View
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute.servers import remote_consoles
 from kilonova.core.errors import Invalid
 from kilonova.http.fields import Query, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import NUMBER, NUMBER_OR_NONE, TEXT_OR_NONE
 from kilonova.http.versions import Since
 from kilonova.http.views import ABSENT, Out, View, attr

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.core.errors import NotFound
 from kilonova.http.fields import Arr, Query, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import LINKS, TEXT, whole
 
 _RULE = "os_compute_api:extensions"

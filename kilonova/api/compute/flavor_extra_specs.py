@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.flavors import FlavorRequest
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import extra_spec_rules, flavors
 from kilonova.compute.flavors import ExtraSpecNotFound
 from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.http.fields import METADATA_KEY, Field, Map, Obj, Query, Raw, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import LABELS
 
 _RULE = "os_compute_api:os-flavor-extra-specs:"

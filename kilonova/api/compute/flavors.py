@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.api.compute.server_view import build_links
 from kilonova.compute import flavors
 from kilonova.compute.api_context import ApiContext
@@ -28,10 +28,10 @@ from kilonova.http.fields import (
     Str,
     wrap,
 )
-from kilonova.http.formats import register
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.http.paging import LIMIT, MARKER
 from kilonova.http.response_types import DECIMAL, FLAG, LABELS, LINKS, NUMBER, TEXT, TEXT_OR_NONE, page, whole
+from kilonova.http.string_formats import register
 from kilonova.http.views import Out, View
 
 FlavorRequest = Request[ApiContext, FlavorSpec]

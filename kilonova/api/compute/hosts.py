@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import legacy_hosts, services
 from kilonova.http.fields import Enum, Field, Obj, Param, Query
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.views import Out, View, attr
 
 _RULE = "os_compute_api:os-hosts:"

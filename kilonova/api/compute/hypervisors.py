@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import hypervisors
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hypervisors import Hypervisor, PatternPagingInvalid
@@ -12,7 +12,7 @@ from kilonova.compute.pagination import MarkerNotFound
 from kilonova.core import json
 from kilonova.http import paging
 from kilonova.http.fields import BOOL, FQDN, Arr, Param, Query, Type, wrap
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.http.paging import LIMIT, MARKER
 from kilonova.http.response_types import NUMBER, NUMBER_OR_NONE, OBJECT, TEXT, TEXT_OR_NONE, page, whole
 from kilonova.http.versions import Since

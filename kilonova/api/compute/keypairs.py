@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import keypairs
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.http import paging
 from kilonova.http.fields import Enum, Field, Obj, Param, Query, Str, wrap
-from kilonova.http.formats import is_valid_name as is_name
-from kilonova.http.formats import register
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.http.paging import LIMIT, MARKER
 from kilonova.http.response_types import FLAG, NUMBER, TEXT, TEXT_OR_NONE, page
+from kilonova.http.string_formats import is_valid_name as is_name
+from kilonova.http.string_formats import register
 from kilonova.http.versions import Since
 from kilonova.http.views import Out, View
 

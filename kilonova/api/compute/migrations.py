@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.api.compute.server_instance_actions import TIME, parse_time_range
 from kilonova.api.compute.server_view import build_links
 from kilonova.compute import migrations
@@ -12,7 +12,7 @@ from kilonova.compute.servers.listing import parse_boolean
 from kilonova.core import clock
 from kilonova.http import paging
 from kilonova.http.fields import Param, Query
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.paging import LIMIT, MARKER
 from kilonova.http.response_types import LINKS, NUMBER, NUMBER_OR_NONE, TEXT_OR_NONE, page
 from kilonova.http.versions import Since

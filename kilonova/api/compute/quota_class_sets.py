@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.quota_sets import BASE_RESOURCES, FILE_RESOURCES, GROUP_RESOURCES, LIMIT
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import quota_sets
 from kilonova.compute.quota_sets import NETWORK_RESOURCES
 from kilonova.http.fields import Field, Obj, Query, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import NUMBER, TEXT
 from kilonova.http.views import Out, View, item
 

@@ -8,12 +8,12 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import diagnostics
 from kilonova.core import states
 from kilonova.http.fields import Arr, Query
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import FLAG, NUMBER, NUMBER_OR_NONE, OBJECT, TEXT_OR_NONE
 from kilonova.http.versions import Since
 from kilonova.http.views import Getter, Out, View, attr

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute.servers import external_events
 from kilonova.http.fields import UUID, Arr, Enum, Field, Obj, Str, wrap
-from kilonova.http.op import Op, Response
+from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import NUMBER, TEXT, whole
 
 _NAME = Enum(

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import server_groups
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.server_groups import ServerGroup
 from kilonova.http.fields import NAME, NONNEG, POSINT, Arr, Enum, Field, Obj, Param, Query, wrap
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.http.response_types import LABELS, OBJECT, TEXTS
 from kilonova.http.views import Out, View
 

@@ -6,7 +6,7 @@ import hashlib
 from datetime import datetime
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest, ServerRequest
+from kilonova.api.compute.request_types import ComputeRequest, ServerRequest
 from kilonova.compute.servers import instance_actions, lookup
 from kilonova.compute.servers.fault_text import redact
 from kilonova.compute.servers.listing import parse_time
@@ -15,7 +15,7 @@ from kilonova.core import clock
 from kilonova.core.errors import Invalid
 from kilonova.http import paging
 from kilonova.http.fields import Arr, Field, Obj, Param, Query, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import LINKS, TEXT_OR_NONE
 from kilonova.http.versions import Since
 from kilonova.http.views import Out, View

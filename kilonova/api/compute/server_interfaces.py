@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.clients.network import NoMoreFixedIps
 from kilonova.compute.servers import interfaces
@@ -16,7 +16,7 @@ from kilonova.compute.servers.boot_networks import (
 )
 from kilonova.compute.servers.interfaces import Interface, InterfaceRequest
 from kilonova.http.fields import IP, TAG, UUID, Arr, Field, Obj, Query, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import TEXT, TEXT_OR_NONE, whole
 from kilonova.http.views import Out, View, attr
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.api.compute.server_view import LEAN_ADDRESSES, format_addresses
 from kilonova.core.errors import NotFound
 from kilonova.http.fields import Query, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _RULE = "os_compute_api:ips:"
 _NO_QUERY = Query(strict="2.102")

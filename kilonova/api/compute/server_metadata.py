@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest, ServerOp, ServerRequest
+from kilonova.api.compute.request_types import ComputeRequest, ServerOp, ServerRequest
 from kilonova.compute.servers import labels, lookup
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.errors import Invalid
 from kilonova.http.fields import METADATA, METADATA_KEY, Field, Map, Obj, Query, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import LABELS
 
 _RULE = "os_compute_api:server-metadata:"

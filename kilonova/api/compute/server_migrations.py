@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.migrations import HOST_FIELDS, host_getter, timestamp_getter
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute import migrations
 from kilonova.compute.servers import live_migration
 from kilonova.core import clock
 from kilonova.http.fields import Arr, Null, Query, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import NUMBER, NUMBER_OR_NONE, TEXT_OR_NONE
 from kilonova.http.views import Out, View, attr
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import remote_consoles
 from kilonova.http.fields import Enum, Field, Obj, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import TEXT, whole
 
 _PROTOCOL = Enum("vnc", "spice", "serial", "rdp", ("mks", "2.8"))

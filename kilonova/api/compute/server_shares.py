@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ServerOp, ServerRequest
+from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import shares
 from kilonova.http.fields import UUID, Arr, Field, Obj, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.views import ABSENT, Out, View, attr
 
 _RULE = "os_compute_api:os-server-shares:"

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ServerOp, ServerRequest
+from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.api.compute.server_view import build_links
 from kilonova.compute.servers import labels
 from kilonova.http.fields import TAGS, Field, Null, Obj, wrap
-from kilonova.http.op import Op, Response
+from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import TEXTS
 
 _RULE = "os_compute_api:os-server-tags:"

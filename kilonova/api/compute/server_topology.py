@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import topology
 from kilonova.core.numa.cpus import list_cpus
 from kilonova.core.numa.topology import GuestCell
 from kilonova.http.fields import Arr, Field, Query
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import NUMBER, NUMBER_OR_NONE, OBJECT, whole
 
 _RULE, _HOST_RULE = "compute:server:topology:index", "compute:server:topology:host:index"

@@ -10,7 +10,7 @@ import hashlib
 from functools import cache
 from typing import Any
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute.servers.details import ExpectedAttrs, ServerDetail
 from kilonova.compute.servers.fault_text import redact
 from kilonova.core import clock, states

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.compute.servers import volume_attachments, volume_swap
 from kilonova.compute.servers.volume_attachments import VolumeAttachmentNotFound
 from kilonova.core.server import BlockDevice
 from kilonova.http.fields import BOOL, DEVICE, NONNEG, TAG, UUID, Arr, Field, Obj, Param, Query, wrap
-from kilonova.http.op import Op, Response
+from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import FLAG, TEXT_OR_NONE
 from kilonova.http.versions import Since
 from kilonova.http.views import ABSENT, Out, View

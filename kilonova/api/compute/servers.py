@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute import server_fields as fields
-from kilonova.api.compute.requests import ComputeRequest, ServerRequest
+from kilonova.api.compute import server_schemas
+from kilonova.api.compute.request_types import ComputeRequest, ServerRequest
 from kilonova.api.compute.server_view import INDEX, PARTIAL, SERVER, build_links, get_expected_attrs
 from kilonova.compute.servers import create, delete, details, down_cells, listing, lookup, update
 from kilonova.compute.servers.create import CreateRequest
@@ -14,7 +14,7 @@ from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
 from kilonova.http import paging
 from kilonova.http.fields import AnyOf, Arr, Field, Obj, wrap
-from kilonova.http.op import Op, Response
+from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import LINKS, OBJECT, TEXT, page, whole
 from kilonova.http.views import View
 
@@ -198,7 +198,7 @@ def _parse_sort(req: ComputeRequest) -> tuple[list[str], list[str]]:
     keys, dirs = req.query.get("sort_key", []), req.query.get("sort_dir", [])
     if len(dirs) > len(keys) > 0:
         return keys, dirs
-    known = fields.EFFECTIVE_SORT_KEYS.at(req.version)
+    known = server_schemas.EFFECTIVE_SORT_KEYS.at(req.version)
     positions = [index for index, key in enumerate(keys) if key in known]
     return [keys[index] for index in positions], [
         dirs[index] for index in positions if index < len(dirs)
@@ -210,10 +210,10 @@ def _parse_filters(req: ComputeRequest) -> dict[str, list[str]]:
     special = {"limit", "marker", "sort_key", "sort_dir", "all_tenants"}
     filters = {name: values for name, values in req.query.items() if name not in special}
     if allow_all:
-        invalid = [name for name in filters if name.startswith("_") or name in fields.INVALID_ADMIN_FILTERS]
+        invalid = [name for name in filters if name.startswith("_") or name in server_schemas.INVALID_ADMIN_FILTERS]
         if invalid:
             raise ServerFilterInvalid(names=", ".join(invalid))
-    known = (fields.ADMIN_FILTERS if allow_all else fields.FILTERS).at(req.version)
+    known = (server_schemas.ADMIN_FILTERS if allow_all else server_schemas.FILTERS).at(req.version)
     return {name: values for name, values in filters.items() if name in known}
 
 
@@ -266,12 +266,12 @@ CREATED = AnyOf(
 
 OPS: Final = (
     Op(
-        "GET", "/servers", index, policy=_RULE + "index", query=fields.LIST, errors=(400, 403), flags=_LIST_FLAGS,
+        "GET", "/servers", index, policy=_RULE + "index", query=server_schemas.LIST, errors=(400, 403), flags=_LIST_FLAGS,
         also=(_RULE + "index:get_all_tenants", _RULE + "allow_all_filters"),
         response=page("servers", AnyOf(INDEX.type(), PARTIAL.type("index"))),
     ),
     Op(
-        "POST", "/servers", post, policy=_RULE + "create", body=fields.CREATE, ok=202, errors=(400, 403, 409),
+        "POST", "/servers", post, policy=_RULE + "create", body=server_schemas.CREATE, ok=202, errors=(400, 403, 409),
         flags={"description": "2.19", "multiattach": "2.60", "port_resources": "2.72"},
         also=(
             _RULE + "create:forced_host", _DESTINATION_RULE, _RULE + "create:attach_volume",
@@ -281,18 +281,18 @@ OPS: Final = (
         response=CREATED,
     ),
     Op(
-        "GET", "/servers/detail", detail, policy=_RULE + "detail", query=fields.LIST, errors=(400, 403),
+        "GET", "/servers/detail", detail, policy=_RULE + "detail", query=server_schemas.LIST, errors=(400, 403),
         flags=_LIST_FLAGS,
         also=(*VIEW_RULES, _RULE + "detail:get_all_tenants", _RULE + "allow_all_filters"),
         response=page("servers", AnyOf(SERVER.type("detail"), PARTIAL.type("detail"))),
     ),
     Op(
-        "GET", "/servers/{id}", get, policy=_RULE + "show", target=find_server_or_partial, query=fields.NO_QUERY,
+        "GET", "/servers/{id}", get, policy=_RULE + "show", target=find_server_or_partial, query=server_schemas.NO_QUERY,
         errors=(404,), also=VIEW_RULES, flags=_PARTIAL, task_on=_get_uuid_if_busy,
         response=wrap("server", AnyOf(SERVER.type(), PARTIAL.type())),
     ),
     Op(
-        "PUT", "/servers/{id}", put, policy=_RULE + "update", target=find_server, body=fields.UPDATE,
+        "PUT", "/servers/{id}", put, policy=_RULE + "update", target=find_server, body=server_schemas.UPDATE,
         errors=(404, 409), also=VIEW_RULES,
         response=wrap("server", SERVER.type("update")),
     ),

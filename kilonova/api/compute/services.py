@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import services
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.services import FoundService, ServiceStatus
 from kilonova.core import clock
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.http.fields import BOOL, FQDN, AnyOf, Arr, Enum, Field, Obj, Param, Query, Str, wrap
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.http.response_types import FLAG, NUMBER, OBJECT, TEXT_OR_NONE
 from kilonova.http.versions import Since
 from kilonova.http.views import Out, View

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import tenant_usage
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.tenant_usage import ServerUsage
 from kilonova.core import clock
 from kilonova.http import paging
 from kilonova.http.fields import AnyOf, Arr, Field, Obj, Param, Query
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.http.paging import LIMIT, MARKER
 from kilonova.http.response_types import DECIMAL, LINKS, NUMBER, TEXT_OR_NONE, page
 from kilonova.http.views import Out, View, attr

@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Final
 
 from kilonova.api.compute import server_actions, servers
-from kilonova.http.op import AnyOp
-from kilonova.http.registration import collect_operations
+from kilonova.http.operation import AnyOp
+from kilonova.http.operation_discovery import collect_operations
 
 ACTIONS: Final = (
     "confirmResize", "createImage", "os-start", "os-stop", "reboot", "rebuild", "resize", "revertResize",

@@ -6,15 +6,24 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
-from kilonova.api.scheduler import decisions, dry_runs, eligibility, host_map, hosts, reconcilers, request_log, servers
+from kilonova.api.scheduler import (
+    decisions,
+    dry_runs,
+    eligibility,
+    host_drain,
+    host_map,
+    reconcilers,
+    request_log,
+    servers,
+)
 from kilonova.api.scheduler.versions import VERSIONS
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import json
 from kilonova.http import openapi
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import COMPUTE_FAULT
-from kilonova.http.op import Op, Policy
-from kilonova.http.own_api import OwnErrorFormat, with_discovery_documents
+from kilonova.http.kilonova_api_common import OwnErrorFormat, with_discovery_documents
+from kilonova.http.operation import Op, Policy
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
@@ -24,7 +33,7 @@ OPS: tuple[Op[ApiContext, Any], ...] = (
     *eligibility.OPS,
     *reconcilers.OPS,
     *request_log.OPS,
-    *hosts.OPS,
+    *host_drain.OPS,
     *host_map.OPS,
     *servers.OPS,
 )

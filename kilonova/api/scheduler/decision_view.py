@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kilonova.api.scheduler.summary import explain_choice, summarize, summarize_for_owner
+from kilonova.api.scheduler.decision_summary import explain_choice, summarize, summarize_for_owner
 from kilonova.core import clock
 from kilonova.core.scheduling.decision import Decision, FilterRound, FilterSummary
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any, Final
 
+from kilonova.api.scheduler.decision_summary import summarize_for_owner
 from kilonova.api.scheduler.decision_view import format_decision, format_host_names, format_host_outcome
 from kilonova.api.scheduler.policy import LIST, SHOW, SUMMARY
-from kilonova.api.scheduler.requests import SchedulerRequest
-from kilonova.api.scheduler.summary import summarize_for_owner
+from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.compute import scheduling_decisions
 from kilonova.compute.scheduling_decisions import DecisionFilter
 from kilonova.core import clock, ids
 from kilonova.core.scheduling.decision import Outcome
 from kilonova.http.fields import UUID, Bool, Enum, Param, Query, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.paging import LIMIT, MARKER, add_links, build_next_link, get_page_size
 from kilonova.http.views import Out, View
 

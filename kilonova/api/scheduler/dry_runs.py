@@ -12,11 +12,11 @@ import msgspec
 from kilonova.api.compute.servers import normalize_hints
 from kilonova.api.scheduler.decision_view import format_decision, format_host_names, format_host_outcome
 from kilonova.api.scheduler.policy import CAPACITY, RECORD, SIMULATE
-from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.compute import scheduling_dry_run, scheduling_recording
 from kilonova.compute.scheduling_dry_run import DryRunRequest
 from kilonova.http.fields import UUID, Bool, Field, Int, Map, Obj, Param, Query, Raw, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _TEXT = Str(1, 255)
 _MAX_SERVERS = 1000

@@ -8,11 +8,11 @@ import msgspec
 
 from kilonova.api.scheduler.dry_runs import FILTER_SWITCHES
 from kilonova.api.scheduler.policy import ELIGIBILITY, FILTERS
-from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.compute import eligibility
 from kilonova.core.scheduling.eligibility import MAX_COLUMNS, MAX_ROWS
 from kilonova.http.fields import Arr, Field, Obj, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _TEXT = Str(1, 255)
 _BODY = wrap(

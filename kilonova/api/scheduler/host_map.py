@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.compute import host_map
 from kilonova.http.fields import Int, Param, Query, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _TEXTS = (Param(name, Str(0, 255)) for name in ("known", "zone", "search"))
 _QUERY = Query((*_TEXTS, Param("offset", Int(0, 10**6)), Param("hosts", Str(0, 8000))), strict=True)

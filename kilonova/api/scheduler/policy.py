@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.policy import Policy, Rule
 
 LIST: Final = "scheduler:decisions:index"

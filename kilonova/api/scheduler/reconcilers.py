@@ -7,10 +7,10 @@ from typing import Any, Final
 import msgspec
 
 from kilonova.api.scheduler.policy import RECONCILE, RECONCILERS
-from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.compute import reconcilers
 from kilonova.http.fields import BOOL, Arr, Field, Obj, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 
 def index(req: SchedulerRequest) -> dict[str, Any]:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.scheduler.policy import REQUESTS
-from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.core import clock
 from kilonova.http.fields import NONNEG, Arr, Int, Param, Query
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.request_log import MAX_ENTRIES, REQUEST_LOG, LoggedRequest
 from kilonova.http.response_types import DECIMAL, NUMBER, TEXT, TEXT_OR_NONE, TEXTS, whole
 

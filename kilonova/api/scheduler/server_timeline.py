@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any, Final
 
-from kilonova.api.scheduler.summary import summarize, summarize_for_owner
+from kilonova.api.scheduler.decision_summary import summarize, summarize_for_owner
 from kilonova.core import clock
 from kilonova.core.scheduling.decision import Decision, Outcome
 from kilonova.workflows.engine.state_machine import CANCELLED

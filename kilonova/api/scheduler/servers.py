@@ -7,13 +7,13 @@ from typing import Any, Final
 
 from kilonova.api.scheduler import server_timeline as scheduler_server_timeline
 from kilonova.api.scheduler.policy import SERVER_ACTIONS, TIMELINE, TIMELINE_INTERNALS
-from kilonova.api.scheduler.requests import SchedulerRequest
+from kilonova.api.scheduler.request_types import SchedulerRequest
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, lookup
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.errors import KilonovaError
 from kilonova.http.fields import Arr, Raw
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.http.response_types import DECIMAL, FLAG, NUMBER, NUMBER_OR_NONE, TEXT, TEXT_OR_NONE, whole
 from kilonova.workflows import server_timeline
 

@@ -55,10 +55,10 @@ def _list_port_forwards(path: Path) -> list[dict[str, Any]]:
 
 
 def _get_server_names(path: Path) -> dict[str, str]:
-    from kilonova.cmd.support import scheduler_api
+    from kilonova.cmd.support import api_clients
 
     try:
-        compute = scheduler_api.create_compute_client(argparse.Namespace(state_dir=path, os_cloud=None, region=None))
+        compute = api_clients.create_compute_client(argparse.Namespace(state_dir=path, os_cloud=None, region=None))
         return {server["id"]: server["name"] for server in compute.call("GET", "/servers?all_tenants=1")["servers"]}
     except KilonovaError:  # fall back to server ids
         return {}

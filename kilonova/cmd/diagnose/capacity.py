@@ -8,20 +8,20 @@ from __future__ import annotations
 import argparse
 import json
 
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    scheduler_api.add_server_options(parser)
-    scheduler_api.add_options(parser)
+    api_clients.add_server_options(parser)
+    api_clients.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the capacity."""
-    request = scheduler_api.build_request_body(arguments)
-    capacity = scheduler_api.call(
-        scheduler_api.create_scheduler_client(arguments), "POST", "/capacity", {"capacity": request}
+    request = api_clients.build_request_body(arguments)
+    capacity = api_clients.call(
+        api_clients.create_scheduler_client(arguments), "POST", "/capacity", {"capacity": request}
     )["capacity"]
     if arguments.format == "json":
         print(json.dumps(capacity, indent=2))

@@ -11,7 +11,7 @@ import shlex
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from kilonova.cmd.support import scheduler_api, server_names
+from kilonova.cmd.support import api_clients, server_names
 from kilonova.core import ids
 from kilonova.core.errors import KilonovaError, NotFound
 
@@ -28,9 +28,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     add = parser.add_argument
     add("reference", metavar="SERVER|REQUEST-ID", help="a server's name or id, a request id, or a decision's number")
-    scheduler_api.add_decision_options(parser)
+    api_clients.add_decision_options(parser)
     add("--owner", action="store_true", help="show only what the server's owner may see: nothing about hosts")
-    scheduler_api.add_options(parser)
+    api_clients.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -67,15 +67,15 @@ def _resolve_reference(arguments: argparse.Namespace) -> str:
 
 def _fetch_decision(arguments: argparse.Namespace, path: str) -> Any:
     """Return the full decision if the caller is allowed to see it, otherwise its summary."""
-    api = scheduler_api.create_scheduler_client(arguments)
+    api = api_clients.create_scheduler_client(arguments)
     if not arguments.owner:
         query = "?" + urlencode({"host": arguments.host}) if arguments.host else ""
         try:
-            return scheduler_api.call(api, "GET", path + query)["decision"]
-        except scheduler_api.AdminRequired:
+            return api_clients.call(api, "GET", path + query)["decision"]
+        except api_clients.AdminRequired:
             if arguments.all or arguments.host:
                 raise
-    return scheduler_api.call(api, "GET", f"{path}/summary")["summary"]
+    return api_clients.call(api, "GET", f"{path}/summary")["summary"]
 
 
 def _describe_later_change(arguments: argparse.Namespace, server: str, decision: dict[str, Any]) -> str:
@@ -84,9 +84,7 @@ def _describe_later_change(arguments: argparse.Namespace, server: str, decision:
     if chosen is None:
         return ""
     try:
-        current = scheduler_api.call(scheduler_api.create_compute_client(arguments), "GET", f"/servers/{server}")[
-            "server"
-        ]
+        current = api_clients.call(api_clients.create_compute_client(arguments), "GET", f"/servers/{server}")["server"]
     except KilonovaError:  # it was deleted, or its cell is down
         return ""
     host, hint = current.get("OS-EXT-SRV-ATTR:host"), f"`kilonova story {shlex.quote(arguments.reference)}` shows why."

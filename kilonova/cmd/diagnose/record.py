@@ -5,8 +5,8 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from kilonova.cmd.support import scheduler_api
-from kilonova.cmd.support.scheduler_api import FileUnusable
+from kilonova.cmd.support import api_clients
+from kilonova.cmd.support.api_clients import FileUnusable
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -19,15 +19,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="number of recent scheduling requests to record (default %(default)s)",
     )
-    scheduler_api.add_cloud_options(parser)
+    api_clients.add_cloud_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Write the recording and print how many requests and hosts it contains."""
     from kilonova.core import json
 
-    api = scheduler_api.create_scheduler_client(arguments)
-    recording = scheduler_api.call(api, "GET", f"/recording?decisions={arguments.last}")["recording"]
+    api = api_clients.create_scheduler_client(arguments)
+    recording = api_clients.call(api, "GET", f"/recording?decisions={arguments.last}")["recording"]
     try:
         arguments.file.write_bytes(json.dumps(recording))
     except OSError as error:

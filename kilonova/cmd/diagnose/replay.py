@@ -12,12 +12,12 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from kilonova.core.errors import Invalid
-from kilonova.core.wording import format_count
+from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
-    from kilonova.operate.replay import ReplayResult
+    from kilonova.operate.scheduler_replay import ReplayResult
     from kilonova.scheduler.settings import SchedulerSettings
 
 _RATIOS: Final = ("cpu", "ram", "disk")
@@ -61,17 +61,17 @@ def run(arguments: argparse.Namespace) -> int:
     """Schedule the requests twice and print both results."""
     from kilonova.compute import scheduling_recording
     from kilonova.conf.load import load
-    from kilonova.operate import replay
+    from kilonova.operate import scheduler_replay
     from kilonova.scheduler import settings
 
-    recorded = scheduling_recording.read(scheduler_api.read_json(arguments.file))
+    recorded = scheduling_recording.read(api_clients.read_json(arguments.file))
     base = settings.from_conf(load(arguments.config_file, warn=False))
-    baseline = replay.ReplayOptions(base, empty=arguments.empty, seed=arguments.seed)
+    baseline = scheduler_replay.ReplayOptions(base, empty=arguments.empty, seed=arguments.seed)
     variant = replace(
         baseline, settings=_apply_overrides(base, arguments.changes), ratios=_parse_ratios(arguments.ratio)
     )
-    before, after = replay.replay(recorded, baseline), replay.replay(recorded, variant)
-    _show(before, after, replay.count_moved(before, after), arguments.format)
+    before, after = scheduler_replay.replay(recorded, baseline), scheduler_replay.replay(recorded, variant)
+    _show(before, after, scheduler_replay.count_moved(before, after), arguments.format)
     if arguments.format != "json" and not (arguments.changes or arguments.ratio):
         print("Both runs had the same settings. Change the second with --set or --ratio.")
     return 0

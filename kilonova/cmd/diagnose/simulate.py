@@ -8,26 +8,26 @@ from __future__ import annotations
 import argparse
 import json
 
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    scheduler_api.add_server_options(parser)
+    api_clients.add_server_options(parser)
     parser.add_argument(
         "--count", type=int, default=1, metavar="N", help="number of servers to schedule (default %(default)s)"
     )
-    scheduler_api.add_decision_options(parser)
-    scheduler_api.add_options(parser)
+    api_clients.add_decision_options(parser)
+    api_clients.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Print the simulated decision."""
-    request = scheduler_api.build_request_body(arguments) | {"count": arguments.count}
+    request = api_clients.build_request_body(arguments) | {"count": arguments.count}
     if arguments.host:
         request["host"] = arguments.host
-    decision = scheduler_api.call(
-        scheduler_api.create_scheduler_client(arguments), "POST", "/simulate", {"simulate": request}
+    decision = api_clients.call(
+        api_clients.create_scheduler_client(arguments), "POST", "/simulate", {"simulate": request}
     )["decision"]
     if arguments.format == "json":
         print(json.dumps(decision, indent=2))

@@ -8,7 +8,7 @@ import textwrap
 from collections.abc import Iterator
 from typing import Any, Final
 
-from kilonova.cmd.support import scheduler_api, server_names
+from kilonova.cmd.support import api_clients, server_names
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
 
@@ -28,7 +28,7 @@ class ServerNotFound(NotFound):
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     parser.add_argument("server", metavar="SERVER", help="the server's name or id")
-    scheduler_api.add_options(parser)
+    api_clients.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -41,9 +41,9 @@ def run(arguments: argparse.Namespace) -> int:
     if server is None:
         raise ServerNotFound(server=arguments.server)
     try:
-        timeline = scheduler_api.call(
-            scheduler_api.create_scheduler_client(arguments), "GET", f"/servers/{server}/story"
-        )["story"]
+        timeline = api_clients.call(api_clients.create_scheduler_client(arguments), "GET", f"/servers/{server}/story")[
+            "story"
+        ]
     except RemoteNotFound as error:
         raise ServerNotFound(server=arguments.server) from error
     print(json.dumps(timeline, indent=2) if arguments.format == "json" else "\n".join(_format_timeline(timeline)))

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from kilonova.cmd.support.subcommands import Subcommands
 from kilonova.core.errors import Conflict, KilonovaError
 from kilonova.disk_images import files
@@ -43,7 +43,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         child.add_argument(
             "--property", type=_parse_property, action="append", default=[], metavar="KEY=VALUE", help=text
         )
-        scheduler_api.add_cloud_options(child)
+        api_clients.add_cloud_options(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -97,13 +97,13 @@ def _translate_file_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise scheduler_api.FileUnusable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
+        raise api_clients.FileUnusable(path=str(path), reason=(error.strerror or str(error)).lower()) from error
 
 
 def _create_image_client(arguments: argparse.Namespace) -> HttpImages:
     from kilonova.clients.images import HttpImages
 
-    return HttpImages(scheduler_api.create_catalog_client(arguments, "image"))
+    return HttpImages(api_clients.create_catalog_client(arguments, "image"))
 
 
 def _register(images: HttpImages, path: Path, name: str, fields: Mapping[str, object]) -> None:

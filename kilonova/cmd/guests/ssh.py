@@ -20,7 +20,7 @@ from typing import Any, Final, NoReturn
 
 from kilonova.clients.rest import RestClient
 from kilonova.cmd.guests.inside import exec_program
-from kilonova.cmd.support import qemu_guests, scheduler_api, server_names, state_dir
+from kilonova.cmd.support import api_clients, qemu_guests, server_names, state_dir
 from kilonova.conf.all_in_one import KEY_PAIR, SSH_KEY
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
@@ -124,7 +124,7 @@ def _wait_for_guest(
     arguments: argparse.Namespace, namespace: RootlessNamespace, uuid: str
 ) -> tuple[dict[str, Any], str, str]:
     """Wait until the guest accepts SSH connections; return the server, network namespace and address."""
-    compute, deadline = scheduler_api.create_compute_client(arguments), clock.monotonic() + arguments.timeout
+    compute, deadline = api_clients.create_compute_client(arguments), clock.monotonic() + arguments.timeout
     announced = False
     while True:
         server = compute.call("GET", f"/servers/{uuid}")["server"]
@@ -163,9 +163,9 @@ def _get_image_properties(arguments: argparse.Namespace, server: dict[str, Any])
     """Return the properties of the server's image, or of the image from which its boot volume was made."""
     with suppress(NotFound):
         if server["image"]:
-            images = scheduler_api.create_sibling_client(arguments, "image")
-            return scheduler_api.call(images, "GET", f"/v2/images/{server['image']['id']}")
-        volumes = scheduler_api.create_sibling_client(arguments, "volume")
+            images = api_clients.create_sibling_client(arguments, "image")
+            return api_clients.call(images, "GET", f"/v2/images/{server['image']['id']}")
+        volumes = api_clients.create_sibling_client(arguments, "volume")
         for attached in server["os-extended-volumes:volumes_attached"]:
             if properties := volumes.call("GET", f"/v3/volumes/{attached['id']}")["volume"].get(
                 "volume_image_metadata"

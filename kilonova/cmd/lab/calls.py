@@ -11,10 +11,10 @@ from pathlib import Path
 
 import msgspec
 
-from kilonova.cmd.support import credentials, lab_api, scheduler_api, state_dir
-from kilonova.cmd.support.scheduler_api import FileUnusable
+from kilonova.cmd.support import api_clients, credentials, lab_api, state_dir
+from kilonova.cmd.support.api_clients import FileUnusable
 from kilonova.cmd.support.subcommands import Subcommands
-from kilonova.core.wording import format_count
+from kilonova.core.humanize import format_count
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.steps import build_steps, diff
 
@@ -34,7 +34,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     waiting = "seconds that each call waits for resources to reach their recorded state (default: %(default)s)"
     replay.add_argument("--timeout", type=int, default=30, metavar="SECONDS", help=waiting)
     for child in (start, save, stop, replay):
-        scheduler_api.add_cloud_options(child)
+        api_clients.add_cloud_options(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -45,7 +45,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _start(arguments: argparse.Namespace) -> int:
     lab_api.call(arguments, "POST", "/recording")
     print(
-        f"Recording all API calls. `kilonova calls save FILE{scheduler_api.format_cloud_options(arguments)}` writes them."
+        f"Recording all API calls. `kilonova calls save FILE{api_clients.format_cloud_options(arguments)}` writes them."
     )
     return 0
 
@@ -53,7 +53,7 @@ def _start(arguments: argparse.Namespace) -> int:
 def _stop(arguments: argparse.Namespace) -> int:
     lab_api.call(arguments, "DELETE", "/recording")
     print(
-        f"Stopped recording. `kilonova calls save FILE{scheduler_api.format_cloud_options(arguments)}` writes the calls."
+        f"Stopped recording. `kilonova calls save FILE{api_clients.format_cloud_options(arguments)}` writes the calls."
     )
     return 0
 
@@ -87,7 +87,7 @@ def _diff(arguments: argparse.Namespace) -> int:
 def _replay(arguments: argparse.Namespace) -> int:
     from kilonova.lab.calls.replay import Replay
 
-    recording, login = _read(arguments.file), scheduler_api.select_login(arguments)
+    recording, login = _read(arguments.file), api_clients.select_login(arguments)
     base_url = login.auth_url.rstrip("/").removesuffix("/v3").removesuffix("/identity")
     passwords = _read_passwords(state_dir.get_path(arguments), base_url) | login.passwords
     replay = Replay(recording, base_url, credentials.create_transport(login), passwords, arguments.timeout)
@@ -103,7 +103,7 @@ def _replay(arguments: argparse.Namespace) -> int:
 
 def _read(path: Path) -> Recording:
     try:
-        return msgspec.convert(scheduler_api.read_json(path), Recording)
+        return msgspec.convert(api_clients.read_json(path), Recording)
     except msgspec.ValidationError as error:
         raise FileUnusable(path=str(path), reason=f"it is not a recording of API calls ({error})") from error
 
@@ -112,5 +112,5 @@ def _read_passwords(directory: Path, base_url: str) -> dict[str, str]:
     """Return the passwords of the built-in users, if the state directory belongs to the cloud at `base_url`."""
     if (state_dir.read_process_info(directory) or {}).get("url") != base_url:
         return {}
-    secrets = scheduler_api.read_json(directory / "secrets.json")
+    secrets = api_clients.read_json(directory / "secrets.json")
     return {user: secrets[f"{user}_password"] for user in ("admin", "demo", "alt_demo")}

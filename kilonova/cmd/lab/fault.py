@@ -6,7 +6,7 @@ import argparse
 import json
 from typing import Final
 
-from kilonova.cmd.support import lab_api, scheduler_api, tables
+from kilonova.cmd.support import api_clients, lab_api, tables
 from kilonova.cmd.support.subcommands import Subcommands
 from kilonova.lab.faults.kinds import KINDS, FaultKind
 
@@ -19,11 +19,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     kinds = add("add", _add, "inject a fault").add_subparsers(dest="kind", metavar="KIND", required=True)
     for kind in KINDS.values():
         _configure_kind(kinds.add_parser(kind.name, help=kind.summary, description=kind.summary), kind)
-    scheduler_api.add_options(add("list", _list, "list the active faults"))
+    api_clients.add_options(add("list", _list, "list the active faults"))
     remove = add("remove", _remove, "remove a fault; operations that it delays continue immediately")
     remove.add_argument("id", type=int, metavar="ID", help="id of the fault, as shown by `kilonova fault list`")
-    scheduler_api.add_cloud_options(remove)
-    scheduler_api.add_cloud_options(add("clear", _clear, "remove all faults"))
+    api_clients.add_cloud_options(remove)
+    api_clients.add_cloud_options(add("clear", _clear, "remove all faults"))
 
 
 def _configure_kind(parser: argparse.ArgumentParser, kind: FaultKind) -> None:
@@ -39,7 +39,7 @@ def _configure_kind(parser: argparse.ArgumentParser, kind: FaultKind) -> None:
             metavar=row.name.upper(),
             help=f"{row.help} ({'; '.join(notes)})" if notes else row.help,
         )
-    scheduler_api.add_options(parser)
+    api_clients.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -59,7 +59,7 @@ def _add(arguments: argparse.Namespace) -> None:
     if times := parameters.get("times"):
         print("It happens once." if times == 1 else f"It happens the next {times} times.")
     else:
-        command = f"kilonova fault remove {fault['id']}{scheduler_api.format_cloud_options(arguments)}"
+        command = f"kilonova fault remove {fault['id']}{api_clients.format_cloud_options(arguments)}"
         print(f"It lasts until you remove it with `{command}`.")
 
 

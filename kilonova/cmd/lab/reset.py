@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import argparse
 
-from kilonova.cmd.support import lab_api, scheduler_api
+from kilonova.cmd.support import api_clients, lab_api
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
-    scheduler_api.add_cloud_options(parser)
+    api_clients.add_cloud_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -6,7 +6,7 @@ import argparse
 from typing import Any
 from urllib.parse import quote
 
-from kilonova.cmd.support import lab_api, scheduler_api, tables
+from kilonova.cmd.support import api_clients, lab_api, tables
 from kilonova.cmd.support.subcommands import Subcommands
 
 
@@ -19,9 +19,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     delete = add("delete", _delete, "delete a snapshot")
     for child in (save, restore, delete):
         child.add_argument("name", metavar="NAME", help="the name of the snapshot")
-        scheduler_api.add_cloud_options(child)
+        api_clients.add_cloud_options(child)
     save.add_argument("--replace", action="store_true", help="replace an existing snapshot of the same name")
-    scheduler_api.add_options(listing)
+    api_clients.add_options(listing)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -48,7 +48,7 @@ def _list(arguments: argparse.Namespace) -> None:
         tables.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
     else:
         print(
-            f"There are no snapshots. `kilonova snapshot save NAME{scheduler_api.format_cloud_options(arguments)}` saves one."
+            f"There are no snapshots. `kilonova snapshot save NAME{api_clients.format_cloud_options(arguments)}` saves one."
         )
 
 

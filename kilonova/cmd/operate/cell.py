@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.support import configuration, tables
 from kilonova.core.errors import KilonovaError
-from kilonova.core.urls import mask_database_url, mask_transport_url
+from kilonova.core.url_masking import mask_database_url, mask_transport_url
 
 if TYPE_CHECKING:
     from kilonova.sql.engine import Database
@@ -74,13 +74,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the chosen action on the API database, whose tables must exist, and return the exit code."""
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls
     from kilonova.db.schema_sync import require_api
     from kilonova.sql import connectivity
 
     action = ACTIONS[arguments.action]
     conf = configuration.load(arguments)
-    api = databases.open_database(conf, "api_database")
+    api = database_urls.open_database(conf, "api_database")
     try:
         connectivity.wait(api, arguments.wait, report=configuration.print_notice)
         with connectivity.translate_errors(api):
@@ -95,9 +95,9 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _map_cell0(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls as conf_database_urls
 
-    address = arguments.database_connection or databases.get_cell0_url(conf)
+    address = arguments.database_connection or conf_database_urls.get_cell0_url(conf)
     registered = registry.map_cell0(api, address)
     print(f"cell0 {'is registered' if registered else 'was registered already'}: {mask_database_url(address)}")
     return 0
@@ -165,7 +165,7 @@ def _delete(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
 
 def _discover(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls as databases
 
     cells = registry.discover(api, databases.build_opener(conf), arguments.cell_uuid, by_service=arguments.by_service)
     for cell in cells:
@@ -190,7 +190,7 @@ def _list_hosts(arguments: argparse.Namespace, _conf: Any, api: Database) -> int
 
 def _delete_host(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls as databases
 
     registry.delete_host(api, databases.build_opener(conf), arguments.cell_uuid, arguments.host)
     return 0
@@ -207,7 +207,7 @@ def _get_transport_url(arguments: argparse.Namespace, conf: Any) -> str:
 
 def _get_database_url(arguments: argparse.Namespace, conf: Any) -> str:
     from kilonova.cells.registry import AddressMissing
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls as databases
 
     if not arguments.database_connection and not databases.is_configured(conf, "database"):
         raise AddressMissing(what="database", option="--database_connection", setting="connection in [database]")

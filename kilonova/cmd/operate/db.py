@@ -121,26 +121,26 @@ def show_versions(arguments: argparse.Namespace) -> int:
 
 def list_targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     """Yield the chosen databases. The API database comes first, because it contains the registry of cells."""
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls
     from kilonova.db import schema_sync
     from kilonova.placement.store import db_sync
 
     conf = configuration.load(arguments)
     placement_conf = configuration.load(arguments, "placement")
     conf_by_kind = {kind: placement_conf if kind == "placement" else conf for kind in GROUPS}
-    configured = {kind for kind, group in GROUPS.items() if databases.is_configured(conf_by_kind[kind], group)}
+    configured = {kind for kind, group in GROUPS.items() if database_urls.is_configured(conf_by_kind[kind], group)}
     chosen = set(arguments.kinds or configured or GROUPS)
     cell = (schema_sync.prepare_cell, schema_sync.CELL_REVISIONS, _check_cell)
     if "api" in chosen:
-        database = databases.open_database(conf, "api_database")
+        database = database_urls.open_database(conf, "api_database")
         yield DatabaseTarget(
             "api", database, schema_sync.prepare_api, schema_sync.API_REVISIONS, partial(_check_api, conf)
         )
     if "placement" in chosen:
-        database = databases.open_database(placement_conf, "placement_database")
+        database = database_urls.open_database(placement_conf, "placement_database")
         yield DatabaseTarget("placement", database, db_sync.prepare, db_sync.REVISIONS, _check_placement)
     if LOCAL in chosen:
-        yield DatabaseTarget("cell", databases.open_database(conf, "database"), *cell)
+        yield DatabaseTarget("cell", database_urls.open_database(conf, "database"), *cell)
     elif "cell" in chosen:
         registry = "api" in chosen or "api" in configured or not configured
         for name, database in _list_cell_databases(conf, arguments.wait if registry else None):
@@ -152,20 +152,20 @@ def _list_cell_databases(conf: Any, timeout: float | None) -> Iterator[tuple[str
 
     timeout: seconds to wait for the API database; None to skip the cell registry.
     """
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls as conf_database_urls
 
     addresses = {} if timeout is None else _read_cell_registry(conf, timeout)
-    open_database = databases.build_opener(conf)
+    open_database = conf_database_urls.build_opener(conf)
     for address, name in addresses.items():
         yield name, open_database(address)
-    if databases.get_url(conf, "database") not in addresses:
-        yield "cell", databases.open_database(conf, "database")
+    if conf_database_urls.get_url(conf, "database") not in addresses:
+        yield "cell", conf_database_urls.open_database(conf, "database")
 
 
 def _read_cell_registry(conf: Any, timeout: float) -> dict[str, str]:
     """Return the names of the registered cells by database URL; empty if the API database has no tables yet."""
     from kilonova.cells import registry
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls as databases
     from kilonova.sql import connectivity, migrate
 
     api = databases.open_database(conf, "api_database")
@@ -219,7 +219,7 @@ def _describe_derived_tables(target: DatabaseTarget) -> str:
 def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
     from kilonova.cells import derived_tables
     from kilonova.cells.cell_databases import Cells
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls as databases
     from kilonova.sql import connectivity, derived_table_checks
 
     with connectivity.translate_errors(api):

@@ -93,17 +93,17 @@ def _purge(arguments: argparse.Namespace, cells: Cells) -> int:
 def _open_cells(arguments: argparse.Namespace) -> Iterator[Cells]:
     """Open the databases of all registered cells. Their schemas must match this release."""
     from kilonova.cells.cell_databases import Cells
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls
     from kilonova.db.schema_sync import require_api, require_cell
     from kilonova.sql import connectivity
 
     conf = configuration.load(arguments)
-    api = databases.open_database(conf, "api_database")
+    api = database_urls.open_database(conf, "api_database")
     try:
         connectivity.wait(api, arguments.wait, report=configuration.print_notice)
         with connectivity.translate_errors(api):
             require_api(api)
-            cells = Cells(api, databases.build_opener(conf))
+            cells = Cells(api, database_urls.build_opener(conf))
     except BaseException:
         api.dispose()
         raise

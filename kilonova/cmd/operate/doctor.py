@@ -77,9 +77,9 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _run_checks(report: Report, arguments: argparse.Namespace) -> None:
     from kilonova.conf.load import ConfigError, load
-    from kilonova.operate.doctor.examination import run_checks
+    from kilonova.operate.doctor.all_checks import run_checks
+    from kilonova.operate.doctor.boot_test import BootOptions
     from kilonova.operate.doctor.report import Finding
-    from kilonova.operate.doctor.trial_server import BootOptions
     from kilonova.operate.placement.status import Result
 
     files = arguments.config_file or [configuration.DEFAULT_FILE]

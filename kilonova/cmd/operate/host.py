@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
-from kilonova.cmd.support import scheduler_api, tables
+from kilonova.cmd.support import api_clients, tables
 from kilonova.core import clock
 from kilonova.core.errors import Conflict, Invalid, NotFound
 
@@ -51,12 +51,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
             child.add_argument(
                 "--wait", action=argparse.BooleanOptionalAction, help="show progress until the drain or restore ends"
             )
-        scheduler_api.add_options(child)
+        api_clients.add_options(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Start, control or show the host's drain or restore, and print the status of each server."""
-    call = partial(_call, scheduler_api.create_scheduler_client(arguments))
+    call = partial(_call, api_clients.create_scheduler_client(arguments))
     path = f"/hosts/{quote(arguments.host, safe='')}"
     if arguments.plan:
         return _show_plan(call("GET", f"{path}/drain-plan")["servers"], arguments.format)
@@ -81,7 +81,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _call(client: RestClient, method: str, path: str, body: Document | None = None) -> Document:
     """Call the API. Conflict and NotFound are raised as Invalid with only the API's own message."""
     try:
-        return scheduler_api.call(client, method, path, body)
+        return api_clients.call(client, method, path, body)
     except (Conflict, NotFound) as error:
         raise Invalid(error.details.get("reason") or error.text) from error
 

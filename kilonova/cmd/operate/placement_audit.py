@@ -21,8 +21,8 @@ from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:
+    from kilonova.operate.allocation_audit import AllocationAuditor, FirstPass, Mismatch
     from kilonova.operate.placement.integrity_check import Finding
-    from kilonova.operate.server_claims import AllocationAuditor, FirstPass, Mismatch
     from kilonova.sql.engine import Database
 
 COLUMNS: Final = ("Check", "Result", "Subject", "Found", "Done")
@@ -59,11 +59,11 @@ def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
 
 def run(arguments: argparse.Namespace, conf: Any) -> int:
     """Run the checks, repair errors if requested, and print the findings."""
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls
     from kilonova.placement.store.db_sync import REVISIONS
     from kilonova.sql import connectivity, migrate
 
-    database = databases.open_database(conf, "placement_database")
+    database = database_urls.open_database(conf, "placement_database")
     report = AuditReport(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
     report.wants = lambda finding: not arguments.check or finding.check in arguments.check
     try:
@@ -203,7 +203,7 @@ def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database,
     Surplus allocations are deleted first, which makes room for missing ones.
     """
     from kilonova.cmd.support import cloud_access
-    from kilonova.operate import server_claims
+    from kilonova.operate import allocation_audit
     from kilonova.operate.placement import allocations_by_host
 
     services = cloud_access.open_cloud(arguments, conf)
@@ -214,7 +214,7 @@ def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database,
         else:
             report.failure = text
         return
-    cloud = server_claims.AllocationAuditor(services.servers, services.placement, timedelta(seconds=arguments.age))
+    cloud = allocation_audit.AllocationAuditor(services.servers, services.placement, timedelta(seconds=arguments.age))
     first_pass = cloud.find_mismatches(allocations_by_host.iter_pages(database))
     report.notes += _describe_coverage(first_pass, arguments.age)
     first_pass.suspects = [candidate for candidate in first_pass.suspects if _matches_filters(arguments, candidate)]

@@ -31,24 +31,24 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace, conf: Any) -> int:
     """Import the source database, and print a comparison of both databases."""
-    from kilonova.conf import databases
-    from kilonova.operate.placement import importing
+    from kilonova.conf import database_urls
+    from kilonova.operate.placement import importer
     from kilonova.placement.store.claims import IncompleteConsumer
     from kilonova.sql import connectivity
 
     incomplete_consumer = IncompleteConsumer(
         conf.placement.incomplete_consumer_project_id, conf.placement.incomplete_consumer_user_id
     )
-    how = importing.ImportOptions(
+    how = importer.ImportOptions(
         merge=arguments.merge and not arguments.overwrite,
         overwrite=arguments.overwrite,
         dry_run=arguments.dry_run,
         incomplete=incomplete_consumer,
     )
-    database = databases.open_database(conf, "placement_database")
+    database = database_urls.open_database(conf, "placement_database")
     try:
         connectivity.wait(database, arguments.wait, report=configuration.print_notice)
-        outcome = importing.run(database, _get_source_url(arguments), how, _ProgressPrinter())
+        outcome = importer.run(database, _get_source_url(arguments), how, _ProgressPrinter())
     finally:
         database.dispose()
     rows = [(row.what, row.source, row.here, row.here - row.source) for row in outcome.compared]

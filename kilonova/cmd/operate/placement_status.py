@@ -17,10 +17,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace, conf: Any) -> int:
     """Run the checks and print their results."""
-    from kilonova.conf import databases
+    from kilonova.conf import database_urls
     from kilonova.operate.placement import status
 
-    database = databases.open_database(conf, "placement_database")
+    database = database_urls.open_database(conf, "placement_database")
     try:
         checks = status.run_checks(database, conf.placement.incomplete_consumer_project_id)
     finally:

@@ -12,7 +12,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from kilonova.cmd.support import scheduler_api, tables
+from kilonova.cmd.support import api_clients, tables
 from kilonova.core.errors import Invalid, KilonovaError
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("--apply-all", action="store_true", help="apply all repairs of the reconciler NAME that wait for an operator")
     text = "with --apply-all: ignore [reconcilers] max_affected_servers"
     parser.add_argument("--no-limit", action="store_true", help=text)
-    scheduler_api.add_options(parser)
+    api_clients.add_options(parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -54,7 +54,7 @@ def run(arguments: argparse.Namespace) -> int:
                 raise ReconcileUsageInvalid(
                     option=f"--{option.replace('_', '-')}", needed="a reconciler's name before it"
                 )
-    client = scheduler_api.create_scheduler_client(arguments)
+    client = api_clients.create_scheduler_client(arguments)
     if arguments.pending:
         return _show_pending(client, arguments.name, arguments.format)
     if arguments.name is None:
@@ -77,14 +77,14 @@ def _is_too_new(finding: dict[str, Any]) -> bool:
 
 
 def _list_reconcilers(client: RestClient) -> list[dict[str, Any]]:
-    return list(scheduler_api.call(client, "GET", "/reconcilers")["reconcilers"])
+    return list(api_clients.call(client, "GET", "/reconcilers")["reconcilers"])
 
 
 def _reconcile(client: RestClient, name: str, **body: Any) -> dict[str, Any]:
     from kilonova.clients.rest import RemoteConflict, RemoteNotFound
 
     try:
-        result = scheduler_api.call(client, "POST", f"/reconcilers/{quote(name, safe='')}", {"reconcile": body})
+        result = api_clients.call(client, "POST", f"/reconcilers/{quote(name, safe='')}", {"reconcile": body})
     except (RemoteNotFound, RemoteConflict) as error:  # drop the scheduler's name: its API only relays the error
         raise type(error)(error.details["reason"]) from error
     return dict(result["reconciled"])

@@ -15,8 +15,8 @@ from kilonova.cmd.support import qemu_guests, shells
 from kilonova.cmd.support.client_files import FIRST_SERVER
 from kilonova.cmd.support.state_dir import CLIENT, format_option
 from kilonova.conf.all_in_one import KEY_PAIR, AllInOneSettings
-from kilonova.core.wording import format_count
-from kilonova.webui import keys
+from kilonova.core.humanize import format_count
+from kilonova.webui import one_time_keys
 
 
 def build_banner(settings: AllInOneSettings, base_url: str, seconds: float, *, detached: bool) -> list[str]:
@@ -83,9 +83,9 @@ def _build_first_server_commands(settings: AllInOneSettings, program: str) -> li
 
 def _describe_web_ui(settings: AllInOneSettings, base_url: str) -> str:
     """Return the banner line with the web UI's URL, which on loopback includes a one-time key."""
-    if keys.is_loopback(settings.host):
+    if one_time_keys.is_loopback(settings.host):
         with suppress(OSError):  # a full disk must not stop a cloud that runs
-            return f"Open in a browser: {keys.build_sign_in_url(settings.state_dir, base_url)}"
+            return f"Open in a browser: {one_time_keys.build_sign_in_url(settings.state_dir, base_url)}"
     return f"Open {base_url}/ in a browser, and sign in with a password from clouds.yaml."
 
 

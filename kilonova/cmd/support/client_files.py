@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from kilonova.cmd.support import credentials
 from kilonova.cmd.support.state_dir import write_private
 from kilonova.conf.all_in_one import Secrets
-from kilonova.conf.client_entries import build_client_entries
+from kilonova.conf.clouds_yaml import build_client_entries
 
 _CLOUDS = {"kilonova": "demo", credentials.ADMIN: "admin", "kilonova-system-admin": "system_admin"}
 FIRST_SERVER = ("m1.nano", "cirros-0.6.3-x86_64-disk", "private")

@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from kilonova.core.errors import Conflict, Invalid, NotFound
 
 if TYPE_CHECKING:
@@ -23,9 +23,9 @@ def call(arguments: argparse.Namespace, method: str, path: str, body: Mapping[st
 
     Raises LabNotFound, AdminRequired or an error of `clients.rest`.
     """
-    api = scheduler_api.create_sibling_client(arguments, "lab")
+    api = api_clients.create_sibling_client(arguments, "lab")
     try:
-        return scheduler_api.call(api, method, path, body)
+        return api_clients.call(api, method, path, body)
     except (Invalid, NotFound, Conflict) as error:
         if isinstance(error, NotFound):
             _require_lab(api)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from kilonova.cmd.support import state_dir
 from kilonova.conf.all_in_one import NAMESPACE_DIR, QEMU
 from kilonova.core.errors import Conflict, Unavailable
-from kilonova.core.wording import format_count
+from kilonova.core.humanize import format_count
 
 if TYPE_CHECKING:
     from kilonova.rootless.client import RootlessNamespace

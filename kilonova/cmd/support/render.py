@@ -12,7 +12,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from kilonova.core.wording import format_count, format_list
+from kilonova.core.humanize import format_count, format_list
 
 Doc = dict[str, Any]
 

@@ -6,9 +6,9 @@ import argparse
 import re
 from urllib.parse import urlencode
 
-from kilonova.cmd.support import scheduler_api
+from kilonova.cmd.support import api_clients
 from kilonova.core.errors import Conflict
-from kilonova.core.wording import format_list
+from kilonova.core.humanize import format_list
 
 
 class ServerNameAmbiguous(Conflict):
@@ -21,13 +21,13 @@ def find_id(arguments: argparse.Namespace, name: str) -> str | None:
     Administrators search all projects. Raises ServerNameAmbiguous if several servers have the name.
     """
     compute, path = (
-        scheduler_api.create_compute_client(arguments),
+        api_clients.create_compute_client(arguments),
         "/servers?" + urlencode({"name": f"^{re.escape(name)}$"}),
     )
     try:
-        servers = scheduler_api.call(compute, "GET", f"{path}&all_tenants=1")["servers"]
-    except scheduler_api.AdminRequired:
-        servers = scheduler_api.call(compute, "GET", path)["servers"]
+        servers = api_clients.call(compute, "GET", f"{path}&all_tenants=1")["servers"]
+    except api_clients.AdminRequired:
+        servers = api_clients.call(compute, "GET", path)["servers"]
     if len(servers) > 1:
         raise ServerNameAmbiguous(name=name, uuids=format_list([server["id"] for server in servers]))
     return str(servers[0]["id"]) if servers else None

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 import msgspec
 
-from kilonova.bus.call import Call
+from kilonova.bus.rpc_method import Call
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context

@@ -11,10 +11,10 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import ServerNotFound
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
-from kilonova.core.location import Location
 from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.core.server import Server
+from kilonova.core.server_location import Location
 from kilonova.db.queries import migrations, requests
 from kilonova.sql.connection import Connection
 

@@ -14,7 +14,7 @@ from typing import Any, Final, Literal, Protocol
 
 import msgspec
 
-from kilonova.bus.notification_parts import build_flavor_payload
+from kilonova.bus.notification_payloads import build_flavor_payload
 from kilonova.bus.notification_sender import Notification
 from kilonova.bus.notifications import Notifications, wrap_versioned
 from kilonova.compute.keypairs import compute_fingerprint

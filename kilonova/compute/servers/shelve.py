@@ -17,9 +17,9 @@ from kilonova.compute.servers.moves import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
-from kilonova.core.location import Location
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import Server, boots_from_volume
+from kilonova.core.server_location import Location
 from kilonova.sql.connection import Connection
 
 SHELVED_AT: Final = "shelved_at"

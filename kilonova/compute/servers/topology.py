@@ -5,8 +5,8 @@ from __future__ import annotations
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.lookup import FoundServer, get_extra
 from kilonova.core.numa.guest_topology import TopologyInvalid, build_guest_topology
+from kilonova.core.numa.serialization import load_guest
 from kilonova.core.numa.topology import GuestTopology
-from kilonova.core.numa.wire import load_guest
 
 
 def get_topology(api: ApiContext, found: FoundServer) -> GuestTopology | None:

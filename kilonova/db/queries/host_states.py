@@ -29,7 +29,7 @@ class HostRow(msgspec.Struct, frozen=True):
     """A hypervisor with its service. Memory in MiB, disk in GiB. uuid is also that of its resource provider.
 
     Parsed JSON documents (cpu_info, stats …) can be shared between rows and must not be changed. numa_topology and
-    pci_stats are JSON text, which only requests that need it parse (`core.numa.wire`, `core.pci.pools`).
+    pci_stats are JSON text, which only requests that need it parse (`core.numa.serialization`, `core.pci.pools`).
     """
 
     uuid: str

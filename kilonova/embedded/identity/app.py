@@ -17,7 +17,7 @@ from kilonova.embedded.identity.tables import metadata
 from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
 from kilonova.embedded.store import open_tables
 from kilonova.http.app import App, HttpService
-from kilonova.http.op import Response
+from kilonova.http.operation import Response
 from kilonova.sql.engine import Database
 
 _VERSION, _UPDATED = "v3.14", "2020-04-07T00:00:00Z"

@@ -18,7 +18,7 @@ from kilonova.embedded.resource import handlers
 from kilonova.embedded.store import Row
 from kilonova.http.client_address import get_client_address
 from kilonova.http.fields import Any_, Arr, Field, Obj, Str, wrap
-from kilonova.http.op import Response
+from kilonova.http.operation import Response
 
 _LOGIN = wrap(
     "auth",

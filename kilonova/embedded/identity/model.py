@@ -14,7 +14,7 @@ from kilonova.core import clock
 from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.passwords import Verifier
 from kilonova.embedded.store import Row
-from kilonova.http import op
+from kilonova.http import operation
 from kilonova.sql.engine import Database
 
 _CACHE_SECONDS = 30.0  # maximum staleness after a change by another process; local changes apply at once
@@ -153,6 +153,6 @@ class Identity:
             hook(revocation)
 
 
-Op = op.Op[Identity, Any]
-Request = op.Request[Identity, Any]
+Op = operation.Op[Identity, Any]
+Request = operation.Request[Identity, Any]
 """Operations of the identity service, and the requests that their handlers take."""

@@ -39,7 +39,7 @@ from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_emp
 from kilonova.embedded.store import Duplicate, Row, open_tables, transact
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Query
-from kilonova.http.op import Response
+from kilonova.http.operation import Response
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 

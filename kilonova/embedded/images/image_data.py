@@ -6,7 +6,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.embedded.images import quotas
 from kilonova.embedded.images.records import Op, Request, load_target_image
 from kilonova.embedded.images.uploads import Upload, store_image_data
-from kilonova.http.op import Response
+from kilonova.http.operation import Response
 
 _OCTET_STREAM = "application/octet-stream"
 

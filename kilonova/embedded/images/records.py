@@ -14,7 +14,7 @@ from kilonova.embedded.images.policy import is_admin, is_allowed
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
 from kilonova.embedded.resource.definition import Attribute
 from kilonova.embedded.store import Row
-from kilonova.http import op
+from kilonova.http import operation
 from kilonova.http.fields import Arr, Bool, Enum, Field, Int, Obj, Str
 from kilonova.http.views import Getter, View
 from kilonova.sql.connection import Connection
@@ -112,8 +112,8 @@ class ImageContext:
     limits: Limits
 
 
-Op = op.Op[ImageContext, Any]
-Request = op.Request[ImageContext, Any]
+Op = operation.Op[ImageContext, Any]
+Request = operation.Request[ImageContext, Any]
 """Operations of the image service, and the requests that their handlers take."""
 
 

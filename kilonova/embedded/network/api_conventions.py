@@ -29,7 +29,7 @@ from kilonova.embedded.resource.definition import (
 from kilonova.embedded.resource.handlers import parse_fields
 from kilonova.embedded.resource.policy import RolePolicy
 from kilonova.embedded.store import Row
-from kilonova.http import op
+from kilonova.http import operation
 from kilonova.http.validate import BodyInvalid
 from kilonova.http.views import Getter
 from kilonova.sql.engine import Database
@@ -70,8 +70,8 @@ class NetworkContext:
     changed: threading.Event = field(default_factory=threading.Event)
 
 
-Op = op.Op[NetworkContext, Any]
-Request = op.Request[NetworkContext, Any]
+Op = operation.Op[NetworkContext, Any]
+Request = operation.Request[NetworkContext, Any]
 """Operations of the network service, and the requests that their handlers take."""
 
 

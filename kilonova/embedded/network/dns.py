@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from kilonova.embedded.store import Row
-from kilonova.http import formats
+from kilonova.http import string_formats
 from kilonova.http.fields import Converted, Str
 
 DOMAIN: Final = "openstacklocal."
@@ -29,8 +29,8 @@ def _is_name(text: str) -> bool:
     )
 
 
-formats.register("dns-name", _is_name, f"It is neither a relative DNS name nor one in the domain {DOMAIN}")
-formats.register(
+string_formats.register("dns-name", _is_name, f"It is neither a relative DNS name nor one in the domain {DOMAIN}")
+string_formats.register(
     "dns-domain",
     lambda text: not text or (text.endswith(".") and _is_valid(text)),
     "It is not a DNS domain that ends with a dot.",

@@ -9,7 +9,7 @@ from typing import Any
 
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
-from kilonova.http import fields, formats
+from kilonova.http import fields, string_formats
 from kilonova.http.fields import Converted, Converter, Enum, Field, Obj, Schema, Str, Type, normalize_ip, nullable
 from kilonova.http.versions import Version
 
@@ -28,8 +28,8 @@ def _is_cidr(text: str) -> bool:
     return "%" not in text
 
 
-formats.register("mac", _is_mac, "It is not a unicast MAC address.")
-formats.register("cidr", _is_cidr, "It is not an address range such as 10.0.0.0/24.")
+string_formats.register("mac", _is_mac, "It is not a unicast MAC address.")
+string_formats.register("cidr", _is_cidr, "It is not an address range such as 10.0.0.0/24.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +79,10 @@ def _normalize_cidr(value: str) -> str:
 
 def _or_empty(word: str) -> Str:
     """Return a string field type with the format `word` that also accepts null and the empty string."""
-    check = formats.get_validator(word)
-    formats.register(f"{word} or empty", lambda text: not text or check(text), formats.get_error_text(word))
+    check = string_formats.get_validator(word)
+    string_formats.register(
+        f"{word} or empty", lambda text: not text or check(text), string_formats.get_error_text(word)
+    )
     return Str(format=f"{word} or empty", pattern="^[^%]*$", null=True)
 
 

@@ -26,7 +26,7 @@ from kilonova.embedded.network.tables import (
 from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
 from kilonova.embedded.store import Row, transact
-from kilonova.http import formats
+from kilonova.http import string_formats
 from kilonova.http.fields import Converted, Enum, Int, Null, Raw
 from kilonova.sql.connection import Connection
 
@@ -269,7 +269,7 @@ def _is_protocol(text: str) -> bool:
 
 
 _ANY_PROTOCOL = ("any", "")
-formats.register("ip-protocol", _is_protocol, "It is not the name or number of an IP protocol.")
+string_formats.register("ip-protocol", _is_protocol, "It is not the name or number of an IP protocol.")
 _PROTOCOL = Converted(
     Raw({"type": ["string", "integer", "null"], "format": "ip-protocol", "minimum": 0, "maximum": 255}),
     lambda value: None if str(value).lower() in (*_ANY_PROTOCOL, "0") else str(value).lower(),

@@ -18,7 +18,7 @@ from kilonova.core.errors import NotFound
 from kilonova.embedded.list_queries import CALLER_PROJECT, EVERYTHING, Conditions, condition
 from kilonova.embedded.store import Row, Rows
 from kilonova.http.fields import Field, Obj, Type
-from kilonova.http.op import AnyRequest
+from kilonova.http.operation import AnyRequest
 from kilonova.http.response_types import TEXT
 from kilonova.http.validate import BodyReader
 from kilonova.http.views import Getter, Out, View

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from kilonova.embedded.resource import crud, lists
 from kilonova.embedded.resource.definition import Handler, Resource, get_caller
 from kilonova.embedded.store import Row
-from kilonova.http.op import AnyRequest
+from kilonova.http.operation import AnyRequest
 from kilonova.http.views import View
 
 

@@ -9,7 +9,7 @@ from kilonova.core.errors import Invalid
 from kilonova.embedded import list_queries
 from kilonova.embedded.resource.definition import Caller, Page, Resource, Search
 from kilonova.embedded.store import Row
-from kilonova.http.op import AnyRequest
+from kilonova.http.operation import AnyRequest
 from kilonova.sql.connection import Connection
 
 MAX_PAGE = 1000

@@ -13,7 +13,7 @@ from typing import Any
 from kilonova.core.errors import KilonovaError
 from kilonova.embedded.resource.definition import Handler
 from kilonova.embedded.store import Row
-from kilonova.http.op import AnyOp, AnyRequest, Op
+from kilonova.http.operation import AnyOp, AnyRequest, Op
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from kilonova.embedded.resource.definition import Attribute, Caller, Conventions
 from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.backend import Backend
 from kilonova.embedded.volumes.errors import InvalidInput, TooManyEntries
-from kilonova.http import op
+from kilonova.http import operation
 from kilonova.http.fields import Map, Query, Str
 from kilonova.http.views import Getter
 from kilonova.sql.engine import Database
@@ -69,8 +69,8 @@ class VolumeContext:
     image_service: ImageService | None
 
 
-Op = op.Op[VolumeContext, Any]
-Request = op.Request[VolumeContext, Any]
+Op = operation.Op[VolumeContext, Any]
+Request = operation.Request[VolumeContext, Any]
 """Operations of the volume service, and the requests that their handlers take."""
 
 

@@ -14,15 +14,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kilonova.core.concurrency import threads
+from kilonova.http.long_polling import TaskWaits
 from kilonova.http.router import Router
 from kilonova.http.server.settings import ServerSettings
 from kilonova.http.server.sockets import BACKLOG, listen, take_systemd_sockets
-from kilonova.http.task_waits import TaskWaits
 
 if TYPE_CHECKING:
     from uvicorn import Server
 
-    from kilonova.http.server.gateway import Gateway
+    from kilonova.http.server.asgi_gateway import Gateway
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 AsgiApp = Callable[[Any, Any, Any], Awaitable[None]]
@@ -64,7 +64,7 @@ class HttpServer:
 
     def start(self) -> None:
         """Bind the address and start serving. Raises OSError if the address is in use or not local."""
-        from kilonova.http.server.gateway import (
+        from kilonova.http.server.asgi_gateway import (
             Gateway,  # imported here, because processes without a port do not need it
         )
 

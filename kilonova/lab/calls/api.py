@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.http.fields import Arr
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import FLAG, NUMBER, OBJECT, TEXT, whole
 from kilonova.lab.lab_context import LabRequest
 

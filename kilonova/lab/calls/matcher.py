@@ -9,7 +9,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from kilonova.core import json
-from kilonova.lab.calls.volatile import (
+from kilonova.lab.calls.volatile_values import (
     ADDED_FIELDS,
     GENERATED,
     VOLATILE_FIELDS,

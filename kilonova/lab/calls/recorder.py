@@ -10,9 +10,9 @@ import msgspec
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
-from kilonova.http.exchange import Exchange
+from kilonova.http.call_capture import Exchange
 from kilonova.http.masking import mask_json
-from kilonova.http.op import SERVICE
+from kilonova.http.operation import SERVICE
 from kilonova.http.server.request_body import count_received_bytes
 from kilonova.lab.calls.recording import Call, Caller, Recording, replace_base_url
 

@@ -20,7 +20,7 @@ from kilonova.lab.calls.recording import (
     replace_base_url,
 )
 from kilonova.lab.calls.steps import STATE_STATUSES, Step, compare_response
-from kilonova.lab.calls.volatile import contains_transition
+from kilonova.lab.calls.volatile_values import contains_transition
 
 _SETTLE_TIMEOUT: Final = 3.0  # seconds to retry a step when no resource is visibly in transition
 _POLL_INTERVAL: Final = 0.1

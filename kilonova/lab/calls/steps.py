@@ -11,7 +11,7 @@ from kilonova.core import json
 from kilonova.http.masking import MASK
 from kilonova.lab.calls.matcher import Matcher
 from kilonova.lab.calls.recording import Call, Recording
-from kilonova.lab.calls.volatile import mask_generated
+from kilonova.lab.calls.volatile_values import mask_generated
 
 STATE_STATUSES: Final = (200, 204, 404)
 """The HTTP statuses with which a read reports a resource's state. All others are failures."""

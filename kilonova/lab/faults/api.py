@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.http.fields import Any_, Arr, Enum, Field, Int, Obj, Raw, Str, Type, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import FLAG, NUMBER, NUMBER_OR_NONE, OBJECT, TEXT, whole
 from kilonova.http.validate import BodyReader
-from kilonova.lab.faults.active import Fault
+from kilonova.lab.faults.active_faults import Fault
 from kilonova.lab.faults.kinds import KINDS, FaultKind, Parameter
 from kilonova.lab.lab_context import LabRequest
 

@@ -11,11 +11,11 @@ from kilonova.compute.servers import lookup
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
 from kilonova.db.queries.hosts import AgentDirectory
-from kilonova.lab.faults.active import ActiveFaults, Fault
-from kilonova.lab.faults.commands import CommandFaults
+from kilonova.lab.faults.active_faults import ActiveFaults, Fault
+from kilonova.lab.faults.api_faults import Operations, find_service, normalize_operation
+from kilonova.lab.faults.driver_faults import CommandFaults
+from kilonova.lab.faults.host_outages import Agent, HostOutages
 from kilonova.lab.faults.kinds import AGENT_SILENT, API_DELAY, API_ERROR, HOST_FULL, FaultKind
-from kilonova.lab.faults.operations import Operations, find_service, normalize_operation
-from kilonova.lab.faults.silence import Agent, HostOutages
 
 
 class FaultInvalid(Invalid):

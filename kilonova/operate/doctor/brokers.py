@@ -7,12 +7,12 @@ from functools import partial
 from typing import Any
 
 from kilonova.bus import calls
-from kilonova.bus.address import parse_location
-from kilonova.bus.bus import Bus, NoConsumer, RpcTimeout
-from kilonova.bus.call import Call
+from kilonova.bus.interface import Bus, NoConsumer, RpcTimeout
+from kilonova.bus.rpc_method import Call
+from kilonova.bus.transport_url import parse_location
 from kilonova.conf.load import ConfigError
 from kilonova.core.context import service_context
-from kilonova.core.urls import mask_transport_url
+from kilonova.core.url_masking import mask_transport_url
 from kilonova.operate.doctor.cells import RegionInfo, get_display_name
 from kilonova.operate.doctor.report import CheckFailed, Report
 from kilonova.wiring.broker import open_bus

@@ -10,7 +10,7 @@ from typing import Any
 
 from kilonova.cells import registry
 from kilonova.cells.cell_databases import CELL0
-from kilonova.conf.databases import build_opener
+from kilonova.conf.database_urls import build_opener
 from kilonova.core import liveness
 from kilonova.db.queries import hosts, region, services
 from kilonova.db.schema_sync import API_REVISIONS, CELL_REVISIONS

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from kilonova.conf import databases
+from kilonova.conf import database_urls
 from kilonova.core import clock, clock_skew
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Finding, Report
 from kilonova.operate.placement import status
@@ -44,7 +44,7 @@ def check(
 
 def build_opener(conf: Any, group: str) -> Callable[[], Database]:
     """Return a function that opens the database of an option group, without creating any directory."""
-    return lambda: databases.build_opener(conf, group)(databases.get_url(conf, group))
+    return lambda: database_urls.build_opener(conf, group)(database_urls.get_url(conf, group))
 
 
 def check_placement(report: Report, closing: ExitStack, conf: Any) -> None:

@@ -13,7 +13,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.operate.placement.trees import find_roots
+from kilonova.operate.placement.provider_roots import find_roots
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.inventories import MAX_INT, Inventory

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.http.fields import UUID, Arr, Field, Obj, Type
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.versions import Since
 from kilonova.placement.api.common import GENERATION, DatedResponse, find_provider, get_provider_uuid
 from kilonova.placement.api.requests import PlacementRequest

@@ -14,7 +14,7 @@ from typing import Any
 
 from kilonova.core import clock, ids
 from kilonova.http.fields import Enum, Param, Query, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.versions import Since
 from kilonova.placement.api import candidate_query, candidate_view, provider_filters
 from kilonova.placement.api.common import DatedResponse

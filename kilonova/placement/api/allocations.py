@@ -7,7 +7,7 @@ from typing import Any
 
 from kilonova.core import ids
 from kilonova.http.fields import Arr, Field, Int, Map, Obj, Raw, Type
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.versions import Since
 from kilonova.placement.api.common import (
     CLASS_NAME_PATTERN,

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 from kilonova.http.fields import Int, Raw
-from kilonova.http.op import Headers, Response
+from kilonova.http.operation import Headers, Response
 from kilonova.http.versions import Since
 from kilonova.placement.api.requests import PlacementOp, PlacementRequest
 from kilonova.placement.error_format import accepts_json

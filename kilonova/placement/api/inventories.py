@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.http.fields import Field, Int, Map, Obj, Raw
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.placement.api.common import (
     CLASS_NAME_PATTERN,
     GENERATION,

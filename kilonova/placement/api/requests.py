@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 from kilonova.placement.placement_context import PlacementContext
 
 PlacementOp = Op[PlacementContext, Any]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.http.fields import Field, Map, Obj
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.placement.api import allocations, inventories
 from kilonova.placement.api.common import CLASS_NAME_PATTERN, GENERATION, UUID_PATTERN, lower_uuid_keys
 from kilonova.placement.api.requests import PlacementRequest

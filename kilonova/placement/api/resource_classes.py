@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.http.fields import Field, Obj
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.placement.api.common import CUSTOM_NAME, DatedResponse, find_latest
 from kilonova.placement.api.custom_names import parse_custom_class
 from kilonova.placement.api.requests import PlacementRequest

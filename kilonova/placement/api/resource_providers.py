@@ -6,7 +6,7 @@ from typing import Any
 
 from kilonova.core import ids
 from kilonova.http.fields import UUID, Field, Obj, Param, Query, nullable
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.versions import NamesSince, Since
 from kilonova.http.views import Out, View
 from kilonova.placement.api import provider_filters

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.http.fields import Param, Query, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.placement.api.common import DatedResponse, get_provider_uuid
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.errors import BadRequest

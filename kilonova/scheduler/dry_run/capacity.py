@@ -16,10 +16,10 @@ from typing import Any, Final
 from msgspec.structs import replace as changed
 
 from kilonova.core import json
+from kilonova.core.humanize import format_count
 from kilonova.core.scheduling.capacity import Capacity, HostGroupCapacity, LimitingFactor
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import AFFINITY, ANTI_AFFINITY
-from kilonova.core.wording import format_count
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts
 from kilonova.scheduler.dry_run.simulation import DryRunPlacement, get_amounts
 from kilonova.scheduler.host_state import HostActivity, HostState, consume

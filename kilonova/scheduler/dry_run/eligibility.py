@@ -15,10 +15,10 @@ from typing import Final
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
 from kilonova.core.errors import Invalid
+from kilonova.core.humanize import format_count, format_list
 from kilonova.core.scheduling.eligibility import MAX_COLUMNS, Cell, Column, Rejection, Row, Subject
 from kilonova.core.scheduling.errors import EligibilityBusy, NoValidHost, UnknownAggregate
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.core.wording import format_count, format_list
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts
 from kilonova.scheduler.dry_run.capacity import remove_candidate_limit
 from kilonova.scheduler.explain import no_candidates

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from kilonova.core.humanize import format_count
 from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.core.wording import format_count
 from kilonova.scheduler.explain import no_candidates
 from kilonova.scheduler.explain.verdict_grouping import format_sentence
 from kilonova.scheduler.trace import FilterResult, Trace

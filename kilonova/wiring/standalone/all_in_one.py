@@ -18,7 +18,7 @@ from kilonova.agent.state import load_agent_id
 from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.bus import notifications
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from kilonova.cells import derived_tables
 from kilonova.cells.cell_databases import Cells
 from kilonova.compute import journaled_call
@@ -33,7 +33,7 @@ from kilonova.conductor.reconcilers.network_cache import NetworkCache
 from kilonova.conductor.service import Conductor
 from kilonova.conductor.usage_audit import UsageAuditor
 from kilonova.conductor.volume_usage import VolumeUsagePoller
-from kilonova.conf import databases
+from kilonova.conf import database_urls
 from kilonova.conf.all_in_one import VOLUMES_DIR, AllInOneSettings
 from kilonova.conf.load import ConfigError
 from kilonova.consoleproxy.app import ConsoleProxy
@@ -46,7 +46,7 @@ from kilonova.http import middleware
 from kilonova.http.noauth import NOAUTH
 from kilonova.http.policy import Policy
 from kilonova.http.transport import RoutedTransport, WsgiTransport
-from kilonova.lab.controls import CloudControls
+from kilonova.lab.cloud_controls import CloudControls
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
@@ -64,7 +64,7 @@ from kilonova.wiring.consoleproxy import create_console_proxy
 from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
 from kilonova.wiring.metrics import create_meters
-from kilonova.wiring.parts import Clients, Cloud, DeferredApp, Part, WsgiApp, mount_apps, strip_path_prefix
+from kilonova.wiring.process_components import Clients, Cloud, DeferredApp, Part, WsgiApp, mount_apps, strip_path_prefix
 from kilonova.wiring.scheduler_core import create_scheduler
 from kilonova.wiring.standalone.databases import Databases
 from kilonova.wiring.standalone.lab import create_lab, create_lab_apps, instrument_apis
@@ -336,8 +336,8 @@ def _get_service_down_time(conf: Any) -> float:
 def _prepare_cells(dbs: Databases) -> tuple[Cells, str]:
     api = dbs.open_api()
     prepare(api, api_schema.metadata, "kilonova.db.migrations.api")
-    cell1_url = databases.get_url(dbs.conf, "database")
-    cell1 = bootstrap_cells(api, databases.get_cell0_url(dbs.conf), cell1_url, "local:///")
+    cell1_url = database_urls.get_url(dbs.conf, "database")
+    cell1 = bootstrap_cells(api, database_urls.get_cell0_url(dbs.conf), cell1_url, "local:///")
     bootstrap_flavors(api)
     cells = Cells(api, dbs.open_cell)
     for cell in cells.list_all():

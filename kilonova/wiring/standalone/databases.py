@@ -10,7 +10,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.conf import databases
+from kilonova.conf import database_urls
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.embedded import SERVICES
 from kilonova.core import ids
@@ -94,11 +94,11 @@ class Databases:
         """Return all SQLite files of the cloud. The list ends with the file that a first start creates last."""
         conf, directory = self.conf, self._settings.state_dir
         urls = [
-            databases.get_url(conf, "api_database"),
-            databases.get_cell0_url(conf),
-            databases.get_url(conf, "database"),
-            databases.get_url(self._placement_conf, "placement_database"),
-            *(databases.get_embedded_url(conf, service) for service in SERVICES),
+            database_urls.get_url(conf, "api_database"),
+            database_urls.get_cell0_url(conf),
+            database_urls.get_url(conf, "database"),
+            database_urls.get_url(self._placement_conf, "placement_database"),
+            *(database_urls.get_embedded_url(conf, service) for service in SERVICES),
         ]
         parsed = [parse(url) for url in urls]
         named = [Path(url.database or "") for url in parsed if url.get_backend_name() == "sqlite"]
@@ -122,16 +122,18 @@ class Databases:
 
     def open_embedded(self, service: str) -> Database:
         """Open the database of an embedded service."""
-        return self._open(databases.get_embedded_url(self.conf, service), service, self.conf, "database")
+        return self._open(database_urls.get_embedded_url(self.conf, service), service, self.conf, "database")
 
     def open_placement(self) -> tuple[Database, Any]:
         """Open Placement's database, and return it with Placement's separate configuration."""
         conf = self._placement_conf
-        return self._open(databases.get_url(conf, "placement_database"), "placement", conf, "placement_database"), conf
+        return self._open(
+            database_urls.get_url(conf, "placement_database"), "placement", conf, "placement_database"
+        ), conf
 
     def open_api(self) -> Database:
         """Open the API database."""
-        return self._open(databases.get_url(self.conf, "api_database"), "api", self.conf, "api_database")
+        return self._open(database_urls.get_url(self.conf, "api_database"), "api", self.conf, "api_database")
 
     def open_cell(self, url: str) -> Database:
         """Open the database of a cell, which may be down."""
@@ -145,7 +147,7 @@ class Databases:
         if url.startswith("sqlite"):
             self.opened.append(self._open_file(url, schema))
         else:
-            self.opened.append(databases.build_opener(conf, group)(url))
+            self.opened.append(database_urls.build_opener(conf, group)(url))
             if schema != "cell":
                 connectivity.wait(self.opened[-1])
         return self.opened[-1]

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from kilonova.agent.service import Agent
-from kilonova.api.compute import rows as compute
+from kilonova.api.compute import operations
 from kilonova.api.scheduler import app as scheduler
 from kilonova.compute.api_context import ApiContext
 from kilonova.conf.all_in_one import AllInOneSettings
@@ -22,16 +22,16 @@ from kilonova.lab.app import make_app
 from kilonova.lab.calls.recorder import Recorder
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.replay import Replay
-from kilonova.lab.controls import CloudControls
+from kilonova.lab.cloud_controls import CloudControls
+from kilonova.lab.faults.api_faults import Operations, add_fault_injection
 from kilonova.lab.faults.injector import FaultInjector
-from kilonova.lab.faults.operations import Operations, add_fault_injection
 from kilonova.lab.lab_context import LabContext
 from kilonova.placement import app as placement
 from kilonova.wiring.embedded import EmbeddedServices
-from kilonova.wiring.parts import WsgiApp
+from kilonova.wiring.process_components import WsgiApp
 
 _OPERATIONS: Final[Operations] = {
-    "compute": compute.OPS,
+    "compute": operations.OPS,
     "network": network.OPS,
     "volume": volumes.OPS,
     "image": images.OPS,

@@ -21,7 +21,7 @@ from kilonova.core import clock, ids
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, NotFound
-from kilonova.lab.controls import LabCloud
+from kilonova.lab.cloud_controls import LabCloud
 from kilonova.wiring.consoleproxy import build_console_url_options
 from kilonova.wiring.standalone.replaceable_cloud import CloudNotRunning, ReplaceableCloud, to_not_running_error
 from kilonova.wiring.standalone.shared_resources import SharedResources
@@ -64,7 +64,7 @@ class _RunningCloud(NamedTuple):
 
 
 class LabClouds:
-    """The thread-safe manager of a process's lab clouds; implements `lab.controls.CloudManager`.
+    """The thread-safe manager of a process's lab clouds; implements `lab.cloud_controls.CloudManager`.
 
     main: the settings of the main cloud.
     """

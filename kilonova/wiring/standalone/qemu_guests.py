@@ -28,7 +28,7 @@ from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.wiring.embedded import EmbeddedServices
-from kilonova.wiring.parts import Part, WsgiApp
+from kilonova.wiring.process_components import Part, WsgiApp
 
 
 class QemuHosts:

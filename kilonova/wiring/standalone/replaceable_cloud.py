@@ -23,12 +23,12 @@ from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, KilonovaError, TryAgain
 from kilonova.embedded.identity import tokens
 from kilonova.embedded.store import Row
-from kilonova.http.gate import Gate
-from kilonova.lab.controls import CloudControls, CloudManager
-from kilonova.lab.repeatable import SeededRequestMiddleware
+from kilonova.http.request_gate import Gate
+from kilonova.lab.cloud_controls import CloudControls, CloudManager
+from kilonova.lab.seeded_requests import SeededRequestMiddleware
 from kilonova.lab.state_files import CloudSnapshot, StateFiles
 from kilonova.sql.connectivity import format_error
-from kilonova.wiring.parts import WsgiApp, send_error
+from kilonova.wiring.process_components import WsgiApp, send_error
 from kilonova.wiring.standalone.all_in_one import assemble
 from kilonova.wiring.standalone.databases import Databases
 from kilonova.wiring.standalone.shared_resources import SharedResources
@@ -64,7 +64,7 @@ class _Replacement:
 
 
 class ReplaceableCloud:
-    """The WSGI application of one cloud, with reset and snapshots; implements `lab.controls.CloudState`.
+    """The WSGI application of one cloud, with reset and snapshots; implements `lab.cloud_controls.CloudState`.
 
     options: overrides of the process's configuration for this cloud. checked: called after the files are checked,
     before anything is created. Raises ConfigError or an error of `Databases.check`.

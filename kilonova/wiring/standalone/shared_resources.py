@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.api.scheduler import policy as scheduler_policy
+from kilonova.http.long_polling import TaskWaits
 from kilonova.http.policy import Policy, load_compute_rules
-from kilonova.http.task_waits import TaskWaits
 from kilonova.placement import app as placement
 from kilonova.placement import policy as placement_policy
 

@@ -17,8 +17,8 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Any
 
-from kilonova.bus.bus import Bus
-from kilonova.bus.call import Call
+from kilonova.bus.interface import Bus
+from kilonova.bus.rpc_method import Call
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from kilonova.bus.call import Call
 from kilonova.bus.calls import COMMANDS, WORKFLOW_OVERRIDDEN, CommandReport
 from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.rpc_method import Call
 from kilonova.workflows.engine.step import (
     COMMAND,
     AnyRun,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple, Protocol
 
-from kilonova.bus.bus import Bus
+from kilonova.bus.interface import Bus
 from kilonova.db.queries.journal import JournalTables
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database

@@ -15,9 +15,9 @@ import threading
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from kilonova.bus.call import Call
 from kilonova.bus.calls import CommandReport, Event, WakeWorkflow, wake_workflow
 from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.rpc_method import Call
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
 from kilonova.core.concurrency.fair_queue import FairQueue

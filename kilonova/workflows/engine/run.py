@@ -12,8 +12,8 @@ from typing import Any
 
 import msgspec
 
-from kilonova.bus.call import Call
 from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.rpc_method import Call
 from kilonova.core import clock, json, seeds
 from kilonova.core.context import Context, from_message
 from kilonova.db.queries import journal as sql

@@ -25,8 +25,8 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
-from kilonova.bus.call import Call
 from kilonova.bus.guest_commands import CommandId
+from kilonova.bus.rpc_method import Call
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries.journal import CANCEL as CANCEL

@@ -32,8 +32,8 @@ from kilonova.compute.servers.action_start import start_follow_up
 from kilonova.compute.servers.moves import ChangeCell, Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Invalid
-from kilonova.core.location import Location
 from kilonova.core.pci.requests import from_json
+from kilonova.core.server_location import Location
 from kilonova.db.queries import requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (

@@ -13,12 +13,12 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import moves
 from kilonova.core import json
-from kilonova.core.location import Location
 from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.port_resources import get_allocated, with_allocation
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import ServerExtra
+from kilonova.core.server_location import Location
 from kilonova.db.queries import requests, servers, shares
 from kilonova.workflows.create.boot import DuplicateClaim
 from kilonova.workflows.create.build import AlternateClaimFailed

@@ -9,9 +9,9 @@ import msgspec
 from kilonova.bus.guest import Disk, Share
 from kilonova.bus.live_migration import DriverData, Plan
 from kilonova.compute.servers.moves import Move
-from kilonova.core.location import Location
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import BlockDevice, ServerShare
+from kilonova.core.server_location import Location
 from kilonova.db.queries import migrations
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import Run, Step, Write

@@ -17,8 +17,8 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import device_volumes, port_binding
 from kilonova.compute.servers.port_binding import Vif
 from kilonova.core.errors import TryAgain
-from kilonova.core.location import Location
 from kilonova.core.server import Server
+from kilonova.core.server_location import Location
 from kilonova.db.queries import block_devices, migrations, reconciliation, servers
 from kilonova.workflows.engine.step import Outcome, StepFunction
 from kilonova.workflows.moves import allocations

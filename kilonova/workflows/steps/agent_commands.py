@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from kilonova.bus.call import Call
+from kilonova.bus.rpc_method import Call
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError

@@ -9,7 +9,7 @@ from kilonova.clients.rest import RestClient
 from kilonova.conf.load import load
 from kilonova.core.context import Context
 from kilonova.http.transport import SocketTransport
-from kilonova.wiring.parts import build_clients
+from kilonova.wiring.process_components import build_clients
 from tests.http.compute.cloud import BASE, PASSWORD
 from tests.scenario.stage import SECRETS, stage
 

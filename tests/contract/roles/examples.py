@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.versions import Version, Versions, format_version
 from tests.contract.roles.accounts import Accounts
 from tests.http.compute.cloud import ComputeClient

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kilonova.api.compute.rows import OPS as COMPUTE
+from kilonova.api.compute.operations import OPS as COMPUTE
 from kilonova.api.scheduler.app import OPS as SCHEDULER
 from kilonova.embedded.identity.app import OPS as IDENTITY
 from kilonova.embedded.images.app import OPS as IMAGE
 from kilonova.embedded.network.app import OPS as NETWORK
 from kilonova.embedded.volumes import app as volume_app
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.placement.app import OPS as PLACEMENT
 from tests.contract.roles import (
     compute_examples,

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import pytest
 
-from kilonova.api.compute.rows import OPS
-from kilonova.http.op import AnyOp, Request
+from kilonova.api.compute.operations import OPS
+from kilonova.http.operation import AnyOp, Request
 from tests.contract.roles.compute_examples import EXAMPLES
 from tests.contract.roles.examples import Things, named
 from tests.contract.roles.tables import table

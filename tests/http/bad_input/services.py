@@ -11,7 +11,7 @@ from typing import Any
 from kilonova.api.compute import versions as compute
 from kilonova.api.scheduler import versions as scheduler
 from kilonova.embedded.volumes import app as volumes
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.versions import Versions, format_version, parse
 from kilonova.placement import versions as placement
 from tests.http.compute.cloud import BASE, ComputeClient
@@ -62,7 +62,7 @@ def _ends(versions: Versions) -> tuple[str, ...]:
 
 
 TARGETS = (
-    Target("compute", "/compute/v2.1", "kilonova.api.compute.rows", _ends(compute.VERSIONS), _named),
+    Target("compute", "/compute/v2.1", "kilonova.api.compute.operations", _ends(compute.VERSIONS), _named),
     Target("placement", "/placement", "kilonova.placement.app", _ends(placement.VERSIONS), _placement),
     Target("scheduler", "/scheduler", "kilonova.api.scheduler.app", _ends(scheduler.VERSIONS), _named),
     Target("identity", "/identity", "kilonova.embedded.identity.app", (None,), lambda d: str(d["error"]["message"])),

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import VERSIONS
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.router import Router
 from kilonova.http.validate import Validator
 from kilonova.http.versions import Version, at, parse

@@ -8,9 +8,9 @@ from itertools import pairwise
 
 import pytest
 
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import VERSIONS
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.versions import Version, at, format_version, parse
 from tests.http.bad_input.bodies import least
 from tests.http.bad_input.services import BY_NAME, Case

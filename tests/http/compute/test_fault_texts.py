@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.bus import BrokerUnreachable, NoConsumer
+from kilonova.bus.interface import BrokerUnreachable, NoConsumer
 from kilonova.clients.network import HttpNetwork
 from kilonova.clients.rest import RemoteInvalid, RemoteUnavailable
 from kilonova.compute.servers.fault_text import redact

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute.operations import OPS
 from kilonova.http.fields import Schema
 from kilonova.http.validate import clean_legacy_body
 from kilonova.http.versions import at

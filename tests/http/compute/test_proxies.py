@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from kilonova.api.compute import proxies
-from kilonova.http.registration import collect_operations
+from kilonova.http.operation_discovery import collect_operations
 from kilonova.http.versions import format_version, parse
 from tests.http.compute.cloud import ComputeClient
 

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from kilonova.api.compute.removed import OPS
+from kilonova.api.compute.removed_operations import OPS
 from tests.http.compute.cloud import ComputeClient
 
 

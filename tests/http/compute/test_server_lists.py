@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kilonova.api.compute.server_fields import EFFECTIVE_SORT_KEYS
+from kilonova.api.compute.server_schemas import EFFECTIVE_SORT_KEYS
 from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.stage import NETWORK
 

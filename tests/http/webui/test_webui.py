@@ -14,7 +14,7 @@ import pytest
 from kilonova.cmd.main import main
 from kilonova.compute import host_map
 from kilonova.http.transport import WsgiTransport
-from kilonova.webui import files, keys
+from kilonova.webui import one_time_keys, static_files
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login, remove
 from tests.scenario.stage import settings
@@ -60,12 +60,14 @@ def test_files_are_compressed_and_not_sent_twice(admin: ComputeClient) -> None:
 
 
 def test_our_scripts_and_styles_have_short_lines(admin: ComputeClient) -> None:
-    ours = [name for name in files.list_names() if name.endswith((".js", ".css")) and not name.startswith("vendor/")]
+    ours = [
+        name for name in static_files.list_names() if name.endswith((".js", ".css")) and not name.startswith("vendor/")
+    ]
     assert [name for name in ours if max(map(len, admin.get(f"/{name}", service="/page").split("\n"))) > 120] == []
 
 
 def test_a_key_works_once_and_only_by_a_loopback_name(admin: ComputeClient, directory: Path) -> None:
-    key = {"key": keys.issue(directory)}
+    key = {"key": one_time_keys.issue(directory)}
     assert sign_in(admin, "key", key, Host="127.0.0.1.example.org:8774").status == 401
     session = sign_in(admin, "key", key, Host="[::1]:8774").body["session"]
     assert (session["admin"], session["user"]["name"]) == (True, "admin")
@@ -74,8 +76,8 @@ def test_a_key_works_once_and_only_by_a_loopback_name(admin: ComputeClient, dire
 
 
 def test_an_old_key_is_refused(admin: ComputeClient, directory: Path) -> None:
-    key = keys.issue(directory)
-    for file in (directory / keys.FOLDER).iterdir():
+    key = one_time_keys.issue(directory)
+    for file in (directory / one_time_keys.FOLDER).iterdir():
         os.utime(file, (0, 0))
     assert sign_in(admin, "key", {"key": key}).status == 401
 
@@ -84,7 +86,9 @@ def test_a_cloud_that_others_can_reach_takes_no_keys(tmp_path: Path) -> None:
     cloud = all_in_one(replace(settings(tmp_path), host="0.0.0.0"))
     try:
         assert (
-            sign_in(ComputeClient(WsgiTransport(cloud.app), "", "", ""), "key", {"key": keys.issue(tmp_path)}).status
+            sign_in(
+                ComputeClient(WsgiTransport(cloud.app), "", "", ""), "key", {"key": one_time_keys.issue(tmp_path)}
+            ).status
             == 401
         )
     finally:

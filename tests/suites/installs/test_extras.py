@@ -23,7 +23,7 @@ USES = {
     "postgresql": _CONNECT.format("postgresql"),
     "mysql": _CONNECT.format("mysql"),
     "rabbitmq": """
-import kilonova.bus.notifier
+import kilonova.bus.oslo_notifier
 from kilonova.bus.amqp import messaging_options
 from kilonova.conf.load import load
 assert messaging_options(load([], dict(transport_url="rabbit://127.0.0.1:{port}/"))).control_exchange == "kilonova"

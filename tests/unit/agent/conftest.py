@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from tests.unit.agent.fakes import Inline, Placement
 
 

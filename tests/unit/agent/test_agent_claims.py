@@ -18,7 +18,7 @@ from kilonova.bus.guest import GuestSpec
 from kilonova.core import ids
 from kilonova.core.errors import Invalid
 from kilonova.core.numa.cpus import format_mask, list_cpus
-from kilonova.core.numa.wire import load_guest, load_host
+from kilonova.core.numa.serialization import load_guest, load_host
 from kilonova.core.pci.devices import parse_specs
 from kilonova.core.pci.pools import from_json
 from kilonova.core.pci.requests import PciRequest

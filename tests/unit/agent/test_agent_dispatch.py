@@ -19,7 +19,7 @@ from kilonova.bus import calls, guest_commands
 from kilonova.bus.calls import CommandReport, GetConsoleOutput
 from kilonova.bus.guest import Disk, Image, Vif
 from kilonova.bus.guest_commands import Destroy, DeviceChange, Power, Reboot
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from kilonova.core import states
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.faults import parse

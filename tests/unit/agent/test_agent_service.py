@@ -12,10 +12,10 @@ import pytest
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus import calls, guest_commands
-from kilonova.bus.bus import NoConsumer
 from kilonova.bus.calls import GetConsoleOutput, HostReports, RefreshHosts
 from kilonova.bus.guest_commands import Destroy
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
+from kilonova.bus.interface import NoConsumer
 from kilonova.conductor.agent_reports import AgentReports
 from kilonova.core.errors import NotFound
 from kilonova.db import api_schema, cell_schema

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from kilonova.bus import calls
-from kilonova.bus.bus import Bus, Handler, NoConsumer, RpcTimeout
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
+from kilonova.bus.interface import Bus, Handler, NoConsumer, RpcTimeout
 from kilonova.conf.load import load
 from kilonova.core.context import Context, current, preserved
 from kilonova.core.errors import Conflict, KilonovaError, NotFound

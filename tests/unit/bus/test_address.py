@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.bus.address import parse_location
+from kilonova.bus.transport_url import parse_location
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.bus import amqp, calls
 from kilonova.bus.amqp import AmqpBus, build_messaging_options
-from kilonova.bus.bus import BrokerUnreachable, NoConsumer, RpcTimeout
+from kilonova.bus.interface import BrokerUnreachable, NoConsumer, RpcTimeout
 from kilonova.conf.load import ConfigError, load
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from tests.rabbitmq import remove_queues

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from kilonova.bus import calls, codec
-from kilonova.bus.call import Call
+from kilonova.bus.rpc_method import Call
 from kilonova.core.errors import KINDS, Conflict, KilonovaError, NotFound
 
 

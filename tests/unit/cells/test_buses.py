@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.bus import calls
-from kilonova.bus.bus import BrokerUnavailable, Handler, NoConsumer
+from kilonova.bus.interface import BrokerUnavailable, Handler, NoConsumer
 from kilonova.cells.bus_routing import CellBuses
 
 

@@ -17,7 +17,7 @@ from kilonova.conf.load import load
 from kilonova.core import clock, ids, json
 from kilonova.db import schema_sync
 from kilonova.db.queries import cell_mappings
-from kilonova.operate.doctor import databases, endpoints, examination, network, users
+from kilonova.operate.doctor import all_checks, databases, endpoints, network, users
 from kilonova.operate.doctor.report import Report, run_check
 from kilonova.sql.engine import Database
 from tests.support.doctor import assert_named, doctor
@@ -79,7 +79,7 @@ def test_a_registry_without_a_usable_cell_is_named(state, tmp_path, statement, s
 
 
 def test_an_error_outside_the_checks_is_a_failure_too(tmp_path, monkeypatch):
-    monkeypatch.setattr(examination.options, "check_files", None)
+    monkeypatch.setattr(all_checks.options, "check_files", None)
     assert "TypeError" in doctor(tmp_path, [])["doctor"]["details"]
 
 

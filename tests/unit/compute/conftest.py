@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from kilonova.cells.cell_databases import Cells
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.bootstrap import bootstrap_cells

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.bus import calls
 from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply, HostReport, HostReports
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
 from kilonova.core import clock, ids, liveness

@@ -15,7 +15,7 @@ from websockets.sync.client import ClientConnection, connect
 
 from kilonova.bus.consoles import ConsoleAddress
 from kilonova.compute.servers.remote_consoles import FoundConsole
-from kilonova.consoleproxy import files
+from kilonova.consoleproxy import static_files
 from kilonova.consoleproxy.app import ConsoleProxy
 from kilonova.consoleproxy.settings import ProxySettings
 from kilonova.core import clock
@@ -127,8 +127,8 @@ def test_only_pages_and_their_programs_are_served(port: int, method: str, path: 
 
 def test_every_file_that_a_page_names_is_there() -> None:
     for page in ("vnc.html", "serial.html", "spice.html", "index.html"):
-        found = files.read(f"/{page}")
+        found = static_files.read(f"/{page}")
         assert found is not None
         for part in found.body.decode().split('"'):
             if part.endswith((".js", ".css")):
-                assert files.read(f"/{part}") is not None, f"{page} names {part}"
+                assert static_files.read(f"/{part}") is not None, f"{page} names {part}"

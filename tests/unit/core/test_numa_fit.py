@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from kilonova.core.numa.cpus import list_cpus, to_mask
 from kilonova.core.numa.fit import Misfit, add_all_usage, add_usage, fit
+from kilonova.core.numa.serialization import dump_guest, dump_host, load_guest, load_host
 from kilonova.core.numa.topology import (
     ANY,
     LARGE,
@@ -23,7 +24,6 @@ from kilonova.core.numa.topology import (
     Limits,
     Pages,
 )
-from kilonova.core.numa.wire import dump_guest, dump_host, load_guest, load_host
 
 MIB = 1024
 

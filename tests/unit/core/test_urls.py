@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.core.urls import mask_database_url, mask_transport_url
+from kilonova.core.url_masking import mask_database_url, mask_transport_url
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 import sqlalchemy as sa
 
-from kilonova.api.compute.server_fields import EFFECTIVE_SORT_KEYS
+from kilonova.api.compute.server_schemas import EFFECTIVE_SORT_KEYS
 from kilonova.compute.servers import listing
 from kilonova.core.server import Server
 from kilonova.db import cell_schema

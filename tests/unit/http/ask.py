@@ -9,9 +9,9 @@ from typing import Any
 
 from kilonova.core.context import Context
 from kilonova.http.app import App, HttpService
-from kilonova.http.checks import BODY_FIRST, BODY_LAST
 from kilonova.http.error_format import ComputeErrorFormat, ErrorFormat
-from kilonova.http.op import AnyOp, Policy
+from kilonova.http.operation import AnyOp, Policy
+from kilonova.http.request_checks import BODY_FIRST, BODY_LAST
 from kilonova.http.versions import Versions
 
 VERSIONS = Versions("compute", {"2.1": "", "2.2": "", "2.10": ""}, legacy_header="X-OpenStack-Nova-API-Version")

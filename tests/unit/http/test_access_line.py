@@ -15,7 +15,7 @@ from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import ComputeErrorFormat
 from kilonova.http.metrics import METRICS
 from kilonova.http.middleware import MiddlewareSettings, build_pipeline
-from kilonova.http.op import AnyOp, AnyRequest, Op
+from kilonova.http.operation import AnyOp, AnyRequest, Op
 from kilonova.http.transport import WsgiTransport
 from tests.unit.core.log_capture import (
     _root_logger,  # noqa: F401

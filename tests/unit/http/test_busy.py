@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from kilonova.core import ids
 from kilonova.http.app import App
 from kilonova.http.middleware import MiddlewareSettings, build_pipeline
-from kilonova.http.op import AnyRequest, Op
+from kilonova.http.operation import AnyRequest, Op
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from tests.deploy.servers import SERVERS, databases

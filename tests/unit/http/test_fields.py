@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from kilonova.api.compute import keypairs, server_fields, server_volume_attachments
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute import keypairs, server_schemas, server_volume_attachments
+from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http import fields as f
-from kilonova.http.op import AnyOp
+from kilonova.http.operation import AnyOp
 from kilonova.http.validate import BodyInvalid, BodyReader, QueryInvalid, QueryReader
 from kilonova.http.versions import Since, at, parse
 
@@ -118,14 +118,14 @@ def test_a_refusal_of_an_action_as_a_whole_names_the_action(value: Any, why: str
 def test_a_refusal_of_all_alternatives_names_the_field_and_its_value_too(value: Any) -> None:
     body = {"server": {"name": "s", "flavorRef": "1"}, "os:scheduler_hints": {"group": value}}
     with pytest.raises(BodyInvalid) as caught:
-        BodyReader(server_fields.CREATE, parse("2.1")).read(body)
+        BodyReader(server_schemas.CREATE, parse("2.1")).read(body)
     assert caught.value.text == "Invalid input for field/attribute group. Value: web. It is not a UUID."
 
 
 def test_a_refusal_of_all_alternatives_says_what_each_one_expects() -> None:
     body = {"server": {"name": "s", "flavorRef": "1", "networks": "some"}}
     with pytest.raises(BodyInvalid, match=r"Value: some\. .* not of type 'array' and .* one of \['auto', 'none'\]"):
-        BodyReader(server_fields.CREATE, parse("2.37")).read(body)
+        BodyReader(server_schemas.CREATE, parse("2.37")).read(body)
 
 
 def test_a_refusal_does_not_echo_all_that_was_sent() -> None:
@@ -167,18 +167,18 @@ def server(**values: Any) -> dict[str, Any]:
     ],
 )
 def test_a_new_server_may_say_from_when_to_when(values: dict[str, Any], versions: str | None) -> None:
-    assert first(server_fields.CREATE, server(**values)) == versions
+    assert first(server_schemas.CREATE, server(**values)) == versions
 
 
 def test_networks_must_be_said_from_2_37() -> None:
-    assert first(server_fields.CREATE, {"server": {"name": "s", "flavorRef": "1"}}) == "2.1 2.37"
+    assert first(server_schemas.CREATE, {"server": {"name": "s", "flavorRef": "1"}}) == "2.1 2.37"
 
 
 def test_hints_are_open_and_the_server_is_not() -> None:
-    assert fits(server_fields.CREATE, server() | {"os:scheduler_hints": {"mine": {"a": 1}}})
-    assert fits(server_fields.CREATE, server() | {"OS-SCH-HNT:scheduler_hints": {"group": UUID}})
-    assert not fits(server_fields.CREATE, server() | {"os:scheduler_hints": {"group": "x"}})
-    assert not fits(server_fields.CREATE, server() | {"hints": {}})
+    assert fits(server_schemas.CREATE, server() | {"os:scheduler_hints": {"mine": {"a": 1}}})
+    assert fits(server_schemas.CREATE, server() | {"OS-SCH-HNT:scheduler_hints": {"group": UUID}})
+    assert not fits(server_schemas.CREATE, server() | {"os:scheduler_hints": {"group": "x"}})
+    assert not fits(server_schemas.CREATE, server() | {"hints": {}})
 
 
 @pytest.mark.parametrize(
@@ -195,7 +195,7 @@ def test_hints_are_open_and_the_server_is_not() -> None:
     ],
 )
 def test_a_server_may_be_changed_from_when(values: dict[str, Any], versions: str | None) -> None:
-    assert first(server_fields.UPDATE, {"server": values}) == versions
+    assert first(server_schemas.UPDATE, {"server": values}) == versions
 
 
 @pytest.mark.parametrize(

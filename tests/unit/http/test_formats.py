@@ -2,15 +2,15 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.api.compute import rows
-from kilonova.http import formats
+from kilonova.api.compute import operations
+from kilonova.http import string_formats
 
-assert rows  # brings every resource's own formats
+assert operations  # brings every resource's own formats
 
 
-@pytest.mark.parametrize("word", sorted(formats.FORMATS))
+@pytest.mark.parametrize("word", sorted(string_formats.FORMATS))
 def test_what_a_person_is_told_of_a_format_is_a_sentence(word: str) -> None:
-    said = formats.get_error_text(word)
+    said = string_formats.get_error_text(word)
     assert said.startswith("It ")
     assert said.endswith(".")
 
@@ -24,9 +24,9 @@ def test_what_a_person_is_told_of_a_format_is_a_sentence(word: str) -> None:
     ],
 )
 def test_bounds_of_integers_are_told(word: str, said: str) -> None:
-    assert formats.get_error_text(word) == said
+    assert string_formats.get_error_text(word) == said
 
 
 @pytest.mark.parametrize(("text", "valid"), [("YQ==", True), ("YQ\r\n== ", True), ("YQ\xa0==", False), ("Y-==", False)])
 def test_base64_is_accepted_only_if_it_can_be_decoded_for_the_guest(text: str, valid: bool) -> None:
-    assert formats.is_base64(text) is valid
+    assert string_formats.is_base64(text) is valid

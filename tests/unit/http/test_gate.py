@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, parse

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import json
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.router import Router
 from kilonova.http.server.settings import ServerSettings
 from tests.support.waiting import wait_until

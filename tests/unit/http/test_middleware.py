@@ -13,7 +13,7 @@ from kilonova.core import ids, json
 from kilonova.core.context import Context, current
 from kilonova.http.auth import Auth
 from kilonova.http.middleware import MiddlewareSettings, build_pipeline, load_settings
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.router import Router
 from kilonova.http.transport import WsgiTransport
 from tests.unit.http.conftest import Echo

@@ -12,10 +12,10 @@ import pytest
 
 from kilonova.api.compute.app import build_openapi_document, make_app
 from kilonova.api.compute.flavors import FLAVOR
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import VERSIONS
-from kilonova.http.op import AnyOp, Op
 from kilonova.http.openapi import build_document, convert_schema
+from kilonova.http.operation import AnyOp, Op
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, format_version, parse
 from tests.http.bad_input.bodies import least, places, with_value

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.core.errors import Conflict, Forbidden, NotFound, Unavailable, Unsupported
 from kilonova.http.fields import Field, Int, Obj, Param, Query, Str
-from kilonova.http.op import AnyOp, AnyRequest, Op, Response
+from kilonova.http.operation import AnyOp, AnyRequest, Op, Response
 from kilonova.http.versions import Since
 from tests.unit.http.ask import NOBODY, Allow, app, ask
 

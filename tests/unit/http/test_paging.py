@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.http import paging
 from kilonova.http.fields import Query
-from kilonova.http.op import AnyRequest, Op
+from kilonova.http.operation import AnyRequest, Op
 from tests.unit.http.ask import app, ask
 
 MOST = 3

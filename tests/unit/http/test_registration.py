@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from kilonova.http.registration import collect_operations
+from kilonova.http.operation_discovery import collect_operations
 
-ROW = "from kilonova.http.op import Op\nOPS = (Op('GET', '/{}', lambda req: None),)\n"
+ROW = "from kilonova.http.operation import Op\nOPS = (Op('GET', '/{}', lambda req: None),)\n"
 
 
 def test_every_module_of_a_package_is_found_at_any_depth(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

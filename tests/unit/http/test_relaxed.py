@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kilonova.http.fields import AZ_NAME, BASE64, METADATA, NAME, Arr, Field, Int, Obj, Query, wrap
-from kilonova.http.op import AnyOp, Op
+from kilonova.http.operation import AnyOp, Op
 from kilonova.http.validate import BodyInvalid, BodyReader
 from tests.unit.http.ask import app, ask
 

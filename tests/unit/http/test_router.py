@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kilonova.http.op import AnyOp, Op
+from kilonova.http.operation import AnyOp, Op
 from kilonova.http.router import Router
 
 

@@ -14,9 +14,9 @@ from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
 from kilonova.http.app import App, HttpService
 from kilonova.http.error_format import ComputeErrorFormat
-from kilonova.http.op import LOG_FIELDS, AnyOp, Op, Request
+from kilonova.http.long_polling import TaskWaits
+from kilonova.http.operation import LOG_FIELDS, AnyOp, Op, Request
 from kilonova.http.server.settings import ServerSettings
-from kilonova.http.task_waits import TaskWaits
 from tests.support.waiting import wait_until
 from tests.unit.http.listening import client, listening, until_closed
 

@@ -10,7 +10,7 @@ from typing import get_args, get_type_hints
 
 import pytest
 
-from kilonova.api.compute.rows import OPS
+from kilonova.api.compute.operations import OPS
 
 ROOT = Path(__file__).resolve().parents[3]
 HEAVY = ("jsonschema", "numpy", "requests", "sqlalchemy")
@@ -19,7 +19,7 @@ HEAVY = ("jsonschema", "numpy", "requests", "sqlalchemy")
 SNIPPETS = """
 from kilonova.http.app import HttpService
 from kilonova.http.error_format import ComputeErrorFormat
-from kilonova.http.op import Op, Request
+from kilonova.http.operation import Op, Request
 
 class Cloud:
     name: str

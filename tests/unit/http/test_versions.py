@@ -6,7 +6,7 @@ from traceback import walk_tb
 
 import pytest
 
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.versions import (
     ALWAYS,
     NamesSince,

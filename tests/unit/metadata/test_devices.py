@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from kilonova.bus.bus import BrokerUnavailable
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
+from kilonova.bus.interface import BrokerUnavailable
 from kilonova.compute.servers import host_agent
 from kilonova.compute.servers.instance_metadata import GuestData
 from kilonova.core import json
+from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import dump_guest
 from kilonova.core.server import BlockDevice, ServerExtra, ServerShare
 from kilonova.metadata import device_addresses, openstack
 from kilonova.metadata.server_data import ServerMetadata

@@ -16,8 +16,8 @@ from kilonova.clients.servers import EmbeddedFlavor, Migration, Server
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.http.transport import WsgiTransport
+from kilonova.operate.allocation_audit import AllocationAuditor, Mismatch
 from kilonova.operate.placement import allocations_by_host
-from kilonova.operate.server_claims import AllocationAuditor, Mismatch
 from kilonova.placement.app import make_app
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database

@@ -7,8 +7,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from kilonova.core.numa.cpus import to_mask
+from kilonova.core.numa.serialization import dump_host
 from kilonova.core.numa.topology import HostCell, HostTopology, Pages
-from kilonova.core.numa.wire import dump_host
 from kilonova.core.pci.devices import AssignableDevice, PciDevice
 from kilonova.core.pci.pools import build_pools, to_json
 from kilonova.core.pci.requests import PciRequest

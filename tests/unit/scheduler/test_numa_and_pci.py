@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from kilonova.core.numa.serialization import dump_host
 from kilonova.core.numa.topology import HostTopology
-from kilonova.core.numa.wire import dump_host
 from kilonova.core.pci.devices import AssignableDevice, PciDevice
 from kilonova.core.pci.pools import build_pools
 from kilonova.core.scheduling.host_fit import HardwareRequest

@@ -15,7 +15,7 @@ from kilonova.db.queries import cell_mappings
 from kilonova.db.schema_sync import prepare_api
 from kilonova.sql.engine import Database
 from kilonova.wiring.broker import RequiredOptionMissing, open_bus
-from kilonova.wiring.region import CellNotMapped, RegionBrokerUnknown, find_own_cell, open_region
+from kilonova.wiring.region_connections import CellNotMapped, RegionBrokerUnknown, find_own_cell, open_region
 
 
 def test_a_service_needs_the_address_of_its_broker() -> None:

@@ -9,9 +9,9 @@ import pytest
 from kilonova.clients.auth import CredentialsUnusable
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.cmd.support import certificate_generation
-from kilonova.conf.former_names import DEPRECATED_NAMES
+from kilonova.conf.deprecated_names import DEPRECATED_NAMES
 from kilonova.conf.load import COMPUTE, describe_ignored_options, load
-from kilonova.conf.services import get_connection_options
+from kilonova.conf.service_clients import get_connection_options
 from kilonova.core import json
 from kilonova.wiring.service_users import ServiceUsers
 from tests.unit.http.keystone import token

@@ -8,20 +8,20 @@ from typing import Any
 import pytest
 import sqlalchemy as sa
 
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from kilonova.cmd.main import main
 from kilonova.conf.load import load
 from kilonova.core.errors import Unavailable
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
 from kilonova.sql.migrate import DatabaseEmpty, DatabaseNewer, DatabaseOlder
-from kilonova.wiring import region
+from kilonova.wiring import region_connections
 from kilonova.wiring.conductor import CellZeroMissing, create_conductor_service
 
 
 @pytest.fixture
 def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(region, "open_bus", lambda *_, **__: LocalBus())
+    monkeypatch.setattr(region_connections, "open_bus", lambda *_, **__: LocalBus())
     path = tmp_path / "kilonova.conf"
     path.write_text(
         f"[DEFAULT]\nstate_path = {tmp_path}\ntransport_url = rabbit://h/\n"

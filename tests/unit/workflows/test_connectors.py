@@ -7,7 +7,7 @@ from typing import Any, NoReturn
 
 import pytest
 
-from kilonova.bus.bus import RpcTimeout
+from kilonova.bus.interface import RpcTimeout
 from kilonova.core.context import Context
 from kilonova.workflows.steps.disks import HostUnreachable, get_connector
 

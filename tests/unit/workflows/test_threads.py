@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kilonova.bus.calls import Event, Events, WakeWorkflow, deliver_events, wake_workflow
-from kilonova.bus.local import LocalBus
+from kilonova.bus.in_process import LocalBus
 from kilonova.conductor.service import Conductor
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow

@@ -18,7 +18,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
 from kilonova.wiring.placement import create_placement_app
-from kilonova.wsgi.lazy import VARIABLE, LazyApplication
+from kilonova.wsgi.lazy_application import VARIABLE, LazyApplication
 
 
 @pytest.fixture(autouse=True)
@@ -88,7 +88,7 @@ def test_another_process_builds_its_own(monkeypatch: pytest.MonkeyPatch) -> None
     app = LazyApplication("x", Built())
     assert ask(app) == (200, b"1")
     pid = os.getpid()
-    monkeypatch.setattr("kilonova.wsgi.lazy.os.getpid", lambda: pid + 1)
+    monkeypatch.setattr("kilonova.wsgi.lazy_application.os.getpid", lambda: pid + 1)
     assert ask(app) == (200, b"2")
 
 

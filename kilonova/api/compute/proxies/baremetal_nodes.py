@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final, NoReturn
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import baremetal_nodes
 from kilonova.core.errors import Invalid
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.views import Getter, Out, View
 
 _PATH, _RULE = "/os-baremetal-nodes", "os_compute_api:os-baremetal-nodes:"

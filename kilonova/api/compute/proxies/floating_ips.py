@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.clients.network import NoMoreFixedIps
 from kilonova.compute import floating_ips
 from kilonova.http.fields import Field, Obj, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.views import Out, View, attr
 
 _RULE = "os_compute_api:os-floating-ips:"

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.api.compute.server_metadata import ALL, ITEM, KeyMismatch
 from kilonova.clients.images import ImageConflict
 from kilonova.compute import image_metadata
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import KilonovaError
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 
 def index(req: ComputeRequest) -> dict[str, Any]:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.api.compute.server_view import build_links
 from kilonova.clients.images import ImageConflict
 from kilonova.compute import images
 from kilonova.http import paging
 from kilonova.http.fields import Param, Query
 from kilonova.http.links import replace_prefix
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.paging import LIMIT, MARKER
 from kilonova.http.views import ABSENT, Out, View, item
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute import networks
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.views import ABSENT, Out, View, item
 
 _RULE = "os_compute_api:os-networks:"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.api.compute.server_security_groups import format_rule
 from kilonova.clients.rest import RemoteConflict
 from kilonova.compute import security_groups
 from kilonova.compute.security_group_rules import to_neutron_rule
 from kilonova.http.fields import UUID, Field, Int, Obj, Str, nullable, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _RULE = "os_compute_api:os-security-groups:rule:"
 _CREATE = wrap(

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.api.compute.server_security_groups import format_group
 from kilonova.clients.rest import RemoteConflict
 from kilonova.compute import security_groups
 from kilonova.compute.security_groups import SecurityGroups
 from kilonova.core.errors import KilonovaError
 from kilonova.http.fields import NONNEG, Field, Obj, Param, Query, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _RULE = "os_compute_api:os-security-groups:"
 _GROUP = wrap(

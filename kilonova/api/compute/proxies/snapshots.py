@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.compute.proxies.volumes import PAGE, get_page_params, to_cinder_fields
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute import volumes
 from kilonova.http.fields import BOOL, Field, Obj, Str, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.views import Out, View, item
 
 _RULE = "os_compute_api:os-volumes:snapshots:"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ComputeRequest
+from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute import volumes
 from kilonova.http.fields import NONNEG, POSINT, Any_, Field, Map, Obj, Param, Query, Str, wrap
-from kilonova.http.op import Op, Response
+from kilonova.http.operation import Op, Response
 from kilonova.http.views import Out, View, item
 
 _RULE = "os_compute_api:os-volumes:"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import addresses
 from kilonova.compute.servers.actions import ServerLocked
 from kilonova.core.errors import KilonovaError
 from kilonova.http.fields import IP, Any_, Field, Obj, Raw
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _PATH = "/servers/{id}/action"
 _FIXED, _FLOATING = "os_compute_api:os-multinic:", "os_compute_api:os-floating-ips:"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kilonova.api.compute.requests import ServerOp, ServerRequest
+from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import console_log, remote_consoles
 from kilonova.http.fields import Enum, Field, Int, Obj, wrap
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import TEXT, whole
 
 _BODY = Obj(Field("length", Int(-1, null=True)))

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import delete
 from kilonova.compute.servers import restore as restoring
 from kilonova.http.fields import Any_
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _POLICY: Final = "os_compute_api:os-deferred-delete:"
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers.evacuate import evacuate as start_evacuation
 from kilonova.http.fields import BOOL, FQDN, Field, Obj, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import TEXT
 from kilonova.http.versions import Since
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from kilonova.api.compute.requests import ServerOp, ServerRequest
+from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import live_migration
 from kilonova.http.fields import BOOL, FALSE_WORDS, TRUE_WORDS, Enum, Field, Obj, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _RULE = "os_compute_api:os-migrate-server:migrate_live"
 

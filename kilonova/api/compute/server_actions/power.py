@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from kilonova.api.compute.requests import ServerOp, ServerRequest
+from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import lock_and_reset
 from kilonova.compute.servers.action_start import start_action
 from kilonova.http.fields import Any_, AnyOf, Enum, Field, Null, Obj, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.versions import Since
 
 _SERVERS = "os_compute_api:servers:"

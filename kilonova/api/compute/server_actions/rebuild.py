@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.api.compute.requests import ServerOp, ServerRequest
-from kilonova.api.compute.server_fields import REBUILD
+from kilonova.api.compute.request_types import ServerOp, ServerRequest
+from kilonova.api.compute.server_schemas import REBUILD
 from kilonova.api.compute.server_view import SERVER
 from kilonova.api.compute.servers import VIEW_RULES, find_server, format_server
 from kilonova.compute.servers.guest_features import SharesAttached
 from kilonova.compute.servers.rebuild import rebuild as start_rebuild
 from kilonova.compute.servers.volume_status import VolumeBusy
 from kilonova.http.fields import Field, wrap
-from kilonova.http.op import Op, Response
+from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import TEXT
 
 _RULE: Final = "os_compute_api:servers:rebuild"

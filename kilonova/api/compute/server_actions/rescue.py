@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kilonova.api.compute.requests import ServerOp, ServerRequest
+from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.rescue import rescue as start_rescue
 from kilonova.http.fields import UUID, Any_, AnyOf, Field, Null, Obj, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.response_types import TEXT
 
 

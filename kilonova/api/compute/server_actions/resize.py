@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.hosts import HostNotFound
 from kilonova.compute.servers import resize as resizing
 from kilonova.http.fields import FLAVOR_REF, FQDN, Any_, AnyOf, Enum, Field, Null, Obj, Type
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.versions import Since
 
 _SERVERS: Final = "os_compute_api:servers:"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import security_groups
 from kilonova.http.fields import Field, Obj, Str
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 
 _RULE = "os_compute_api:os-security-groups:"
 _BODY = Obj(Field("name", Str(1), required=True))

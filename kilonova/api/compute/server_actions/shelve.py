@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.api.compute.requests import ServerRequest
+from kilonova.api.compute.request_types import ServerRequest
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.hosts import HostNotFound
 from kilonova.compute.servers import shelve as shelving
 from kilonova.compute.servers.volume_zones import VolumeInOtherZone
 from kilonova.http.fields import NAME, Any_, AnyOf, Field, Null, Obj, Str, Type
-from kilonova.http.op import Op
+from kilonova.http.operation import Op
 from kilonova.http.versions import Since
 
 _RULE: Final = "os_compute_api:os-shelve:"

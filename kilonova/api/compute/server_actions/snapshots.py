@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from kilonova.api.compute.requests import ServerOp, ServerRequest
+from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_view import build_links
 from kilonova.api.compute.servers import find_server
 from kilonova.compute.servers import labels, snapshot, volume_backed_snapshot
 from kilonova.http.fields import METADATA, NAME, UUID, Field, Int, Obj, Str
 from kilonova.http.links import replace_prefix
-from kilonova.http.op import Op, Response
+from kilonova.http.operation import Op, Response
 from kilonova.http.versions import Since
 
 _VOLUME_BACKED: Final = "os_compute_api:servers:create_image:allow_volume_backed"

@@ -9,8 +9,8 @@ from xml.etree import ElementTree as ET
 
 from kilonova.bus.guest import GuestSpec
 from kilonova.core.numa import cpus
+from kilonova.core.numa.serialization import load_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import load_guest
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import properties

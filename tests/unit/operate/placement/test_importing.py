@@ -10,10 +10,10 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.core import ids
-from kilonova.operate.placement import importing, mirror_consumers
-from kilonova.operate.placement.importing import ImportOptions, ImportResult, LocalChangesExist, LocalProvidersExist
-from kilonova.operate.placement.mirror_providers import ProviderNameConflict
-from kilonova.operate.placement.source import SourceUnusable
+from kilonova.operate.placement import import_consumers, importer
+from kilonova.operate.placement.import_providers import ProviderNameConflict
+from kilonova.operate.placement.import_source import SourceUnusable
+from kilonova.operate.placement.importer import ImportOptions, ImportResult, LocalChangesExist, LocalProvidersExist
 from kilonova.placement.store import schema
 from kilonova.sql.connectivity import DatabaseUnreachable
 from kilonova.sql.engine import Database
@@ -42,7 +42,7 @@ def bring(
     store: Store, there: There, *, merge: bool = False, overwrite: bool = False, dry_run: bool = False
 ) -> ImportResult:
     options = ImportOptions(merge=merge, overwrite=overwrite, dry_run=dry_run)
-    return importing.run(store.database, there.url, options, lambda *_: None)
+    return importer.run(store.database, there.url, options, lambda *_: None)
 
 
 def rows(store: Store, table: sa.Table, *columns: str) -> list[Any]:
@@ -190,7 +190,7 @@ def test_an_import_that_breaks_leaves_the_database_as_it_was_and_may_be_repeated
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
-        patch.setattr(mirror_consumers, "remove_missing", killed)
+        patch.setattr(import_consumers, "remove_missing", killed)
         with pytest.raises(KeyboardInterrupt):
             bring(store, there)
     assert named(store) == {}
@@ -202,7 +202,7 @@ def test_an_import_that_breaks_leaves_the_database_as_it_was_and_may_be_repeated
 def test_a_result_that_differs_is_not_written(store: Store, there: There, monkeypatch: pytest.MonkeyPatch) -> None:
     host = a_host(there)
     there.claim({host: {"VCPU": 1}})
-    monkeypatch.setattr(mirror_consumers, "sync", lambda *_: 0)
+    monkeypatch.setattr(import_consumers, "sync", lambda *_: 0)
     outcome = bring(store, there)
     assert (outcome.equal, outcome.written) == (False, False)
     differ = {row.what: (row.source, row.here) for row in outcome.compared if row.source != row.here}
@@ -244,7 +244,7 @@ def test_what_is_no_placement_is_refused(store: Store, there: There, tmp_path: P
         bring(store, there)
     nowhere = tmp_path / "nowhere.db"
     with pytest.raises(DatabaseUnreachable, match="unable to open"):
-        importing.run(store.database, f"sqlite:///{nowhere}", ImportOptions(), lambda *_: None)
+        importer.run(store.database, f"sqlite:///{nowhere}", ImportOptions(), lambda *_: None)
     assert not nowhere.exists()
 
 
@@ -257,7 +257,7 @@ def test_a_provider_that_is_its_own_ancestor_is_refused(store: Store, there: The
 
 
 def test_pages_and_batches_lose_nothing(store: Store, there: There, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kilonova.operate.placement.mirror_inventories.BATCH", 2)
+    monkeypatch.setattr("kilonova.operate.placement.import_inventories.BATCH", 2)
     hosts = [there.provider(f"host{n}", VCPU=5000) for n in range(5)]
     kept = there.claim({hosts[0]: {"VCPU": 1}})
     for table, columns in (
@@ -271,7 +271,7 @@ def test_pages_and_batches_lose_nothing(store: Store, there: There, monkeypatch:
             c=kept,
         )
     said: list[tuple[str, int, int]] = []
-    outcome = importing.run(store.database, there.url, ImportOptions(), lambda *words: said.append(words))
+    outcome = importer.run(store.database, there.url, ImportOptions(), lambda *words: said.append(words))
     assert outcome.equal
     assert said[:3] == [("providers", 2, 5), ("providers", 4, 5), ("providers", 5, 5)]
     assert said[-1] == ("allocations", 1101, 1101)

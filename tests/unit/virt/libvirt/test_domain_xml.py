@@ -14,8 +14,8 @@ import pytest
 
 from kilonova.bus.guest import Disk, GuestSpec, Image, Vif
 from kilonova.conf.load import ConfigError, load
+from kilonova.core.numa.serialization import dump_guest
 from kilonova.core.numa.topology import GuestCell, GuestTopology
-from kilonova.core.numa.wire import dump_guest
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import properties

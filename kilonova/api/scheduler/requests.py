@@ -1,8 +1,0 @@
-"""The type alias for the requests that scheduler API handlers receive."""
-
-from __future__ import annotations
-
-from kilonova.compute.api_context import ApiContext
-from kilonova.http.op import Request
-
-SchedulerRequest = Request[ApiContext, object]

@@ -1,0 +1,76 @@
+"""The `agent-silent` fault: makes single hosts appear down although their shared agent still sends heartbeats.
+
+One agent serves many hosts, and its heartbeat counts for all of them. So the host's service record is assigned to a
+fake agent with an old heartbeat, and the control plane detects the outage in its usual way. The real agent takes the
+host back by reporting it again, which it also does after a restart. Until then, commands to the fake agent wait, as
+they would in a broker's queue.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from typing import Any, Final, Protocol
+
+from kilonova.bus.calls import COMMANDS, HostsChanged, hosts_changed
+from kilonova.bus.rpc_method import Call
+from kilonova.compute.api_context import ApiContext
+from kilonova.core import clock
+from kilonova.core.context import Context
+from kilonova.db.queries.hosts import AgentDirectory, assign_to_offline_agent
+
+_OFFLINE_AGENT: Final = "silent-agent"
+
+
+class Agent(Protocol):
+    """The part of `agent.service.Agent` that faults use."""
+
+    id: str
+
+    @property
+    def hosts(self) -> Sequence[str]: ...
+
+    def intercept(self, before: Callable[[str, Any], float]) -> None: ...
+
+    def resume(self) -> None: ...
+
+    def set_full(self, hosts: Collection[str]) -> None: ...
+
+    def set_silent(self, hosts: Collection[str]) -> None: ...
+
+
+class HostOutages:
+    """The hosts of one agent that are simulated as down, and the commands queued for them."""
+
+    def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory) -> None:
+        self._api, self._agent, self._directory = api, agent, directory
+        self._lock = threading.Lock()
+        self._queues: dict[str, dict[str, Callable[[], None]]] = {}  # by silent host and command id
+        handlers = {name: partial(self._receive, row) for name, row in COMMANDS.items()}
+        api.bus.serve("agent", handlers, address=_OFFLINE_AGENT)
+
+    def set(self, hosts: frozenset[str]) -> None:
+        """Make exactly these hosts appear down, and deliver the queued commands of the others. Not thread-safe."""
+        if hosts == self._queues.keys():
+            return
+        self._agent.set_silent(hosts)
+        long_ago = clock.after(-2 * self._api.settings.service_down_time)
+        for cell in self._api.cells:
+            assign_to_offline_agent(cell.database, _OFFLINE_AGENT, hosts, long_ago)
+        self._directory.clear_cache()
+        self._api.bus.cast(hosts_changed, HostsChanged(tuple(hosts ^ self._queues.keys())))
+        with self._lock:
+            returned = self._queues
+            self._queues = {host: returned.pop(host, {}) for host in hosts}
+        for queue in returned.values():
+            for deliver in queue.values():
+                deliver()
+
+    def _receive(self, row: Call[Any, Any], ctx: Context, request: Any) -> None:
+        deliver = partial(self._api.bus.cast, row, request, to=self._agent.id, ctx=ctx)
+        with self._lock:
+            if request.ticket.host in self._queues:
+                self._queues[request.ticket.host][request.ticket.id] = deliver
+                return
+        deliver()

@@ -1,0 +1,252 @@
+"""Opens the databases, message buses and API clients that a control plane process is configured to use.
+
+It reads `[api_database]`, `[database]` (for processes that belong to a cell), `transport_url`, and the credentials and
+endpoints of other services.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import Any
+
+from kilonova.bus import notifications
+from kilonova.bus.interface import BrokerUnavailable, Bus
+from kilonova.bus.transport_url import parse_location
+from kilonova.cells.bus_routing import CellBuses
+from kilonova.cells.cell_databases import API, CELL0, Cells
+from kilonova.compute import settings as compute_settings
+from kilonova.compute.api_context import ApiContext
+from kilonova.compute.cell_fanout import read_cell
+from kilonova.compute.servers.password_encryption import PasswordCipher
+from kilonova.conf import database_urls
+from kilonova.conf.load import ConfigError
+from kilonova.core import clock, liveness
+from kilonova.core.errors import Invalid, Unavailable
+from kilonova.db.queries import cell_mappings, hosts
+from kilonova.db.queries import region as stored_region
+from kilonova.db.queries.hosts import AgentDirectory
+from kilonova.db.schema_sync import require_api, require_cell
+from kilonova.scheduler.resource_request import sum_resources
+from kilonova.sql.engine import Database
+from kilonova.sql.shared_clock import SharedClock
+from kilonova.sql.urls import mask_password, parse
+from kilonova.wiring.broker import open_bus
+from kilonova.wiring.process_components import Clients, build_clients
+from kilonova.wiring.service_users import ServiceUsers
+
+LOG = logging.getLogger(__name__)
+
+
+class CellNotMapped(Invalid):
+    """No registered cell has the database that `[database]` names."""
+
+    code = "cell_not_mapped"
+    message = "No cell has the database {url}: make it known with `kilonova cell create_cell`."
+
+
+@dataclass(frozen=True)
+class RegionConnections:
+    """The open databases, message buses and API clients of a control plane process.
+
+    of_region: whether the process's own broker is the region's (top-level) broker rather than only a cell's.
+    """
+
+    conf: Any
+    databases: list[Database]
+    cells: Cells
+    bus: CellBuses
+    clients: Clients
+    directory: AgentDirectory
+    clock: SharedClock
+    of_region: bool
+    users: ServiceUsers
+
+    @cached_property
+    def notifier(self) -> notifications.Notifications:
+        """The process's notification sender. A process that emits notifications starts and stops it."""
+        return notifications.from_conf(self.conf)
+
+    def create_api_context(self, journals: Sequence[str] | None = None) -> ApiContext:
+        """Create the ApiContext that API operations and workflows use.
+
+        journals: the databases whose workflows this process runs.
+        """
+        clients = self.clients
+        return ApiContext(
+            cells=self.cells,
+            bus=self.bus,
+            settings=compute_settings.from_conf(self.conf),
+            images=clients.images,
+            network=clients.network,
+            volumes=clients.volumes,
+            placement=clients.placement,
+            identity=clients.identity,
+            accelerators=clients.accelerators,
+            baremetal=clients.baremetal,
+            shares=clients.shares,
+            agent_of=self.directory.find_agent,
+            resources_of=sum_resources,
+            passwords=PasswordCipher(self.conf.password_keys),
+            notifications=self.notifier,
+            journals=None if journals is None else tuple(journals),
+        )
+
+    def disconnect(self) -> None:
+        """Close the message buses and stop the shared clock, but leave the databases open."""
+        self.bus.close()
+        self.clock.stop()
+
+    def close(self) -> None:
+        """Close the message buses and the databases, after a failed start."""
+        self.disconnect()
+        for database in self.databases:
+            database.dispose()
+
+
+class RegionBrokerUnknown(Unavailable):
+    """No process has published the region's broker URL yet.
+
+    A conductor needs that URL: it runs the workflows of the API database only if it uses the same broker.
+    """
+
+    code = "region_unknown"
+    message = "Where the region's broker is, its first API or scheduler process tells, and none has been started yet."
+
+
+def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> RegionConnections:
+    """Open the databases, message buses and API clients that the configuration names.
+
+    The API database's schema must match this release: raises DatabaseEmpty or DatabaseOlder until `kilonova db sync`
+    has run, or DatabaseNewer. From then on the process uses the API database's clock.
+
+    for_clients: fail bus calls after about two seconds without a broker, because API clients are waiting.
+
+    of_cell: the process belongs to the cell in `[database]`, if that is set, and `transport_url` is the cell's broker.
+    Other processes publish their `transport_url` as the region's; raises RegionBrokerUnknown until one has done so.
+    """
+    opened: list[Database] = []
+    open_cell = database_urls.build_opener(conf)
+
+    def track(database: Database) -> Database:
+        opened.append(database)
+        return database
+
+    try:
+        api = track(database_urls.open_database(conf, "api_database"))
+        require_api(api)
+        cells = Cells(api, lambda url: track(open_cell(url)))
+        region_url = _find_separate_region_url(conf, api) if of_cell and conf.database.connection else None
+        if region_url is None and conf.transport_url:
+            stored_region.publish_transport_url(api, conf.transport_url)
+    except BaseException:
+        for database in opened:
+            database.dispose()
+        raise
+    down_after = liveness.get_down_time(conf.report_interval, conf.service_down_time)
+    directory = AgentDirectory(lambda: [cell.database for cell in cells], down_after)
+    urls = _TransportUrls(cells.api, conf.transport_url, region_url)
+    bus = CellBuses(
+        open_bus(conf, for_clients=for_clients),
+        lambda url: _connect_bus(conf, url),
+        urls.get_url,
+        urls.build_cell_finder(cells),
+    )
+    users = ServiceUsers(conf)
+    connections = RegionConnections(
+        conf,
+        opened,
+        cells,
+        bus,
+        build_clients(users.create_client),
+        directory,
+        SharedClock(api),
+        region_url is None,
+        users,
+    )
+    try:
+        connections.clock.start()
+    except BaseException:
+        connections.close()
+        raise
+    return connections
+
+
+def _connect_bus(conf: Any, url: str) -> Bus:
+    """Connect to the broker of another cell or of the region.
+
+    Raises BrokerUnavailable if it is down, so that callers do not wait.
+    """
+    bus = open_bus(conf, url, for_clients=True)
+    try:
+        bus.connect()
+    except BaseException as error:
+        bus.close()
+        if isinstance(error, ConfigError):  # the caller may be an API request, whose client must not see this
+            LOG.error("Nothing can be sent to another cell: %s", error)
+            raise BrokerUnavailable from error
+        raise
+    return bus
+
+
+def _find_separate_region_url(conf: Any, api: Database) -> str | None:
+    """Return the region's transport URL if this process's cell has a different broker, otherwise None."""
+    stored = stored_region.get_transport_url(api)
+    if stored is None:
+        if sum(row.uuid != CELL0 for row in cell_mappings.list_all(api)) > 1:
+            raise RegionBrokerUnknown
+        return None  # the first start of a region with one cell
+    return None if parse_location(stored) == parse_location(conf.transport_url or "") else stored
+
+
+class _TransportUrls:
+    """A cached lookup of the transport URLs of cells and of the region, and of each agent's cell.
+
+    own: this process's URL. region: the region's URL, or None if it is the same.
+    """
+
+    def __init__(self, api: Database, own: str, region: str | None) -> None:
+        self._api, self._own, self._region = api, parse_location(own or ""), region
+        self._known: dict[str, str] = {}
+
+    def get_url(self, database: str) -> str | None:
+        """Return the transport URL of a cell or of `api`, or None if it is this process's own URL."""
+        if database == API:
+            return self._region
+        if database not in self._known:
+            self._known = {row.uuid: row.transport_url for row in cell_mappings.list_all(self._api)}
+        address = self._known.get(database)
+        if address in (None, "", "none:///"):
+            return self._region
+        return None if parse_location(address) == self._own else address
+
+    def build_cell_finder(self, cells: Cells) -> Callable[[str], str | None]:
+        """Return a function that finds an agent's cell by the agent's id, caching results for a minute."""
+        known: dict[str, tuple[str, float]] = {}
+
+        def find(agent: str) -> str | None:
+            if agent in known and clock.monotonic() < known[agent][1]:
+                return known[agent][0]
+            for cell in cells:
+                if read_cell(cell, partial(hosts.has_agent, agent=agent)):
+                    known[agent] = (cell.uuid, clock.monotonic() + 60)
+                    return cell.uuid
+            return None
+
+        return find
+
+
+def find_own_cell(conf: Any, cells: Cells) -> str | None:
+    """Return the UUID of the cell whose database `[database]` names, or None if the option is not set.
+
+    Raises CellNotMapped, or the schema errors of `open_region` if the cell's schema does not match this release.
+    """
+    if not conf.database.connection:
+        return None
+    for row in cell_mappings.list_all(cells.api):
+        if row.uuid != CELL0 and row.database_connection == conf.database.connection:
+            require_cell(cells.database(row.uuid))
+            return str(row.uuid)
+    raise CellNotMapped(url=mask_password(parse(conf.database.connection)))

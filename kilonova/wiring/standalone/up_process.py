@@ -1,0 +1,131 @@
+"""Assembly of the `kilonova up` process: configuration, logging and one HTTP server for all its clouds.
+
+The module `all_in_one` assembles a cloud, `replaceable_cloud` reassembles it at each reset, and `lab_clouds` manages
+the additional clouds.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from kilonova.conf.all_in_one import AllInOneSettings
+from kilonova.conf.load import ConfigError, load, warn_ignored_options
+from kilonova.core import log
+from kilonova.http.long_polling import TaskWaits
+from kilonova.http.server.server import HttpServer
+from kilonova.http.server.settings import load_server_settings
+from kilonova.metadata import openstack
+from kilonova.wiring.consoleproxy import ALL_IN_ONE_PATH, build_console_url_options
+from kilonova.wiring.embedded import build_streamed_router
+from kilonova.wiring.process_components import Cloud, send_error, strip_path_prefix
+from kilonova.wiring.standalone.lab_clouds import PREFIX, LabCloudNotFound, LabClouds
+from kilonova.wiring.standalone.replaceable_cloud import ReplaceableCloud
+from kilonova.wiring.standalone.shared_resources import SharedResources
+
+_DEFAULTS: dict[str, Any] = {
+    # Logs are limited to 100 MB, because nobody watches the disk of such a cloud.
+    "log_rotation_type": "size",
+    "max_logfile_size_mb": 20,
+    "max_logfile_count": 4,
+    "neutron.default_floating_pool": "public",  # the external network that the first start creates
+    "http.wait_for_tasks": True,
+    "serial_console.enabled": True,
+}
+_PREFIXES = ("", f"{PREFIX}/{{cloud}}")
+
+
+def all_in_one(settings: AllInOneSettings) -> Cloud:
+    """Assemble the `kilonova up` process without starting it. Raises ConfigError for an invalid configuration."""
+    conf = _load_conf(settings)
+    limits = load_server_settings(conf)
+    # A tenth of the connections of one address, so that a client with many waiting requests can still send others.
+    waits = TaskWaits(min(limits.connections, limits.connections_per_address) // 10)
+    placement_conf = load(settings.config_files, {"state_path": conf.state_path}, application="placement", warn=False)
+    shared = SharedResources(conf, placement_conf, waits if conf.http.wait_for_tasks else None)
+
+    def checked() -> None:
+        settings.checked()
+        log.setup(conf, "kilonova")
+        warn_ignored_options(settings.config_files)
+
+    lab_clouds = LabClouds(settings, shared)
+    main = ReplaceableCloud(settings, shared, clouds=lab_clouds, checked=checked)
+    clouds = CloudRouter(main, lab_clouds)
+    server = partial(
+        HttpServer,
+        clouds,
+        settings.host,
+        settings.port,
+        limits,
+        streamed=build_streamed_router(*_PREFIXES),
+        mounted={prefix + ALL_IN_ONE_PATH: clouds.serve_console for prefix in _PREFIXES},
+        waits=shared.waits,
+        waits_for_others=openstack.calls_vendor_services,
+    )
+    parts: list[Any] = [lab_clouds, main]
+    if settings.real_guests:
+        from kilonova.wiring.standalone.namespace_monitor import NamespaceMonitor
+
+        parts.append(NamespaceMonitor(settings, lambda inside: server(sockets=[inside]), main.restart_hosts))
+    return Cloud(settings.base_url, parts, main.current.databases.opened, server())
+
+
+@dataclass(frozen=True)
+class CloudRouter:
+    """A WSGI application that routes each request to the main cloud or, by its path, to a lab cloud."""
+
+    main: ReplaceableCloud
+    lab_clouds: LabClouds
+
+    def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        try:
+            prefix, cloud = self._find(environ.get("PATH_INFO", ""))
+        except LabCloudNotFound as error:
+            return send_error(start_response, error)
+        return strip_path_prefix(prefix, cloud)(environ, start_response)
+
+    async def serve_console(self, scope: Any, receive: Any, send: Any) -> None:
+        """Route an ASGI console connection to the console proxy of the cloud that its path names."""
+        try:
+            _, cloud = self._find(scope["path"])
+        except LabCloudNotFound:
+            cloud = self.main  # which refuses the token
+        await cloud.current.consoles(scope, receive, send)
+
+    def _find(self, path: str) -> tuple[str, ReplaceableCloud]:
+        if not path.startswith(f"{PREFIX}/"):
+            return "", self.main
+        cloud_id = path.split("/", 3)[2]
+        return f"{PREFIX}/{cloud_id}", self.lab_clouds.get_app(cloud_id)
+
+
+def _load_conf(settings: AllInOneSettings) -> Any:
+    conf = load(settings.config_files, _build_overrides(settings), warn=False)
+    if conf.http.cert_file and not settings.certificate:
+        raise ConfigError("[http] cert_file is for services that run alone: name the certificate with --tls-cert.")
+    for key, value in (_DEFAULTS | build_console_url_options(settings.base_url)).items():
+        group, _, name = key.rpartition(".")
+        conf.set_default(name, value, group or None)
+    if settings.real_guests:
+        from kilonova.wiring.standalone import qemu_guests
+
+        qemu_guests.check_config(settings, conf)
+        conf.set_default("reserved_host_memory_mb", 0)  # the hosts' memory already excludes the machine's reserve
+    return conf
+
+
+def _build_overrides(settings: AllInOneSettings) -> dict[str, Any]:
+    certificate = settings.certificate
+    files = {"http.cert_file": str(certificate.file), "http.key_file": str(certificate.key)} if certificate else {}
+    return {
+        **files,
+        "log_file": str(settings.log_file),
+        "simulated.hosts": settings.hosts,
+        "host": socket.gethostname(),
+        "my_ip": "127.0.0.1",
+        "state_path": str(settings.database_dir),
+    }
