@@ -6,6 +6,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from kilonova.core import aliases
+
 ConsoleKind = Literal["vnc", "spice", "serial", "mks"]
 """The protocol of a console (`protocol` in the API)."""
 
@@ -47,3 +49,6 @@ class ConsoleAccess(msgspec.Struct, frozen=True):
 
     address: ConsoleAddress
     proxy_url: str
+
+
+aliases.install(globals())

@@ -12,6 +12,7 @@ import msgspec
 from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
+from kilonova.core import aliases
 
 ABORTED: Final = "migration_aborted"
 """The error_code of `guest_migrate` after an abort, either on request or on timeout."""
@@ -151,3 +152,6 @@ guest_land: Call[PostLiveMigrationAtDestination, None] = Call("guest_land", "age
 guest_withdraw: Call[CleanupLiveMigration, None] = Call("guest_withdraw", "agent", CleanupLiveMigration)
 steer_migration: Call[ControlLiveMigration, None] = Call("steer_migration", "agent", ControlLiveMigration)
 migration_progress: Call[ProgressReport, None] = Call("migration_progress", "conductor", ProgressReport)
+
+
+aliases.install(globals())

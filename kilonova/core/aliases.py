@@ -22,13 +22,21 @@ MOVED_MODULES: Final[Mapping[str, str]] = {
 """Maps the former name of each moved public module to its current name."""
 
 ALIASES: Final[Mapping[str, Mapping[str, str]]] = {
+    "kilonova.bus.consoles": {"ConsoleOf": "GetConsoleAddress"},
+    "kilonova.bus.live_migration": {
+        "Land": "PostLiveMigrationAtDestination",
+        "Offer": "PreLiveMigration",
+        "Steer": "ControlLiveMigration",
+        "Withdraw": "CleanupLiveMigration",
+    },
     "kilonova.core.host_fit": {
         "NO_WISHES": "NO_HARDWARE",
+        "Room": "FreeHardware",
         "Wanted": "HardwareRequest",
         "wanted_of": "hardware_request",
     },
     "kilonova.core.scheduling": {
-        "BoardBusy": "kilonova.core.scheduling.errors:BoardBusy",
+        "BoardBusy": "kilonova.core.scheduling.errors:EligibilityBusy",
         "NoValidHost": "kilonova.core.scheduling.errors:NoValidHost",
         "PluginBroken": "kilonova.core.scheduling.errors:PluginBroken",
         "RequestFilterFailed": "kilonova.core.scheduling.errors:RequestFilterFailed",
