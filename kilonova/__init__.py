@@ -1,9 +1,20 @@
 """Kilonova: an OpenStack-compatible compute control plane."""
 
 import sys
-
-from kilonova.core.aliases import MovedModuleFinder
+from importlib.machinery import ModuleSpec
 
 __version__ = "0.2.0"
 
-sys.meta_path.append(MovedModuleFinder())
+
+class _MovedModuleFinder:
+    """The last entry of `sys.meta_path`. It finds released modules that have moved (`core.aliases`)."""
+
+    def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
+        if not name.startswith("kilonova."):
+            return None
+        from kilonova.core.aliases import find_moved_module
+
+        return find_moved_module(name)
+
+
+sys.meta_path.append(_MovedModuleFinder())

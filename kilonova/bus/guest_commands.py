@@ -136,7 +136,7 @@ class UploadSnapshot(msgspec.Struct, frozen=True):
     token: str | None = None
 
     def __repr__(self) -> str:
-        return f"Snapshot({self.ticket!r}, {self.image!r})"
+        return f"UploadSnapshot({self.ticket!r}, {self.image!r})"
 
 
 class MigrateDiskAndPowerOff(msgspec.Struct, frozen=True):

@@ -160,7 +160,7 @@ def create_password_tokens(
     from keystoneauth1 import session
     from keystoneauth1.identity import v3
 
-    from kilonova.clients import requests_adapter as clients_requests_adapter
+    from kilonova.clients import requests_adapter
 
     plugin = v3.Password(
         auth_url=auth_url,
@@ -170,9 +170,7 @@ def create_password_tokens(
         user_domain_id=user_domain_id,
         project_domain_id=project_domain_id,
     )
-    return ServiceTokens(
-        plugin, session.Session(auth=plugin, session=clients_requests_adapter.create_session(transport))
-    )
+    return ServiceTokens(plugin, session.Session(auth=plugin, session=requests_adapter.create_session(transport)))
 
 
 def build_endpoint_lookup(

@@ -51,7 +51,7 @@ GROUPS = (
         "record": "save recent scheduling requests and the hosts to a file",
         "replay": "schedule recorded requests with other settings, and compare",
     }),
-    CommandGroup("lab", "Laboratory", {
+    CommandGroup("lab", "Lab", {
         "reset": "return the running cloud to the state of its first start",
         "snapshot": "save the whole state of the cloud, or return to a saved one",
         "fault": "make operations, hosts or servers fail or wait, on demand",

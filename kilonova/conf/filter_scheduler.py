@@ -31,7 +31,11 @@ OPTS = (
         ],
         help="Scheduler filters to apply, in the order they run.",
     ),
-    cfg.ListOpt("weight_classes", default=["nova.scheduler.weights.all_weighers"], help="Weighers."),
+    cfg.ListOpt(
+        "weight_classes",
+        default=["nova.scheduler.weights.all_weighers"],
+        help="Weighers that the scheduler uses to rank hosts.",
+    ),
     cfg.FloatOpt(
         "ram_weight_multiplier", default=1.0, help="Weight multiplier for free memory; a negative value packs hosts."
     ),

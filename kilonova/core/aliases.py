@@ -96,11 +96,13 @@ def install(namespace: dict[str, Any]) -> None:
     namespace["__getattr__"] = resolve
 
 
-class MovedModuleFinder:
-    """An import hook for `sys.meta_path` that makes moved modules importable under their former names."""
+def find_moved_module(name: str) -> ModuleSpec | None:
+    """Return the import specification for the former name of a module, or None for any other name."""
+    return ModuleSpec(name, _MovedModuleLoader()) if name in MOVED_MODULES else None  # type: ignore[arg-type]
 
-    def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
-        return ModuleSpec(name, self) if name in MOVED_MODULES else None  # type: ignore[arg-type]
+
+class _MovedModuleLoader:
+    """An import loader that puts a moved module into `sys.modules` under its former name too."""
 
     def create_module(self, _spec: ModuleSpec) -> None:
         return None

@@ -15,6 +15,15 @@ from kilonova.http.error_format import COMPUTE_FAULTS, REASONS, ErrorResponse
 
 Render = Callable[[int, str, "KilonovaError | None"], "dict[str, Any]"]
 
+_NEUTRON_TYPES = {
+    "BodyIncomplete": "BodyCutOff",
+    "ContentTypeMissing": "NoContentType",
+    "MediaTypeUnsupported": "WrongMediaType",
+    "QueryEncodingInvalid": "NotTextInQuery",
+    "TransientFailure": "Shortage",
+}
+"""The released `type` of errors whose class has another name."""
+
 
 @dataclass(frozen=True, slots=True)
 class EmbeddedErrorFormat:
@@ -55,7 +64,7 @@ def _render_glance_error(status: int, text: str, error: KilonovaError | None) ->
 def _render_neutron_error(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:
     # The type is the error's class name: clients tell errors apart by it.
     kind = type(error).__name__ if error is not None else "HTTP" + _get_title(status).replace(" ", "")
-    return {"NeutronError": {"type": kind, "message": text, "detail": ""}}
+    return {"NeutronError": {"type": _NEUTRON_TYPES.get(kind, kind), "message": text, "detail": ""}}
 
 
 def _render_cinder_error(status: int, text: str, error: KilonovaError | None) -> dict[str, Any]:

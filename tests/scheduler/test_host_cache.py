@@ -57,7 +57,7 @@ def reads(monkeypatch: pytest.MonkeyPatch, *names: str) -> list[str]:
     return called
 
 
-LOADS = ("all_hosts", "hosts_since", "hosts_named", "load_aggregates")
+LOADS = ("list_hosts", "list_hosts_changed_since", "list_hosts_by_name", "load_aggregates")
 
 
 def test_the_same_snapshot_is_handed_out_while_nothing_changes(
@@ -66,11 +66,11 @@ def test_the_same_snapshot_is_handed_out_while_nothing_changes(
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
     first = store.get_snapshot()
-    called = reads(monkeypatch, *LOADS, "host_mark")
+    called = reads(monkeypatch, *LOADS, "get_host_marker")
     assert store.get_snapshot() is first
     hands.sleep(CHECK_EVERY)
     assert store.get_snapshot() is first
-    assert called == ["host_mark"]
+    assert called == ["get_host_marker"]
 
 
 def test_a_snapshot_is_never_changed_after_it_was_handed_out(cloud: Cloud, hands: Hands) -> None:
@@ -98,7 +98,7 @@ def test_a_changed_row_is_read_alone_at_the_next_check(
         connection.execute(sa.update(table).where(table.c.host == "b").values(running_vms=7))
     rows = store.get_snapshot().hosts
     assert rows[cloud.uuid_of("b")].running_vms == 7
-    assert called == ["hosts_since"]
+    assert called == ["list_hosts_changed_since"]
     assert [row.host for row in queries.list_hosts_changed_since(cloud.cell, CELL, hands.utcnow())] == ["b"]
 
 
@@ -174,7 +174,7 @@ def test_what_is_reloaded_is_read_as_at_the_start(cloud: Cloud, hands: Hands, mo
     called = reads(monkeypatch, *LOADS)
     store.invalidate(())
     store.get_snapshot()
-    assert "all_hosts" in called
+    assert "list_hosts" in called
 
 
 def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
@@ -190,7 +190,7 @@ def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
     store.invalidate(("a", "b"))
     rows = store.get_snapshot().hosts.values()
     assert {row.host: row.service_disabled for row in rows} == {"a": True, "c": False}
-    assert called == ["hosts_named"]
+    assert called == ["list_hosts_by_name"]
 
 
 def test_all_hosts_are_read_again_when_none_is_named(
@@ -202,7 +202,7 @@ def test_all_hosts_are_read_again_when_none_is_named(
     called = reads(monkeypatch, *LOADS)
     store.invalidate(())
     store.get_snapshot()
-    assert called == ["all_hosts"]
+    assert called == ["list_hosts"]
 
 
 def test_everything_is_read_again_now_and_then_whatever_the_marks_say(
@@ -219,7 +219,7 @@ def test_everything_is_read_again_now_and_then_whatever_the_marks_say(
     called = reads(monkeypatch, *LOADS)
     hands.sleep(RELOAD_EVERY)
     assert store.get_snapshot().hosts[cloud.uuid_of("a")].running_vms == 7
-    assert called == ["all_hosts"]
+    assert called == ["list_hosts"]
 
 
 def test_a_host_with_a_new_node_has_only_that(cloud: Cloud, hands: Hands) -> None:

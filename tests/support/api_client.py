@@ -1,6 +1,7 @@
 """The API client of the tests. A subclass for each service adds its path prefix, headers and resource shortcuts."""
 
 import io
+from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -28,12 +29,12 @@ class Response:
         return self.data.decode(errors="replace") or None
 
 
-class ApiClient:
+class ApiClient(ABC):
     """Requests as one account. Subclasses implement `request` with `send` or `call_wsgi`."""
 
+    @abstractmethod
     def request(self, method, path, body=None, **options):
         """Send a request, and return its Response whatever the status is."""
-        raise NotImplementedError
 
     def call(self, method, path, body=None, **options):
         """Send a request, and return the status and the body of its response."""

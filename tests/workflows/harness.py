@@ -280,7 +280,7 @@ class _Holder:
         self.engine = engine
         self._wake_workflow = lambda ctx, request: Conductor._wake_workflow(self, ctx, request)  # type: ignore[arg-type]
         self._deliver_events = lambda ctx, r: Conductor._deliver_events(self, ctx, r)  # type: ignore[arg-type]
-        self._command_report = lambda ctx, r: Conductor._deliver_report(self, ctx, r)  # type: ignore[arg-type]
+        self._deliver_report = lambda ctx, r: Conductor._deliver_report(self, ctx, r)  # type: ignore[arg-type]
 
 
 def live_rows(api: Any) -> list[tuple[str, str]]:

@@ -9,4 +9,4 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.http.operation import Op
 from kilonova.http.operation_discovery import collect_operations
 
-OPS: Final[tuple[Op[ApiContext, Any], ...]] = collect_operations(compute, besides=("app", "rows"))
+OPS: Final[tuple[Op[ApiContext, Any], ...]] = collect_operations(compute, besides=("app", "operations"))

@@ -19,7 +19,9 @@ def plan(req: SchedulerRequest) -> dict[str, Any]:
 
 def start(req: SchedulerRequest) -> dict[str, Any]:
     """Start draining a host, or moving its servers back (restore)."""
-    return {"batch": msgspec.to_builtins(move_batches.start(req.api, req.ctx, req.path["host"], **req.body["batch"]))}
+    return {
+        "batch": msgspec.to_builtins(move_batches.start(req.api, req.ctx, req.path["host"], req.body["batch"]["order"]))
+    }
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
@@ -31,7 +33,7 @@ def control(req: SchedulerRequest) -> dict[str, Any]:
     """Pause, resume or cancel a drain or restore."""
     return {
         "batch": msgspec.to_builtins(
-            move_batches.control_batch(req.api, req.ctx, req.path["host"], **req.body["batch"])
+            move_batches.control_batch(req.api, req.ctx, req.path["host"], req.body["batch"]["order"])
         )
     }
 

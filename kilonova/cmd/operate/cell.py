@@ -95,9 +95,9 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _map_cell0(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
-    from kilonova.conf import database_urls as conf_database_urls
+    from kilonova.conf import database_urls
 
-    address = arguments.database_connection or conf_database_urls.get_cell0_url(conf)
+    address = arguments.database_connection or database_urls.get_cell0_url(conf)
     registered = registry.map_cell0(api, address)
     print(f"cell0 {'is registered' if registered else 'was registered already'}: {mask_database_url(address)}")
     return 0
@@ -165,9 +165,11 @@ def _delete(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
 
 def _discover(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
-    from kilonova.conf import database_urls as databases
+    from kilonova.conf import database_urls
 
-    cells = registry.discover(api, databases.build_opener(conf), arguments.cell_uuid, by_service=arguments.by_service)
+    cells = registry.discover(
+        api, database_urls.build_opener(conf), arguments.cell_uuid, by_service=arguments.by_service
+    )
     for cell in cells:
         if arguments.verbose:
             print(f"Cell {cell.name or cell.uuid}: {cell.hosts} hosts report, {len(cell.mapped)} of them are new")
@@ -190,9 +192,9 @@ def _list_hosts(arguments: argparse.Namespace, _conf: Any, api: Database) -> int
 
 def _delete_host(arguments: argparse.Namespace, conf: Any, api: Database) -> int:
     from kilonova.cells import registry
-    from kilonova.conf import database_urls as databases
+    from kilonova.conf import database_urls
 
-    registry.delete_host(api, databases.build_opener(conf), arguments.cell_uuid, arguments.host)
+    registry.delete_host(api, database_urls.build_opener(conf), arguments.cell_uuid, arguments.host)
     return 0
 
 
@@ -207,11 +209,11 @@ def _get_transport_url(arguments: argparse.Namespace, conf: Any) -> str:
 
 def _get_database_url(arguments: argparse.Namespace, conf: Any) -> str:
     from kilonova.cells.registry import AddressMissing
-    from kilonova.conf import database_urls as databases
+    from kilonova.conf import database_urls
 
-    if not arguments.database_connection and not databases.is_configured(conf, "database"):
+    if not arguments.database_connection and not database_urls.is_configured(conf, "database"):
         raise AddressMissing(what="database", option="--database_connection", setting="connection in [database]")
-    return str(arguments.database_connection or databases.get_url(conf, "database"))
+    return str(arguments.database_connection or database_urls.get_url(conf, "database"))
 
 
 ACTIONS: Final[Mapping[str, Action]] = {

@@ -152,23 +152,23 @@ def _list_cell_databases(conf: Any, timeout: float | None) -> Iterator[tuple[str
 
     timeout: seconds to wait for the API database; None to skip the cell registry.
     """
-    from kilonova.conf import database_urls as conf_database_urls
+    from kilonova.conf import database_urls
 
     addresses = {} if timeout is None else _read_cell_registry(conf, timeout)
-    open_database = conf_database_urls.build_opener(conf)
+    open_database = database_urls.build_opener(conf)
     for address, name in addresses.items():
         yield name, open_database(address)
-    if conf_database_urls.get_url(conf, "database") not in addresses:
-        yield "cell", conf_database_urls.open_database(conf, "database")
+    if database_urls.get_url(conf, "database") not in addresses:
+        yield "cell", database_urls.open_database(conf, "database")
 
 
 def _read_cell_registry(conf: Any, timeout: float) -> dict[str, str]:
     """Return the names of the registered cells by database URL; empty if the API database has no tables yet."""
     from kilonova.cells import registry
-    from kilonova.conf import database_urls as databases
+    from kilonova.conf import database_urls
     from kilonova.sql import connectivity, migrate
 
-    api = databases.open_database(conf, "api_database")
+    api = database_urls.open_database(conf, "api_database")
     try:
         connectivity.wait(api, timeout, report=configuration.print_notice)
         with connectivity.translate_errors(api):
@@ -219,11 +219,11 @@ def _describe_derived_tables(target: DatabaseTarget) -> str:
 def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
     from kilonova.cells import derived_tables
     from kilonova.cells.cell_databases import Cells
-    from kilonova.conf import database_urls as databases
+    from kilonova.conf import database_urls
     from kilonova.sql import connectivity, derived_table_checks
 
     with connectivity.translate_errors(api):
-        cells = Cells(api, databases.build_opener(conf))
+        cells = Cells(api, database_urls.build_opener(conf))
     try:
         return derived_table_checks.check(derived_tables.list_api_tables(cells), repair=repair)
     finally:
@@ -240,9 +240,9 @@ def _check_cell(database: Database, repair: bool) -> list[TableCheck]:
 
 def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
     from kilonova.placement.store import project_usages
-    from kilonova.sql import derived_table_checks as sql_derived_table_checks
+    from kilonova.sql import derived_table_checks
 
-    return sql_derived_table_checks.check(project_usages.derived_tables(database), repair=repair)
+    return derived_table_checks.check(project_usages.derived_tables(database), repair=repair)
 
 
 def _describe_revision(revision: str | None, known: list[str]) -> str:

@@ -55,13 +55,13 @@ def test_a_revoked_token_is_not_valid(cloud, service, call):
     assert (service.as_user(cloud.admin).validate(ctx.auth_token), cloud.status) == (None, 404)
 
 
-@covers(HttpIdentity, "tokens_url")
+@covers(HttpIdentity, "get_tokens_url")
 def test_users_log_in_at_the_url_of_tokens(service):
     assert service.get_tokens_url().endswith("/v3/auth/tokens")
     assert service.get_tokens_url().count("/v3") == 1
 
 
-@covers(HttpIdentity, "project", "project_exists", "list_projects")
+@covers(HttpIdentity, "get_project", "project_exists", "list_projects")
 def test_the_service_sees_all_projects_and_a_member_its_own(cloud, service, member, create):
     name = f"contract-{ids.new_hex()[:8]}"
     key = create("project", name=name, domain_id="default", tags=["a"], compute_zones="one,two")
@@ -79,7 +79,7 @@ def test_the_service_sees_all_projects_and_a_member_its_own(cloud, service, memb
     assert refusal(cloud, member.list_projects) == (403, RemoteForbidden)
 
 
-@covers(HttpIdentity, "limits", "registered_limits")
+@covers(HttpIdentity, "get_limits", "get_registered_limits")
 def test_a_projects_limit_overrides_the_registered_one_of_its_service_and_region(cloud, service, member, call, create):
     (images,) = call("GET", "/services?type=image")["services"]
     place = {"service_id": images["id"], "resource_name": RESOURCE, "in_list": True}

@@ -97,7 +97,7 @@ def test_a_network_and_its_subnets_have_what_a_guest_needs(cloud, nets, service,
     assert other.list_subnets(network_id=nets.own) == []
 
 
-@covers(HttpNetwork, "extensions")
+@covers(HttpNetwork, "list_extensions")
 def test_the_extensions_that_compute_uses_are_listed(service, member):
     used = {"binding-extended", "dns-integration", "quota_details", "router", "security-groups-shared-filtering"}
     assert (
@@ -469,7 +469,7 @@ def test_refusals_of_a_new_floating_ip(cloud, nets, member, other, limit, undo):
     assert found == [case[2:] for case in cases]
 
 
-@covers(HttpNetwork, "quotas", "quota_usage")
+@covers(HttpNetwork, "get_quotas", "get_quota_usage")
 def test_a_project_reads_only_its_own_quotas(cloud, nets, service, member, other, limit, undo):
     project = cloud.other.project_id
     limit(port=77, floatingip=-1)

@@ -117,7 +117,7 @@ def test_the_service_user_cannot_act_in_the_url_of_another_project(cloud, volume
     assert refusal(cloud, volumes._rest.call, "POST", path, json=body) == (400, RemoteInvalid)
 
 
-@covers(HttpVolumes, "create", "absolute_limits")
+@covers(HttpVolumes, "create", "get_absolute_limits")
 def test_what_a_new_volume_is_refused_for(cloud, volumes):
     limits = volumes.get_absolute_limits(cloud.member)
     fields(limits, dict.fromkeys(("maxTotalVolumes", "totalVolumesUsed", "maxTotalVolumeGigabytes"), int))
@@ -258,7 +258,7 @@ def test_a_volume_in_error_is_not_connected(cloud, volumes, volume):
     assert refusal(cloud, volumes.create_attachment, None, volume, ids.new_uuid()) == (400, VolumeUnusable)
 
 
-@covers(HttpVolumes, "list_attachments", "attachment_pages")
+@covers(HttpVolumes, "list_attachments", "iter_attachment_pages")
 def test_only_an_administrator_lists_the_attachments_of_all_projects(cloud, volumes, volume):
     server = ids.new_uuid()
     made = {attach(volumes, volume, server), volumes.create_attachment(None, volume, server)["id"]}

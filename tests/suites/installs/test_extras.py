@@ -24,9 +24,10 @@ USES = {
     "mysql": _CONNECT.format("mysql"),
     "rabbitmq": """
 import kilonova.bus.oslo_notifier
-from kilonova.bus.amqp import messaging_options
+from kilonova.bus.amqp import build_messaging_options
 from kilonova.conf.load import load
-assert messaging_options(load([], dict(transport_url="rabbit://127.0.0.1:{port}/"))).control_exchange == "kilonova"
+options = build_messaging_options(load([], dict(transport_url="rabbit://127.0.0.1:{port}/")))
+assert options.control_exchange == "kilonova"
 """,
     "volumes": """
 import pathlib

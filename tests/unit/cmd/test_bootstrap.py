@@ -14,6 +14,7 @@ from unittest import mock
 
 import pytest
 import yaml
+from openstack.config import loader
 
 from kilonova.cmd.main import main
 from kilonova.cmd.support import credentials
@@ -142,6 +143,10 @@ def run(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureF
     monkeypatch.delenv("KILONOVA_SERVICE_PASSWORD", raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
+    # openstacksdk builds its search paths when it is imported.
+    for paths, name in (("CONFIG_FILES", "clouds"), ("SECURE_FILES", "secure"), ("VENDOR_FILES", "clouds-public")):
+        folders, suffixes = (tmp_path, tmp_path / ".config/openstack"), ("yaml", "yml")
+        monkeypatch.setattr(loader, paths, [f"{folder}/{name}.{suffix}" for folder in folders for suffix in suffixes])
 
     def command(*words: str, code: int = 0, **environ: str) -> tuple[list[str], str]:
         for name, value in environ.items():
@@ -210,11 +215,11 @@ def test_a_cloud_is_found_where_the_openstack_command_finds_it(identity: str, ru
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        (None, "no cloud mine in .*clouds.yaml or .*openstack"),
-        ("clouds: {other: {}}", "no cloud mine in clouds.yaml"),
+        (None, "no cloud mine in any clouds.yaml"),
+        ("clouds: {other: {}}", "no cloud mine in /.*/clouds.yaml"),
         ("[", "clouds.yaml cannot be used: it is not valid YAML"),
-        ("clouds: [mine]", "no valid `clouds` section"),
-        ("clouds: {mine: {profile: vendor}}", "vendor profile"),
+        ("clouds: [mine]", "clouds.yaml cannot be used: .*clouds"),
+        ("clouds: {mine: {profile: vendor}}", "cannot be used: .*auth_url"),
         ("clouds: {mine: {auth: {username: x}}}", "cannot be used: .*auth_url"),
         ("clouds: {mine: {auth_type: magic, auth: {auth_url: 'http://h'}}}", "cannot be used: .*magic"),
     ],
@@ -227,6 +232,17 @@ def test_a_cloud_that_cannot_be_used_is_one_sentence(
     _, err = run("--os-cloud", "mine", code=1)
     assert err.count("\n") == 1
     assert re.search(words, err), err
+
+
+def test_clouds_yml_profiles_and_interfaces_apply_as_for_the_openstack_command(run, tmp_path, monkeypatch):
+    (tmp_path / "clouds.yml").write_text("clouds: {mine: {profile: ours, interface: admin, auth: {username: me}}}")
+    (tmp_path / "clouds-public.yaml").write_text("public-clouds: {ours: {auth: {auth_url: 'http://127.0.0.1:9/v3'}}}")
+    (tmp_path / "secure.yaml").write_text("clouds: {mine: {auth: {password: secret}}}")
+    login = credentials.from_client_config("mine")
+    assert (login.auth_url, login.interfaces) == ("http://127.0.0.1:9/v3", ("admin",))
+    assert login.passwords == {"me": "secret"}
+    monkeypatch.setenv("OS_INTERFACE", "internal")
+    assert credentials.from_client_config("mine").interfaces == ("internal",)
 
 
 def test_nobody_is_asked_to_say_who(run: Bootstrap) -> None:

@@ -132,9 +132,9 @@ SERVICE = """
 import argparse, signal, sys
 signal.signal(signal.SIGHUP, signal.SIG_DFL)  # it is ignored where the tests run under nohup
 from kilonova.cmd.support import service_process
-from kilonova.wiring import parts
+from kilonova.wiring import process_components
 reload = (lambda: print("again", flush=True)) if sys.argv[1] == "reloads" else None
-made = lambda _conf: parts.process([], [], reload)
+made = lambda _conf: process_components.create_process([], [], reload)
 sys.exit(service_process.run("scheduler", argparse.Namespace(config_file=[]), made, reloads=reload is not None))
 """
 

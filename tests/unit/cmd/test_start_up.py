@@ -21,7 +21,7 @@ SERVICE = """
 import sys, threading
 from kilonova.cmd.main import script
 from kilonova.core.concurrency import threads
-from kilonova.wiring import parts, scheduler
+from kilonova.wiring import process_components, scheduler
 
 def wait_for_ever():
     print("waiting", flush=True)
@@ -33,7 +33,8 @@ def fail():
 def start():
     {start}
 
-scheduler.scheduler = lambda *_, **__: parts.process([parts.Part(start, lambda: print("stopped"))], [])
+process = lambda *_, **__: process_components.create_process([process_components.Part(start, lambda: print("stopped"))], [])
+scheduler.create_scheduler_service = process
 script()
 """
 

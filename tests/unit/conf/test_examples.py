@@ -36,7 +36,7 @@ def test_a_unit_runs_a_command_that_is_there_with_an_example_that_is_there(path:
 
 
 def test_the_page_names_every_example_and_only_files_that_are_there() -> None:
-    page = (EXAMPLES.parent / "docs/deploy/distributed.md").read_text(encoding="utf-8")
-    linked = set(re.findall(r"\]\(([^)]+)\)", page))
-    assert {f"examples/{file.name}" for file in FILES} <= linked
-    assert [link for link in linked if not (EXAMPLES / link.partition("#")[0]).exists()] == []
+    page = EXAMPLES.parent / "docs/deploy/distributed.md"
+    linked = {(page.parent / link).resolve() for link in re.findall(r"\]\(([^)#]+)", page.read_text(encoding="utf-8"))}
+    assert {file.resolve() for file in FILES} <= linked
+    assert [path for path in linked if not path.exists()] == []

@@ -98,6 +98,7 @@ def test_the_library_is_imported_when_numbers_have_piled_up(on: bool, count: int
 
 
 AMONG_OTHERS = """
+from kilonova.http.transport import WsgiTransport
 from tests.unit.core.test_metrics import *
 meters = Meters(ROWS)
 meters.watch(lambda: [(HENS, {hens})])

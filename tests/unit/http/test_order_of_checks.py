@@ -244,7 +244,7 @@ def test_a_status_that_a_row_does_not_declare_is_a_defect_of_ours(caplog: pytest
     answer = failing(Conflict("It is busy."))
     assert answer.status == 500
     assert "busy" not in answer.body["computeFault"]["message"]
-    assert "which its row does not declare" in caplog.text
+    assert "which its Op does not declare" in caplog.text
     assert failing(Conflict("It is busy."), errors=(409,)).status == 409
 
 

@@ -60,7 +60,7 @@ def test_a_full_queue_drops_and_counts_and_says_so_once(database: Database, capl
         for _ in range(10):
             made.add(trace())
     assert made.dropped == 7
-    assert len([line for line in caplog.records if "could not be kept" in line.getMessage()]) == 1
+    assert len([line for line in caplog.records if "could not be stored" in line.getMessage()]) == 1
 
 
 def test_a_database_that_is_away_costs_the_decisions_and_nothing_else(tmp_path: Path) -> None:

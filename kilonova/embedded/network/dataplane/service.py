@@ -51,7 +51,7 @@ class DataPlane:
         self._loopback.listeners.start()
         self.reconcile()
         self._stopper, self._stopped = socket.socketpair()
-        self._threads = [threads.start("wires", self._run), threads.start("wires-watch", self._watch)]
+        self._threads = [threads.start("dataplane", self._run), threads.start("dataplane-watch", self._watch)]
 
     def stop(self) -> None:
         """Stop the data plane's threads and close all of its sockets."""
@@ -72,7 +72,7 @@ class DataPlane:
             try:
                 failures = self._run_pass(thorough or clock.monotonic() >= self._next_thorough).failures
             except OSError as error:
-                failures, self._next_thorough = {"the yard": str(error)}, 0.0
+                failures, self._next_thorough = {"the rootless namespace": str(error)}, 0.0
             for component, reason in failures.items() - self._failures.items():
                 LOG.warning("Failed to set up networking for %s; will retry: %s", component, reason)
             self._failures = failures
