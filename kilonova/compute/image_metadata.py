@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 from kilonova.compute import images
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.labels import MetadataItemNotFound, check_quota
+from kilonova.compute.servers.metadata import MetadataItemNotFound, check_quota
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid
 

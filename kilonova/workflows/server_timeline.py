@@ -15,7 +15,7 @@ from kilonova.compute.servers import instance_actions
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core import json
 from kilonova.core.scheduling.decision import Decision
-from kilonova.db.queries import decisions, journal, journal_history
+from kilonova.db.queries import decisions, journal_history, journal_statements
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import now_ms
 from kilonova.workflows.engine.timeline import Period
@@ -93,7 +93,7 @@ def _add_workflow(action: ActionTimeline, row: journal_history.WorkflowRecord) -
     action.start = min(action.start, to_milliseconds(row.created_at))
     action.end = max(action.end, to_milliseconds(row.updated_at))
     action.periods += log.timeline
-    if row.state not in journal.ENDED:
+    if row.state not in journal_statements.ENDED:
         action.result, action.end = RUNNING, now_ms()
         if log.since and not log.end:
             action.periods.append(state_machine.build_period(log, _get_step_name(row), RUNNING, action.end))

@@ -31,6 +31,7 @@ from kilonova.conductor.service import Conductor
 from kilonova.core import clock
 from kilonova.core.context import preserved
 from kilonova.db.queries import journal as sql
+from kilonova.db.queries import journal_statements
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import NullRecorder, Recorder
@@ -290,22 +291,24 @@ def live_rows(api: Any) -> list[tuple[str, str]]:
         database, tables = api.database(name)
         with database.read() as connection:
             w = tables.workflows
-            rows = connection.execute(w.select().where(w.c.state.in_((*sql.LIVE, sql.HELD))))
+            rows = connection.execute(
+                w.select().where(w.c.state.in_((*journal_statements.LIVE, journal_statements.HELD)))
+            )
             found += [(row.id, row.state) for row in rows]
     return found
 
 
-def expire_leases(database: Any, tables: sql.JournalTables) -> None:
+def expire_leases(database: Any, tables: journal_statements.JournalTables) -> None:
     """As if so much time had passed that every conductor is thought dead. Not a point to be killed at."""
     real = getattr(database, "_database", database)
     with real.write() as connection:
         connection.execute(tables.conductors.update().values(lease_until=0))
 
 
-def end_holds(database: Any, tables: sql.JournalTables) -> bool:
+def end_holds(database: Any, tables: journal_statements.JournalTables) -> bool:
     """As if so much time had passed that no request is waited for any more; whether there was one."""
     real = getattr(database, "_database", database)
-    held = (tables.workflows.c.state == sql.HELD) & tables.workflows.c.wake_at.is_not(None)
+    held = (tables.workflows.c.state == journal_statements.HELD) & tables.workflows.c.wake_at.is_not(None)
     with real.write() as connection:
         if connection.execute(tables.workflows.select().where(held)).first() is None:
             return False

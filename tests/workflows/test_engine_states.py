@@ -15,7 +15,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from kilonova.bus import calls
 from kilonova.conductor.service import Conductor
 from kilonova.core import clock
-from kilonova.db.queries import journal as sql
+from kilonova.db.queries import journal_statements
 from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from tests.workflows.harness import (
@@ -226,7 +226,7 @@ class Interleavings(RuleBasedStateMachine):
             epoch, owner, state = self.seen.get(row.id, (0, None, "running"))
             assert row.epoch >= epoch
             assert row.owner == owner or row.epoch > epoch
-            assert state in sql.LIVE or row.state == state
+            assert state in journal_statements.LIVE or row.state == state
             self.seen[row.id] = (row.epoch, row.owner, row.state)
 
     # -- the promise -------------------------------------------------------------------------------------------------

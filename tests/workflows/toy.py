@@ -14,6 +14,7 @@ from kilonova.core.context import Context, preserved
 from kilonova.core.errors import NotFound, Unavailable
 from kilonova.db import cell_schema
 from kilonova.db.queries import journal as sql
+from kilonova.db.queries import journal_statements
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.commands import command
@@ -105,7 +106,7 @@ class Agent:
 
 @dataclass
 class World:
-    databases_: dict[str, tuple[Any, sql.JournalTables]]
+    databases_: dict[str, tuple[Any, journal_statements.JournalTables]]
     bus: LocalBus
     outside: Outside
     agent: Agent
@@ -113,7 +114,7 @@ class World:
     def databases(self) -> Sequence[str]:
         return tuple(self.databases_)
 
-    def database(self, name: str) -> tuple[Any, sql.JournalTables]:
+    def database(self, name: str) -> tuple[Any, journal_statements.JournalTables]:
         return self.databases_[name]
 
     def agent_of(self, host: str) -> AgentAddress | None:

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kilonova.api.compute.request_types import ComputeRequest, ServerOp, ServerRequest
-from kilonova.compute.servers import labels, lookup
+from kilonova.compute.servers import lookup
+from kilonova.compute.servers import metadata as server_metadata
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.errors import Invalid
 from kilonova.http.fields import METADATA, METADATA_KEY, Field, Map, Obj, Query, Str, wrap
@@ -37,12 +38,12 @@ def index(req: ServerRequest) -> dict[str, Any]:
 
 def create(req: ServerRequest) -> dict[str, Any]:
     """Create or update metadata items of a server, leaving the other keys unchanged."""
-    return {"metadata": labels.change_metadata(req.api, req.ctx, req.target, add=req.body["metadata"])}
+    return {"metadata": server_metadata.change_metadata(req.api, req.ctx, req.target, add=req.body["metadata"])}
 
 
 def update_all(req: ServerRequest) -> dict[str, Any]:
     """Replace all metadata of a server."""
-    metadata = labels.change_metadata(req.api, req.ctx, req.target, replace=True, add=req.body["metadata"])
+    metadata = server_metadata.change_metadata(req.api, req.ctx, req.target, replace=True, add=req.body["metadata"])
     return {"metadata": metadata}
 
 
@@ -50,7 +51,7 @@ def show(req: ServerRequest) -> dict[str, Any]:
     """Show one metadata item."""
     key, metadata = req.path["id"], req.target.server.metadata
     if key not in metadata:
-        raise labels.MetadataItemNotFound
+        raise server_metadata.MetadataItemNotFound
     return {"meta": {key: metadata[key]}}
 
 
@@ -58,13 +59,13 @@ def update(req: ServerRequest) -> dict[str, Any]:
     """Set one metadata item."""
     if req.path["id"] not in req.body["meta"]:
         raise KeyMismatch
-    labels.change_metadata(req.api, req.ctx, req.target, add=req.body["meta"])
+    server_metadata.change_metadata(req.api, req.ctx, req.target, add=req.body["meta"])
     return {"meta": req.body["meta"]}
 
 
 def delete(req: ServerRequest) -> None:
     """Delete one metadata item."""
-    labels.change_metadata(req.api, req.ctx, req.target, remove=req.path["id"])
+    server_metadata.change_metadata(req.api, req.ctx, req.target, remove=req.path["id"])
 
 
 def _build_op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:

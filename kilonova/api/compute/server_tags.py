@@ -8,7 +8,7 @@ from typing import Any, Final
 from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.api.compute.server_view import build_links
-from kilonova.compute.servers import labels
+from kilonova.compute.servers import tags
 from kilonova.http.fields import TAGS, Field, Null, Obj, wrap
 from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import TEXTS
@@ -18,28 +18,28 @@ _RULE = "os_compute_api:os-server-tags:"
 
 def index(req: ServerRequest) -> dict[str, Any]:
     """List a server's tags."""
-    return {"tags": labels.list_tags(req.api, req.target)}
+    return {"tags": tags.list_tags(req.api, req.target)}
 
 
 def update_all(req: ServerRequest) -> dict[str, Any]:
     """Replace all tags of a server."""
-    return {"tags": labels.set_tags(req.api, req.ctx, req.target, req.body["tags"])}
+    return {"tags": tags.set_tags(req.api, req.ctx, req.target, req.body["tags"])}
 
 
 def delete_all(req: ServerRequest) -> None:
     """Delete all tags of a server."""
-    labels.set_tags(req.api, req.ctx, req.target, [])
+    tags.set_tags(req.api, req.ctx, req.target, [])
 
 
 def show(req: ServerRequest) -> None:
     """Check whether a server has a tag."""
-    if req.path["id"] not in labels.list_tags(req.api, req.target):
-        raise labels.TagNotFound(server=req.target.server.uuid, tag=req.path["id"])
+    if req.path["id"] not in tags.list_tags(req.api, req.target):
+        raise tags.TagNotFound(server=req.target.server.uuid, tag=req.path["id"])
 
 
 def update(req: ServerRequest) -> Response:
     """Add a tag to a server. Returns 201 with the tag's URL, or 204 if the server already has the tag."""
-    if not labels.add_tag(req.api, req.ctx, req.target, req.path["id"]):
+    if not tags.add_tag(req.api, req.ctx, req.target, req.path["id"]):
         return Response(status=204)
     server_url = build_links(req, "servers", req.target.server.uuid)[0]["href"]
     return Response(status=201, headers=(("Location", f"{server_url}/tags/{req.path['id']}"),))
@@ -47,7 +47,7 @@ def update(req: ServerRequest) -> Response:
 
 def delete(req: ServerRequest) -> None:
     """Delete a tag of a server."""
-    labels.remove_tag(req.api, req.ctx, req.target, req.path["id"])
+    tags.remove_tag(req.api, req.ctx, req.target, req.path["id"])
 
 
 def _build_op(method: str, item: bool, handler: Callable[[ServerRequest], Any], rule: str, **options: Any) -> ServerOp:

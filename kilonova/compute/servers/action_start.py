@@ -22,7 +22,7 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db.queries import actions as records
-from kilonova.db.queries import journal, servers
+from kilonova.db.queries import journal, journal_statements, servers
 from kilonova.db.queries.journal import JournalTables
 from kilonova.db.queries.new_workflow import NO_PARAMS, ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
@@ -121,7 +121,7 @@ def cancel_workflows(
         if names is None or workflow.name in names
     ]
     for workflow in matching:
-        if workflow.state not in journal.ENDED:
+        if workflow.state not in journal_statements.ENDED:
             journal.cancel(connection, tables, server, workflow.id)
     return [workflow.id for workflow in matching]
 

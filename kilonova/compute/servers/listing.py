@@ -13,8 +13,8 @@ from kilonova.compute.cell_fanout import query_cell
 from kilonova.compute.pagination import MarkerNotFound
 from kilonova.compute.servers import down_cells
 from kilonova.compute.servers.down_cells import CellsDown
-from kilonova.compute.servers.labels import MAX_TAGS
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.compute.servers.tags import MAX_TAGS
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid

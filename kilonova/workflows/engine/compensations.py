@@ -16,6 +16,7 @@ from kilonova.core import clock
 from kilonova.core.concurrency.pool import Executor
 from kilonova.core.context import preserved
 from kilonova.db.queries import journal as sql
+from kilonova.db.queries import journal_statements
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.run import ActiveRun, Compensation
 from kilonova.workflows.engine.state_machine import Checkpoint
@@ -68,7 +69,7 @@ class Compensations:
                 row = journal.load(connection, pending.run.id)
             if row is None:  # already pruned from the journal, so the result is unknown
                 self._pending.remove(pending)
-            elif row.state in sql.ENDED:
+            elif row.state in journal_statements.ENDED:
                 self._pending.remove(pending)
                 try:
                     log = state_machine.decode(row.log)

@@ -18,13 +18,13 @@ from typing import Any
 from kilonova.bus.calls import CommandReport, Event, WakeWorkflow, wake_workflow
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
-from kilonova.core import clock
 from kilonova.core.concurrency import run_token
 from kilonova.core.concurrency.fair_queue import FairQueue
 from kilonova.core.concurrency.pool import Executor, Pool
 from kilonova.core.context import current, preserved
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import journal as sql
+from kilonova.db.queries import journal_statements
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.transient_errors import log_failure, to_try_again
 from kilonova.workflows.engine import state_machine, step_runner
@@ -34,6 +34,7 @@ from kilonova.workflows.engine.compensations import Compensations
 from kilonova.workflows.engine.context import EngineContext, Recorder
 from kilonova.workflows.engine.housekeeping import Housekeeper
 from kilonova.workflows.engine.journal import WriteFailed, claim, commit, read_entry, reload
+from kilonova.workflows.engine.leases import Leases
 from kilonova.workflows.engine.run import ActiveRun, EngineCallbacks, Entry
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.state_machine import Checkpoint, Plan
@@ -72,8 +73,7 @@ class Engine:
         self._ready: FairQueue[Entry] = FairQueue()  # workflows that wait for a thread
         self._without_plan: set[tuple[str, str]] = set()
         self._journals: dict[str, sql.Journal] = {}
-        self._lease_lapses: dict[str, int] = {}
-        self._lease_ends: dict[str, float] = {}  # monotonic; measured before the renewal, so never too late
+        self._leases = Leases(self.journal, self.host)
         self._stopped = False
         self._housekeeper: Housekeeper | None = None
         self._recorder = recorder
@@ -187,7 +187,7 @@ class Engine:
     def recover(self) -> None:
         """Take a lease in every database, and resume the workflows that this conductor owned before its restart."""
         for name in self._api.databases():
-            self._write_lease(name)
+            self._leases.write(name, self.settings.lease_s)
             self._adopt_own(name)
 
     def renew(self) -> None:
@@ -242,7 +242,7 @@ class Engine:
         self._pool.close()
         for name in self._api.databases():
             try:
-                self._write_lease(name, -1.0)  # in the past, so that it has lapsed for the coarsest database clock too
+                self._leases.write(name, -1.0)  # in the past, so that it has lapsed for the coarsest database clock too
             except Exception as error:  # the cell is down; the lease lapses by itself
                 log_failure(LOG, error, "The lease in database %s could not be ended", name)
 
@@ -383,7 +383,7 @@ class Engine:
         self._drop(entry)
         with journal.database.read() as connection:
             row = journal.load(connection, entry.id)
-        if row is not None and row.state in sql.LIVE and row.owner not in (None, self.me):
+        if row is not None and row.state in journal_statements.LIVE and row.owner not in (None, self.me):
             self._notify_conductor(str(row.owner), entry.database, entry.id)
 
     def _drop(self, entry: Entry) -> None:
@@ -440,7 +440,7 @@ class Engine:
                     entry.stale = True
                     self._schedule_if_awaited(entry, name, key)
                     continue
-            if receiver.owner is not None and receiver.state in sql.LIVE:
+            if receiver.owner is not None and receiver.state in journal_statements.LIVE:
                 if receiver.owner == self.me:
                     self.wake(database, receiver.id)
                 else:
@@ -471,9 +471,9 @@ class Engine:
 
         If the lease has expired in the meantime, the workflow is claimed again.
         """
-        if clock.monotonic() > self._lease_ends.get(entry.database, -1.0):
+        if self._leases.has_ended(entry.database):
             self._renew_lease(entry.database)
-        lapses = self._lease_lapses.get(entry.database, 0)
+        lapses = self._leases.count_lapses(entry.database)
         if entry.lapses != lapses:
             entry.run, entry.epoch, entry.stale, entry.lapses = None, None, True, lapses
         return entry.run or self._load_run(entry)
@@ -481,22 +481,10 @@ class Engine:
     # -- leases ----------------------------------------------------------------------------------------------------
 
     def _renew_lease(self, name: str) -> None:
-        known = name in self._lease_ends
-        if self._write_lease(name) < 0 and known:
+        if self._leases.write(name, self.settings.lease_s):
             LOG.warning("the lease of conductor %s in %s had lapsed", self.me, name)
             self._recheck_entries(name)
             self._adopt_own(name)
-
-    def _write_lease(self, name: str, seconds: float | None = None) -> int:
-        """Set the lease's duration. Returns the milliseconds left of the previous lease, negative if it had expired."""
-        journal, before = self.journal(name), clock.monotonic()
-        length = self.settings.lease_s if seconds is None else seconds
-        with journal.database.write() as connection:
-            remaining_ms = journal.renew_lease(connection, self.host, int(length * 1000))
-        if remaining_ms < 0 and name in self._lease_ends:
-            self._lease_lapses[name] = self._lease_lapses.get(name, 0) + 1
-        self._lease_ends[name] = before + length  # last, so that a thread that sees the new lease sees the lapse too
-        return remaining_ms
 
     def _adopt_own(self, name: str) -> None:
         journal = self.journal(name)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from kilonova.db.queries import journal as sql
+from kilonova.db.queries import journal_statements
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine import state_machine
 from kilonova.workflows.engine.context import Recorder
@@ -92,7 +93,7 @@ def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], Acti
     """Load a workflow that this conductor owns. Raises LostWorkflow if another conductor has adopted it."""
     with journal.database.read() as connection:
         row = journal.load(connection, entry.id)
-    if row is None or row.owner != journal.me or row.epoch != entry.epoch or row.state not in sql.LIVE:
+    if row is None or row.owner != journal.me or row.epoch != entry.epoch or row.state not in journal_statements.LIVE:
         raise sql.LostWorkflow(id=entry.id, epoch=entry.epoch)
     return new_run(row)
 

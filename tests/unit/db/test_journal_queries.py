@@ -9,6 +9,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.db.queries import journal as sql
+from kilonova.db.queries import journal_statements
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
@@ -41,7 +42,7 @@ def _taken(journal: sql.Journal, connection: Connection) -> int:
 
 @pytest.mark.parametrize("tables", [sql.API, sql.CELL])
 @pytest.mark.parametrize("name", ["sqlite", "postgresql", "mysql"])
-def test_every_statement_compiles_on_every_database(name: str, tables: sql.JournalTables) -> None:
+def test_every_statement_compiles_on_every_database(name: str, tables: journal_statements.JournalTables) -> None:
     statements, dialect = sql._get_statements(name, tables), sa.make_url(f"{name}://").get_dialect()()
     for field in dataclasses.fields(statements):
         assert str(getattr(statements, field.name).compile(dialect=dialect))

@@ -14,6 +14,7 @@ from kilonova.bus.calls import Event, Events, WakeWorkflow, deliver_events, wake
 from kilonova.bus.in_process import LocalBus
 from kilonova.conductor.service import Conductor
 from kilonova.db.queries import journal as sql
+from kilonova.db.queries import journal_statements
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import AgentAddress, NullRecorder
@@ -36,7 +37,7 @@ class World:
     def databases(self) -> tuple[str, ...]:
         return ("cell",)
 
-    def database(self, name: str) -> tuple[Database, sql.JournalTables]:
+    def database(self, name: str) -> tuple[Database, journal_statements.JournalTables]:
         return {"cell": (self.cell, sql.CELL)}[name]
 
     def agent_of(self, host: str) -> AgentAddress | None:

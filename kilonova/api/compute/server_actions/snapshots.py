@@ -7,7 +7,8 @@ from typing import Final
 from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_view import build_links
 from kilonova.api.compute.servers import find_server
-from kilonova.compute.servers import labels, snapshot, volume_backed_snapshot
+from kilonova.compute.servers import metadata as server_metadata
+from kilonova.compute.servers import snapshot, volume_backed_snapshot
 from kilonova.http.fields import METADATA, NAME, UUID, Field, Int, Obj, Str
 from kilonova.http.links import replace_prefix
 from kilonova.http.operation import Op, Response
@@ -37,7 +38,7 @@ def create_backup(req: ServerRequest) -> Response:
 def _get_metadata(req: ServerRequest) -> dict[str, str]:
     metadata: dict[str, str] = req.body.get("metadata", {})
     if metadata and not req.flag("any_metadata"):
-        labels.check_quota(req.api, str(req.ctx.project_id), metadata)
+        server_metadata.check_quota(req.api, str(req.ctx.project_id), metadata)
     return metadata
 
 

@@ -1,24 +1,15 @@
-"""Server metadata and tags."""
+"""The tags of a server."""
 
 from __future__ import annotations
 
-from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions
-from kilonova.compute.servers.create import MetadataOverQuota
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound
 from kilonova.db.queries import servers
 
 MAX_TAGS = 50
-_MAX_ATTEMPTS = 5
-
-
-class MetadataItemNotFound(NotFound):
-    """The server has no metadata with this key."""
-
-    code, message = "metadata_item_not_found", "Metadata item was not found"
 
 
 class TagNotFound(NotFound):
@@ -37,48 +28,6 @@ class TooManyTags(Invalid):
     """The server has the maximum number of tags."""
 
     code, message = "too_many_tags", "The number of tags exceeded the per-server limit {limit}"
-
-
-def change_metadata(
-    api: ApiContext,
-    ctx: Context,
-    found: FoundServer,
-    *,
-    replace: bool = False,
-    add: dict[str, str] | None = None,
-    remove: str | None = None,
-) -> dict[str, str]:
-    """Replace or merge metadata, or remove a key. Returns all metadata.
-
-    Raises MetadataOverQuota, MetadataItemNotFound.
-    """
-    for _ in range(_MAX_ATTEMPTS):
-        server, cell = require_cell(found)
-        actions.check(api, actions.ROWS["metadata"], server, ctx)
-        if remove is not None and remove not in server.metadata:
-            raise MetadataItemNotFound
-        changed = {} if replace else {key: value for key, value in server.metadata.items() if key != remove}
-        changed |= add or {}
-        check_quota(api, server.project_id, changed)
-        with api.cells.database(cell).write() as connection:
-            if servers.update(connection, server.uuid, {"metadata": changed}, version=server.version):
-                return changed
-        reloaded = servers.get(api.cells.database(cell), server.uuid)
-        if reloaded is None:
-            break
-        found = FoundServer(reloaded, cell)
-    raise actions.WrongState(
-        action=actions.ROWS["metadata"].action, server=found.server.uuid, what="task_state", value="changing"
-    )
-
-
-def check_quota(api: ApiContext, project_id: str, metadata: dict[str, str]) -> None:
-    """Raise MetadataOverQuota if one server or image of the project may not have so many metadata items."""
-    read_limits = quotas.build_limits_reader(api, project_id)
-    with api.cells.api.read() as connection:
-        limit = read_limits(connection)["metadata_items"]
-    if 0 <= limit < len(metadata):
-        raise MetadataOverQuota(limit=limit)
 
 
 def list_tags(api: ApiContext, found: FoundServer) -> list[str]:

@@ -1,16 +1,13 @@
-"""Workflows `crash_dump` and `change_password`, in the server's cell. Neither changes the server's vm_state."""
+"""Workflow `change_password`, in the server's cell. It does not change the server's vm_state."""
 
 from __future__ import annotations
 
-from kilonova.bus.guest_commands import CommandId, CrashDump, guest_crash_dump
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.change_password import PasswordChange
-from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
     NOTHING,
     AnyRun,
     Failure,
-    NoParams,
     NoState,
     Run,
     Step,
@@ -21,24 +18,6 @@ from kilonova.workflows.engine.step import (
 )
 from kilonova.workflows.steps.preempt import change_unless_overridden, wait_for_cancelled
 from kilonova.workflows.steps.request_guard import require_response
-
-
-@declare
-def crash_dump() -> Workflow[NoParams, NoState]:
-    """Trigger a crash dump in a guest's kernel."""
-    return Workflow(
-        "crash_dump",
-        NoParams,
-        NoState,
-        (
-            Step(
-                "dump",
-                command(guest_crash_dump, build=_build_dump_request, host=_get_host, seconds=600),
-                NOTHING,
-                why="The guest's kernel decides what it does then. Most write their memory to a disk and reboot.",
-            ),
-        ),
-    )
 
 
 @declare
@@ -71,14 +50,6 @@ class PasswordRefused(StepFailed):
     """The guest rejected the new administrator password."""
 
     code, message = "password_refused", "The administrator's password is unchanged: {reason}"
-
-
-def _get_host(run: AnyRun) -> str | None:
-    return run.order.host
-
-
-def _build_dump_request(_api: ApiContext, _run: AnyRun, ticket: CommandId) -> CrashDump:
-    return CrashDump(ticket)
 
 
 def record(_api: ApiContext, run: Run[PasswordChange, NoState]) -> None:
