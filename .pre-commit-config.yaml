@@ -14,7 +14,7 @@ repos:
         types: [python]
       - id: house
         name: house rules
-        entry: .venv/bin/python -m pytest -q tests/unit/test_house.py
+        entry: .venv/bin/python -m pytest -q tests/unit/test_hacking.py
         language: system
         pass_filenames: false
         types_or: [python, markdown]

@@ -9,7 +9,7 @@ from kilonova.http.operation_discovery import collect_operations
 from kilonova.http.policy import Policy
 from kilonova.http.request_checks import BODY_LAST
 from kilonova.placement import api
-from kilonova.placement.api.common import add_standard_headers
+from kilonova.placement.api.headers_and_schemas import add_standard_headers
 from kilonova.placement.api.requests import PlacementOp
 from kilonova.placement.error_format import PlacementErrorFormat
 from kilonova.placement.openapi_document import build_openapi_op

@@ -9,7 +9,7 @@ from kilonova.core import json
 from kilonova.http import openapi
 from kilonova.http.operation import Op, Response
 from kilonova.http.versions import Version
-from kilonova.placement.api.common import UUID_PATTERN
+from kilonova.placement.api.headers_and_schemas import UUID_PATTERN
 from kilonova.placement.api.requests import PlacementOp, PlacementRequest
 from kilonova.placement.error_format import FAULT
 from kilonova.placement.versions import VERSIONS

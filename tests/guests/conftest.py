@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.cmd.support import guest_checks
 from tests.guests.cloud import GuestCloud, running
-from tests.guests.yards import libvirtd, yard
+from tests.guests.namespaces import libvirtd, yard
 
 __all__ = ["libvirtd", "yard"]
 

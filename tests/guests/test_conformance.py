@@ -16,8 +16,8 @@ from kilonova.virt import conformance
 from kilonova.virt.conformance import Rule
 from kilonova.virt.driver import Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
-from tests.guests.benches import Hosts
-from tests.guests.conformance_bench import NEED_LINUX, bench_for
+from tests.guests.conformance_harness import NEED_LINUX, bench_for
+from tests.guests.harnesses import Hosts
 
 RULES = [
     pytest.param(rule, id=rule.name, marks=pytest.mark.full if rule.protocol in NEED_LINUX else ())

@@ -26,8 +26,8 @@ from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from kilonova.virt.libvirt.storage.drives import Drive
 from tests.guests import boot_sector
-from tests.guests.benches import Hosts
 from tests.guests.cloud import KILONOVA, output, wait_long
+from tests.guests.harnesses import Hosts
 
 HOST = "one"
 ROWS = (

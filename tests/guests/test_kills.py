@@ -18,7 +18,7 @@ import pytest
 
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.python_binding import libvirt
-from tests.guests import boot_sector, census
+from tests.guests import boot_sector, invariants
 from tests.guests.cloud import PATIENCE, Guest, GuestCloud, wait_long
 from tests.scenario import stage
 
@@ -120,7 +120,7 @@ def hold(cloud: GuestCloud, operation: str, call: str) -> Guest:
 
 def kill(cloud: GuestCloud, victims: tuple[str, ...]) -> None:
     known = {"control": cloud.pid, **cloud.yard.get_pids()}
-    known |= {f"qemu-{pid}": pid for pid, _ in census.processes(cloud, "qemu-system")}
+    known |= {f"qemu-{pid}": pid for pid, _ in invariants.processes(cloud, "qemu-system")}
     for name, pid in known.items():
         if name.startswith(victims):
             with suppress(ProcessLookupError):
@@ -142,10 +142,10 @@ def comes_to_rest(cloud: GuestCloud) -> None:
         for server in cloud.demo.get("/servers?status=VERIFY_RESIZE")["servers"]:
             cloud.demo.request("POST", f"/servers/{server['id']}/action", {"confirmResize": None})
         with suppress(HypervisorUnreachable, libvirt.libvirtError, OSError):
-            return not census.differences(cloud, HOSTS)
+            return not invariants.differences(cloud, HOSTS)
         return False
 
-    wait_long(at_rest, explain=lambda: census.differences(cloud, HOSTS))
+    wait_long(at_rest, explain=lambda: invariants.differences(cloud, HOSTS))
 
 
 @pytest.mark.parametrize(("operation", "call"), STEPS)

@@ -23,8 +23,8 @@ from kilonova.virt.libvirt.guest import consoles, domains
 from kilonova.virt.libvirt.host import processes
 from kilonova.virt.libvirt.network import interfaces
 from tests.guests import boot_sector
-from tests.guests.benches import Hosts
 from tests.guests.cloud import PATIENCE, wait_long
+from tests.guests.harnesses import Hosts
 
 HOST, DAEMON = "one", "libvirtd-one"
 BLANK = bytes(1 << 20)

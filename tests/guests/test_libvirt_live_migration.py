@@ -20,8 +20,8 @@ from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
 from tests.guests import boot_sector
-from tests.guests.benches import Hosts
 from tests.guests.cloud import wait_long
+from tests.guests.harnesses import Hosts
 from tests.guests.pairs import SLOW_LINK, LiveMove, long, paired
 
 

@@ -22,7 +22,7 @@ from kilonova.rootless.libvirtd import Libvirtd
 from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration import tpm
 from tests.guests import boot_sector
-from tests.guests.benches import Hosts
+from tests.guests.harnesses import Hosts
 from tests.guests.pairs import LiveMove, Pair, long, paired
 
 SECRET = b"only in this TPM"

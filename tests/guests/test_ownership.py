@@ -25,7 +25,7 @@ from kilonova.virt.libvirt.host.nova_domains import NovaDomainsFound
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import guest_files, image_cache, image_cache_records
-from tests.guests.benches import Hosts
+from tests.guests.harnesses import Hosts
 
 HOST = "one"
 NOVA = "http://openstack.org/xmlns/libvirt/nova/"

@@ -26,7 +26,7 @@ from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
 from kilonova.virt.libvirt.storage import disks, image_cache
 from kilonova.virt.libvirt.storage.attached_volume import open_attached_volume
-from tests.guests.benches import Hosts
+from tests.guests.harnesses import Hosts
 
 HOST = "one"
 

@@ -21,11 +21,11 @@ from kilonova.core.context import preserved, service_context
 from kilonova.core.server import Server
 from kilonova.db import api_schema, cell_schema
 from tests.sim.cloud import SimulatedCloud, Troubles, restored, simulated_clock
-from tests.sim.story import OUTSIDE, Plan, Users, arrange, plan_of
+from tests.sim.scenario import OUTSIDE, Plan, Users, arrange, plan_of
 from tests.sim.turns import Turns
-from tests.workflows.census import assert_stable, living
 from tests.workflows.harness import live_rows
-from tests.workflows.stories import order, own_volumes, volume
+from tests.workflows.invariants import assert_stable, living
+from tests.workflows.scenarios import order, own_volumes, volume
 
 REST_S: Final = 3600.0
 """Within so much time after the last fault every workflow is over."""

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim.story import IMAGING, KEEPING, LIVE, MOVING
+from tests.sim.scenario import IMAGING, KEEPING, LIVE, MOVING
 
 
 def run(*options: object) -> str:

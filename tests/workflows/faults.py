@@ -20,9 +20,9 @@ from kilonova.workflows.engine.step import NOTHING, Alternates, AnyStep, AnyWork
 from tests.workflows.checkpoint import Checkpoint, save
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Injected, _flat, expire_leases
-from tests.workflows.stories import again, order, remove
+from tests.workflows.scenarios import again, order, remove
 from tests.workflows.walk import Places, Told, Walk, callers
-from tests.workflows.workflow_stories import BY_NAME, Story
+from tests.workflows.workflow_scenarios import BY_NAME, Story
 
 _ENOUGH = 5
 """So many findings end a test."""

@@ -6,7 +6,7 @@ from kilonova.compute.servers import snapshot, volume_backed_snapshot
 from kilonova.compute.servers.lookup import find
 from kilonova.core.context import preserved
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import _request
+from tests.workflows.scenarios import _request
 
 
 def create_image(cloud: Cloud, server: str) -> str:

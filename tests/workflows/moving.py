@@ -17,9 +17,9 @@ from kilonova.compute.servers.moves import ChangeCell
 from kilonova.core.context import preserved
 from kilonova.db import cell_schema
 from kilonova.db.queries import cross_cell_copy, requests
-from tests.workflows.census import living
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import _request, booted, from_volume, guaranteed_port, server_group
+from tests.workflows.invariants import living
+from tests.workflows.scenarios import _request, booted, from_volume, guaranteed_port, server_group
 
 TINY = "1"
 

@@ -6,8 +6,8 @@ import sqlalchemy as sa
 
 from kilonova.core.server import Server
 from kilonova.db import api_schema, cell_schema
-from tests.workflows.census import assert_stable
 from tests.workflows.cloud import Cloud
+from tests.workflows.invariants import assert_stable
 
 
 def finish(cloud: Cloud) -> Server:

@@ -21,11 +21,11 @@ from kilonova.core.context import preserved
 from kilonova.db.queries import requests, servers
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.steps.accelerators import ABANDONED_AFTER_S
-from tests.workflows.census import allocations, assert_stable, living
 from tests.workflows.cloud import QUOTAS, Cloud
 from tests.workflows.harness import Crash
+from tests.workflows.invariants import allocations, assert_stable, living
 from tests.workflows.lease_takeover import rob
-from tests.workflows.stories import (
+from tests.workflows.scenarios import (
     PROFILE,
     boot,
     booted,

@@ -8,11 +8,11 @@ from kilonova.compute import move_batches, services
 from kilonova.compute.move_batches import BatchStatusConflict, HostNotUp
 from kilonova.core.context import Context
 from kilonova.db.queries.hosts import COMPUTE
-from tests.workflows.census import assert_stable
 from tests.workflows.cloud import Cloud
+from tests.workflows.invariants import assert_stable
+from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host, set_enabled, steer
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
-from tests.workflows.live_stories import HOST, migrate_live, on_host, set_enabled, steer
-from tests.workflows.stories import booted, server_group
+from tests.workflows.scenarios import booted, server_group
 
 ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
 

@@ -9,10 +9,10 @@ import pytest
 
 from kilonova.compute.servers.actions import ACTIONS, CREATE, TASK_STATE_WORKFLOWS
 from kilonova.workflows.catalogue import WORKFLOWS
-from tests.workflows import faults, mishaps
+from tests.workflows import faults, transport_faults
 from tests.workflows.faults import DELETE, TAKE_OVER, disturb, failures_of, overrides_of
 from tests.workflows.harness import _flat
-from tests.workflows.workflow_stories import STORIES, without_story
+from tests.workflows.workflow_scenarios import STORIES, without_story
 
 SAMPLE = 2
 """How many faults of each kind the integration tier makes in a story."""
@@ -93,4 +93,4 @@ def test_every_do_and_undo_twice(walk, story, most):
 
 @cases(STORIES, sampled=ONE_PER_WORKFLOW)
 def test_with_a_mishap(walk, story, most):
-    assert mishaps.suffer(walk, story, everywhere=most is None) > 0
+    assert transport_faults.suffer(walk, story, everywhere=most is None) > 0

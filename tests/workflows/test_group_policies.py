@@ -11,9 +11,9 @@ from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import decisions, servers
 from tests.statements import recorded
-from tests.workflows.census import assert_stable
 from tests.workflows.cloud import HOSTS, Cloud
-from tests.workflows.stories import (
+from tests.workflows.invariants import assert_stable
+from tests.workflows.scenarios import (
     boot,
     booted,
     remove,

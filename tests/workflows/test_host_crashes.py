@@ -10,7 +10,7 @@ from kilonova.db.queries import hosts as host_rows
 from kilonova.db.queries.hosts import COMPUTE
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Crash, Faults
-from tests.workflows.stories import tell_through_kills
+from tests.workflows.scenarios import tell_through_kills
 
 HOST = "sim-0001"
 

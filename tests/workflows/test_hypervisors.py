@@ -14,9 +14,9 @@ from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.embedded.volumes.tables import ATTACHMENTS
 from kilonova.virt.driver import GuestState, GuestUnharmed, HypervisorUnreachable
-from tests.workflows.census import assert_stable, attachments, living
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import attach, booted, order, volume
+from tests.workflows.invariants import assert_stable, attachments, living
+from tests.workflows.scenarios import attach, booted, order, volume
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ from kilonova.workflows.engine.step import NOTHING, NoParams, NoState, Step, Wor
 from tests.workflows import faults
 from tests.workflows.faults import DELETE, disturb, overrides_of
 from tests.workflows.walk import Walk
-from tests.workflows.workflow_stories import BY_NAME, without_story
+from tests.workflows.workflow_scenarios import BY_NAME, without_story
 
 pytestmark = pytest.mark.integration
 
@@ -77,4 +77,4 @@ def test_a_workflow_or_an_action_without_a_story() -> None:
     first, second = without_story((*WORKFLOWS, new), (*ACTIONS, Action("newer", "newer", workflow="power")))
     assert first.startswith('No story runs the action newer: add Story("newer", ')
     assert second.startswith('No story runs the workflow new: add Story("new", ')
-    assert "tests/workflows/workflow_stories.py" in first
+    assert "tests/workflows/workflow_scenarios.py" in first

@@ -17,12 +17,12 @@ from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.network.ports import _SIMULATED
 from kilonova.virt.simulated.faults import FaultPlan, parse
 from kilonova.virt.simulated.settings import MigrationLink
-from tests.workflows.census import assert_stable, living, ports
 from tests.workflows.cloud import Cloud
+from tests.workflows.invariants import assert_stable, living, ports
+from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host, steer
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
-from tests.workflows.live_stories import HOST, migrate_live, on_host, steer
 from tests.workflows.moving import evacuate, force_down
-from tests.workflows.stories import from_volume, guaranteed_port, order, remove
+from tests.workflows.scenarios import from_volume, guaranteed_port, order, remove
 from tests.workflows.walk import Places, _reconcile
 
 

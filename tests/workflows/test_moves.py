@@ -18,14 +18,14 @@ from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import servers
 from tests.workflows import moving
-from tests.workflows.census import assert_stable, guests, living, running_twice
 from tests.workflows.cloud import Cloud
 from tests.workflows.image_requests import create_image
+from tests.workflows.invariants import assert_stable, guests, living, running_twice
 from tests.workflows.manila import share
 from tests.workflows.repairs import applied
-from tests.workflows.stories import attach_share, booted, equip, order, server_group, soft_delete
+from tests.workflows.scenarios import attach_share, booted, equip, order, server_group, soft_delete
 from tests.workflows.walk import Places, Walk
-from tests.workflows.workflow_stories import BY_NAME
+from tests.workflows.workflow_scenarios import BY_NAME
 
 HOSTS = {f"sim-000{number}" for number in range(1, 5)}
 

@@ -4,10 +4,10 @@ import pytest
 
 from kilonova.compute import journaled_call
 from kilonova.compute.journaled_call import JournaledCall, RequestHoldTimeout
-from tests.workflows.census import assert_stable
-from tests.workflows.stories import attach_interface, booted, port
+from tests.workflows.invariants import assert_stable
+from tests.workflows.scenarios import attach_interface, booted, port
 from tests.workflows.walk import Places
-from tests.workflows.workflow_stories import BY_NAME
+from tests.workflows.workflow_scenarios import BY_NAME
 
 CLEAN_AT_ONCE = (
     "attach-volume",

@@ -14,9 +14,9 @@ from kilonova.core import states
 from kilonova.core.context import preserved, service_context
 from kilonova.core.server import Server
 from kilonova.db.queries import requests, servers
-from tests.workflows.census import assert_stable, guests, living
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import boot, booted, order, remove, rescue, soft_delete
+from tests.workflows.invariants import assert_stable, guests, living
+from tests.workflows.scenarios import boot, booted, order, remove, rescue, soft_delete
 
 
 def loop(cloud: Cloud, **settings: Any) -> ReconcilerLoop:

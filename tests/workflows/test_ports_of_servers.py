@@ -5,11 +5,11 @@ import pytest
 from kilonova.core import states
 from kilonova.db.queries import servers
 from kilonova.embedded.network import ports as embedded_ports
-from tests.workflows.census import assert_stable, living, ports
-from tests.workflows.live_stories import HOST, on_host
+from tests.workflows.invariants import assert_stable, living, ports
+from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.moving import confirm, migrate
 from tests.workflows.network_changes import change_network
-from tests.workflows.stories import attach_interface, booted, detach_interface, order, port, rebuild, remove
+from tests.workflows.scenarios import attach_interface, booted, detach_interface, order, port, rebuild, remove
 
 
 def settled(cloud, server):

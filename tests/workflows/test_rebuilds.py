@@ -9,10 +9,10 @@ from kilonova.compute.servers.lookup import find
 from kilonova.core import ids, states
 from kilonova.core.context import preserved
 from kilonova.db.queries import servers
-from tests.workflows.census import assert_stable
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import _request, booted, rebuild
-from tests.workflows.workflow_stories import server_on_a_volume
+from tests.workflows.invariants import assert_stable
+from tests.workflows.scenarios import _request, booted, rebuild
+from tests.workflows.workflow_scenarios import server_on_a_volume
 
 
 def test_a_volume_that_does_not_get_the_image_in_time_leaves_an_error(cloud: Cloud) -> None:

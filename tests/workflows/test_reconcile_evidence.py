@@ -23,11 +23,11 @@ from kilonova.embedded.network.tables import PORTS
 from kilonova.embedded.resource import lists
 from kilonova.workflows.steps import accelerators
 from tests.workflows import moving
-from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import PROJECT, QUOTAS
 from tests.workflows.database_backups import restore, save
+from tests.workflows.invariants import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.repairs import applied, by_hand, pending, run_twice
-from tests.workflows.stories import (
+from tests.workflows.scenarios import (
     attach,
     attach_interface,
     boot,

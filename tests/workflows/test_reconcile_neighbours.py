@@ -15,10 +15,10 @@ from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import requests, servers
-from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import Cloud
+from tests.workflows.invariants import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.repairs import applied, by_hand, pending
-from tests.workflows.stories import attach, booted, detach, from_volume, port, tidy, volume
+from tests.workflows.scenarios import attach, booted, detach, from_volume, port, tidy, volume
 
 NOBODY = "11111111-1111-4111-8111-111111111111"
 

@@ -20,11 +20,11 @@ from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import journal, requests, servers
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.virt.driver import GuestState
-from tests.workflows.census import allocations, assert_stable, guests, living
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import live_rows
+from tests.workflows.invariants import allocations, assert_stable, guests, living
 from tests.workflows.repairs import applied, pending
-from tests.workflows.stories import Interruption, boot, booted, remove, report_event, server_group, tidy
+from tests.workflows.scenarios import Interruption, boot, booted, remove, report_event, server_group, tidy
 
 LIST_EACH_S = ComputeSettings().sync_power_state_interval
 

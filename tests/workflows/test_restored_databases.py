@@ -11,11 +11,11 @@ import pytest
 from kilonova.compute.servers.port_binding import unbind
 from kilonova.conductor.reconciler_loop import INITIAL_DELAY_S, RECONCILERS
 from kilonova.core.server import Server
-from tests.workflows.census import assert_stable, guests, living, volumes
 from tests.workflows.cloud import Cloud
 from tests.workflows.database_backups import FILES, restore, save
+from tests.workflows.invariants import assert_stable, guests, living, volumes
 from tests.workflows.repairs import by_hand, pending
-from tests.workflows.stories import attach, boot, booted, detach, from_volume, order, port, remove, volume
+from tests.workflows.scenarios import attach, boot, booted, detach, from_volume, order, port, remove, volume
 
 
 def five_minutes(cloud: Cloud) -> None:

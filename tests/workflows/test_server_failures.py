@@ -13,11 +13,10 @@ from kilonova.compute.settings import ComputeSettings
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.embedded.volumes.tables import VOLUMES
-from tests.workflows.census import allocations, assert_stable, attachments, guests, living, ports, volumes
 from tests.workflows.cloud import HOSTS, QUOTAS, Cloud
 from tests.workflows.harness import Faults
-from tests.workflows.server_faults import fault
-from tests.workflows.stories import (
+from tests.workflows.invariants import allocations, assert_stable, attachments, guests, living, ports, volumes
+from tests.workflows.scenarios import (
     XLARGE,
     Interruption,
     boot,
@@ -29,6 +28,7 @@ from tests.workflows.stories import (
     tidy,
     volume,
 )
+from tests.workflows.server_faults import fault
 
 EVERYWHERE = {f"sim-000{n}" for n in range(1, HOSTS + 1)}
 PORTS, CLAIMS = ("network", "POST"), ("placement", "PUT")

@@ -15,11 +15,11 @@ from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.context import preserved, service_context
 from kilonova.core.errors import KilonovaError
-from tests.workflows.census import assert_stable, violated_groups
 from tests.workflows.cloud import HOSTS, new_cloud
 from tests.workflows.folders import quick_folder
 from tests.workflows.harness import Crash, Faults, When
-from tests.workflows.stories import attach, boot, detach, from_volume, order, remove, server_group, volume
+from tests.workflows.invariants import assert_stable, violated_groups
+from tests.workflows.scenarios import attach, boot, detach, from_volume, order, remove, server_group, volume
 
 pytestmark = pytest.mark.full
 

@@ -13,9 +13,9 @@ from kilonova.compute.servers.lookup import find
 from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
-from tests.workflows.census import assert_stable, living
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import booted, order, remove, tell_through_kills
+from tests.workflows.invariants import assert_stable, living
+from tests.workflows.scenarios import booted, order, remove, tell_through_kills
 
 
 def vm_state(cloud: Cloud, uuid: str) -> str:

@@ -9,9 +9,9 @@ import pytest
 from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db.queries import requests
-from tests.workflows.census import assert_stable, guests, living
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import (
+from tests.workflows.invariants import assert_stable, guests, living
+from tests.workflows.scenarios import (
     Interruption,
     boot,
     booted,

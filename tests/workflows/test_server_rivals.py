@@ -12,10 +12,10 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries import requests, servers
 from kilonova.workflows.create import boot as booting
 from kilonova.workflows.steps import disks, ports
-from tests.workflows.census import assert_stable, living
 from tests.workflows.cloud import Cloud
+from tests.workflows.invariants import assert_stable, living
 from tests.workflows.lease_takeover import rob
-from tests.workflows.stories import boot, from_volume, remove, tell, tidy, volume
+from tests.workflows.scenarios import boot, from_volume, remove, tell, tidy, volume
 
 Into = Callable[..., None]
 

@@ -8,10 +8,10 @@ from kilonova.core import states
 from kilonova.core.server import Server
 from kilonova.db.queries import shares
 from kilonova.virt.simulated.faults import FaultPlan, parse
-from tests.workflows.census import living
 from tests.workflows.cloud import Cloud
+from tests.workflows.invariants import living
 from tests.workflows.manila import share
-from tests.workflows.stories import attach_share, booted, detach_share, order, remove
+from tests.workflows.scenarios import attach_share, booted, detach_share, order, remove
 
 
 @pytest.fixture

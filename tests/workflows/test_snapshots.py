@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from kilonova.db.queries import servers
-from tests.workflows.census import assert_stable, living, snapshots
 from tests.workflows.cloud import Cloud
 from tests.workflows.image_requests import create_backup, create_image
-from tests.workflows.mishaps import Mishap
-from tests.workflows.stories import booted, remove
+from tests.workflows.invariants import assert_stable, living, snapshots
+from tests.workflows.scenarios import booted, remove
+from tests.workflows.transport_faults import Mishap
 
 
 def test_deleting_a_backup_that_is_being_taken_is_no_fault_and_keeps_the_old_one(cloud: Cloud) -> None:

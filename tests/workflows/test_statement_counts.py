@@ -17,9 +17,9 @@ import pytest
 from kilonova.core import ids, states
 from tests.statements import recorded
 from tests.workflows.checkpoint import restore
-from tests.workflows.stories import boot
+from tests.workflows.scenarios import boot
 from tests.workflows.walk import Walk
-from tests.workflows.workflow_stories import STORIES, Story
+from tests.workflows.workflow_scenarios import STORIES, Story
 
 PLAIN: Final = Story("a server with a port", states.ACTIVE, start=lambda cloud, _: boot(cloud)[0], prepare=lambda _: "")
 """`create` has a volume, a user's port and a server group, too, and fails on the first host."""

@@ -7,14 +7,14 @@ from kilonova.core import ids, json
 from kilonova.db import api_schema
 from kilonova.embedded.volumes.tables import volumes as volume_rows
 from tests.workflows import moving
-from tests.workflows.census import assert_stable, snapshots, volumes
 from tests.workflows.cloud import PROJECT, TOKEN
 from tests.workflows.image_requests import create_image
+from tests.workflows.invariants import assert_stable, snapshots, volumes
 from tests.workflows.network_changes import change_network
+from tests.workflows.scenarios import boot, booted, from_volume, rebuild, remove, tell_through_kills
 from tests.workflows.server_faults import fault
 from tests.workflows.stored_passwords import finish, stored
-from tests.workflows.stories import boot, booted, from_volume, rebuild, remove, tell_through_kills
-from tests.workflows.workflow_stories import server_on_a_volume
+from tests.workflows.workflow_scenarios import server_on_a_volume
 
 
 def owners(cloud):

@@ -10,9 +10,9 @@ from kilonova.embedded.volumes.tables import attachments as attachment_rows
 from kilonova.embedded.volumes.tables import volumes as volume_rows
 from kilonova.embedded.volumes.volumes import POOLS
 from tests.workflows import moving
-from tests.workflows.census import assert_stable, attachments, volumes
+from tests.workflows.invariants import assert_stable, attachments, volumes
 from tests.workflows.repairs import run_twice
-from tests.workflows.stories import attach, boot, booted, from_volume, remove, tell_through_kills, volume
+from tests.workflows.scenarios import attach, boot, booted, from_volume, remove, tell_through_kills, volume
 
 
 @pytest.fixture

@@ -15,9 +15,9 @@ from kilonova.compute.journaled_call import RequestHoldTimeout
 from kilonova.compute.servers.volume_attachments import AttachInvalid, DetachInvalid
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.errors import KilonovaError
-from tests.workflows.census import assert_stable
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import (
+from tests.workflows.invariants import assert_stable
+from tests.workflows.scenarios import (
     attach,
     booted,
     detach,

@@ -20,12 +20,12 @@ from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries.journal import Journal
-from tests.workflows.census import assert_stable, living, providers, snapshots, volumes
 from tests.workflows.checkpoint import Checkpoint, restore, save
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Change, Faults
-from tests.workflows.stories import own_volumes
-from tests.workflows.workflow_stories import BY_NAME, Story
+from tests.workflows.invariants import assert_stable, living, providers, snapshots, volumes
+from tests.workflows.scenarios import own_volumes
+from tests.workflows.workflow_scenarios import BY_NAME, Story
 
 
 class Places(Faults):

@@ -7,7 +7,7 @@ from typing import Any
 from kilonova.http.fields import UUID, Arr, Field, Obj, Type
 from kilonova.http.operation import Op
 from kilonova.http.versions import Since
-from kilonova.placement.api.common import GENERATION, DatedResponse, find_provider, get_provider_uuid
+from kilonova.placement.api.headers_and_schemas import GENERATION, DatedResponse, find_provider, get_provider_uuid
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.store import aggregates, providers
 

@@ -17,7 +17,7 @@ from kilonova.http.fields import Enum, Param, Query, Str
 from kilonova.http.operation import Op
 from kilonova.http.versions import Since
 from kilonova.placement.api import candidate_query, candidate_view, provider_filters
-from kilonova.placement.api.common import DatedResponse
+from kilonova.placement.api.headers_and_schemas import DatedResponse
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.candidates import partial_snapshot, search
 from kilonova.placement.candidates.request import Candidates

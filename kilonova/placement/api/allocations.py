@@ -9,7 +9,7 @@ from kilonova.core import ids
 from kilonova.http.fields import Arr, Field, Int, Map, Obj, Raw, Type
 from kilonova.http.operation import Op
 from kilonova.http.versions import Since
-from kilonova.placement.api.common import (
+from kilonova.placement.api.headers_and_schemas import (
     CLASS_NAME_PATTERN,
     END,
     GENERATION,

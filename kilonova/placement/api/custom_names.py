@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 
 from kilonova.http.validate import Validator
-from kilonova.placement.api.common import CUSTOM_NAME
+from kilonova.placement.api.headers_and_schemas import CUSTOM_NAME
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.errors import BadRequest
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from kilonova.http.fields import Field, Int, Map, Obj, Raw
 from kilonova.http.operation import Op
-from kilonova.placement.api.common import (
+from kilonova.placement.api.headers_and_schemas import (
     CLASS_NAME_PATTERN,
     GENERATION,
     DatedResponse,

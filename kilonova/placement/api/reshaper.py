@@ -5,7 +5,7 @@ from __future__ import annotations
 from kilonova.http.fields import Field, Map, Obj
 from kilonova.http.operation import Op
 from kilonova.placement.api import allocations, inventories
-from kilonova.placement.api.common import CLASS_NAME_PATTERN, GENERATION, UUID_PATTERN, lower_uuid_keys
+from kilonova.placement.api.headers_and_schemas import CLASS_NAME_PATTERN, GENERATION, UUID_PATTERN, lower_uuid_keys
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.policy import RESHAPE
 from kilonova.placement.store import reshape

@@ -6,8 +6,8 @@ from typing import Any
 
 from kilonova.http.fields import Field, Obj
 from kilonova.http.operation import Op
-from kilonova.placement.api.common import CUSTOM_NAME, DatedResponse, find_latest
 from kilonova.placement.api.custom_names import parse_custom_class
+from kilonova.placement.api.headers_and_schemas import CUSTOM_NAME, DatedResponse, find_latest
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.errors import ObjectNotFound
 from kilonova.placement.store import classes

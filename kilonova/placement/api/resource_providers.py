@@ -10,7 +10,13 @@ from kilonova.http.operation import Op
 from kilonova.http.versions import NamesSince, Since
 from kilonova.http.views import Out, View
 from kilonova.placement.api import provider_filters
-from kilonova.placement.api.common import DatedResponse, find_latest, find_provider, get_provider_uuid, text
+from kilonova.placement.api.headers_and_schemas import (
+    DatedResponse,
+    find_latest,
+    find_provider,
+    get_provider_uuid,
+    text,
+)
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.store import providers
 from kilonova.placement.store.providers import Provider

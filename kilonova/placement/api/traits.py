@@ -5,8 +5,8 @@ from __future__ import annotations
 from kilonova.core import clock
 from kilonova.http.fields import Arr, Field, Obj, Param, Query
 from kilonova.http.operation import Op
-from kilonova.placement.api.common import GENERATION, NAME, DatedResponse, find_latest, get_provider_uuid
 from kilonova.placement.api.custom_names import parse_custom_trait
+from kilonova.placement.api.headers_and_schemas import GENERATION, NAME, DatedResponse, find_latest, get_provider_uuid
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.errors import BadRequest
 from kilonova.placement.store import providers, traits

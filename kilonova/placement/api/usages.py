@@ -6,7 +6,7 @@ from typing import Any
 
 from kilonova.http.fields import Param, Query, Str
 from kilonova.http.operation import Op
-from kilonova.placement.api.common import DatedResponse, get_provider_uuid
+from kilonova.placement.api.headers_and_schemas import DatedResponse, get_provider_uuid
 from kilonova.placement.api.requests import PlacementRequest
 from kilonova.placement.errors import BadRequest
 from kilonova.placement.policy import USAGES

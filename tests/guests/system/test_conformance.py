@@ -16,8 +16,8 @@ from kilonova.virt.driver import Devices, Inventory, RemoteConsoles, Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.live_migration import LiveMigration
 from tests.guests.cloud import KILONOVA, output
-from tests.guests.conformance_bench import NEED_LINUX, bench_for
-from tests.guests.system.benches import SystemHosts, system_hosts
+from tests.guests.conformance_harness import NEED_LINUX, bench_for
+from tests.guests.system.harnesses import SystemHosts, system_hosts
 from tests.guests.system.machines import QEMU_USER
 
 pytestmark = pytest.mark.root

@@ -10,7 +10,7 @@ from kilonova.core import states
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector
 from tests.guests.pairs import SLOW_LINK, LiveMove, paired
-from tests.guests.system.benches import system_hosts
+from tests.guests.system.harnesses import system_hosts
 from tests.guests.system.machines import QEMU_USER
 
 pytestmark = [pytest.mark.root, pytest.mark.full]

@@ -14,8 +14,8 @@ from kilonova.virt import conformance
 from kilonova.virt.driver import ShareFailed, Shares
 from kilonova.virt.libvirt.host.hypervisor import run_locally
 from kilonova.virt.libvirt.storage import shared_connections, shares, volumes
-from tests.guests.conformance_bench import bench_for
-from tests.guests.system.benches import system_hosts
+from tests.guests.conformance_harness import bench_for
+from tests.guests.system.harnesses import system_hosts
 
 pytestmark = [pytest.mark.root, pytest.mark.full]
 SHARE = Share("share", "tag", "NFS", "filer:/export")

@@ -18,11 +18,11 @@ from kilonova.core import states
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.volumes.volumes import POOLS
 from kilonova.workflows.engine.step import AnyWorkflow
-from tests.workflows import live_stories, moving
+from tests.workflows import live_migration_scenarios, moving
 from tests.workflows.cloud import HOSTS, Cloud
 from tests.workflows.image_requests import create_backup, create_image
 from tests.workflows.manila import share
-from tests.workflows.stories import (
+from tests.workflows.scenarios import (
     attach,
     attach_interface,
     attach_share,
@@ -333,8 +333,8 @@ STORIES: Final[tuple[Story, ...]] = (
     Story("createImage", states.ACTIVE, start=create_image),
     Story("createImage-volumes", states.ACTIVE, prepare=server_on_a_volume, start=create_image),
     Story("createBackup", states.ACTIVE, prepare=_server_with_a_backup, start=create_backup),
-    Story("os-migrateLive", states.ACTIVE, start=live_stories.migrate_live),
-    Story("move_batch", None, prepare=live_stories.disabled_host, start=live_stories.drain_disabled_host),
+    Story("os-migrateLive", states.ACTIVE, start=live_migration_scenarios.migrate_live),
+    Story("move_batch", None, prepare=live_migration_scenarios.disabled_host, start=live_migration_scenarios.drain_disabled_host),
     Story("changePassword", states.ACTIVE, start=_change_password),
     Story("trigger_crash_dump", states.ACTIVE),
     Story("attach-volume", states.ACTIVE, start=_attach),
@@ -388,7 +388,7 @@ def without_story(workflows: Iterable[AnyWorkflow], actions: Iterable[Action]) -
     """For each workflow and each action that no story runs, a sentence that says what to write and where."""
     started = [row for row in actions if row.workflow]
     known = {name for story in STORIES for name in story.runs} | {row.workflow for row in started}
-    where = "to STORIES in tests/workflows/workflow_stories.py, so that the tests run it with every fault."
+    where = "to STORIES in tests/workflows/workflow_scenarios.py, so that the tests run it with every fault."
     return [
         f'No story runs the action {row.name}: add Story("{row.name}", <the vm_state after it>) {where}'
         for row in started

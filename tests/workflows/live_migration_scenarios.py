@@ -11,7 +11,7 @@ from kilonova.compute.servers.lookup import find
 from kilonova.core.context import preserved, service_context
 from kilonova.db.queries.hosts import COMPUTE
 from tests.workflows.cloud import Cloud
-from tests.workflows.stories import _request, booted
+from tests.workflows.scenarios import _request, booted
 
 HOST = "sim-0001"
 

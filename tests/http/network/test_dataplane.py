@@ -1,4 +1,4 @@
-"""What the service answers and refuses for the sake of real guests. tests/guests/test_wires.py sends their packets."""
+"""What the service answers and refuses for the sake of real guests. tests/guests/test_dataplane.py sends their packets."""
 
 from __future__ import annotations
 

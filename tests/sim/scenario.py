@@ -21,8 +21,8 @@ from tests.sim.hypervisors import EFFECT
 from tests.sim.turns import Process, Worker
 from tests.workflows import moving
 from tests.workflows.image_requests import create_backup, create_image
-from tests.workflows.live_stories import migrate_live, steer
-from tests.workflows.stories import (
+from tests.workflows.live_migration_scenarios import migrate_live, steer
+from tests.workflows.scenarios import (
     attach,
     attach_interface,
     boot,

@@ -14,7 +14,7 @@ from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
 from tests.guests import boot_sector
-from tests.guests.benches import Hosts, Images
+from tests.guests.harnesses import Hosts, Images
 from tests.guests.system.machines import QEMU_USER, Machine, two_machines
 
 

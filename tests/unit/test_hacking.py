@@ -74,7 +74,7 @@ def dotted(node: ast.expr) -> str:
 
 def test_the_checks_see_the_code() -> None:
     assert "kilonova/core/errors.py" in sources()
-    assert "tests/unit/test_house.py" in sources()
+    assert "tests/unit/test_hacking.py" in sources()
 
 
 def test_1_no_function_is_longer_than_sixty_lines() -> None:

@@ -10,7 +10,7 @@ from typing import Final
 
 from tests.workflows.faults import Findings, _carried_out, _failed
 from tests.workflows.walk import Places, Walk, callers
-from tests.workflows.workflow_stories import Story
+from tests.workflows.workflow_scenarios import Story
 
 MISHAPS: Final = {
     "request": ("done, but answered too late", "500", "403"),

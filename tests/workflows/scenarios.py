@@ -23,9 +23,9 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.server import Server
 from kilonova.embedded.network.host_bandwidth import HostBandwidth
 from kilonova.workflows.engine.step import NOTHING, Done, Step
-from tests.workflows.census import assert_stable, volumes
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Crash, Faults, When
+from tests.workflows.invariants import assert_stable, volumes
 
 Begin = Callable[[Cloud], object]
 Expect = Callable[[dict[str, Server]], object]
