@@ -1,4 +1,4 @@
-"""The tables of the workflow journal, which the API database and every cell database have (see docs/contributing/architecture.md).
+"""The tables of the workflow journal, which the API database and every cell database have.
 
 Each workflow is one row, with its steps as a JSON log. Every write is conditional on owner and epoch; if it matches no
 row, another conductor has adopted the workflow.

@@ -11,7 +11,7 @@ from kilonova.compute.servers.snapshot import SnapshotParams
 from kilonova.compute.servers.volume_backed_snapshot import VolumeImageParams, discard, thaw
 from kilonova.core.errors import Conflict, Forbidden
 from kilonova.db.queries import servers
-from kilonova.workflows.crash_dump_and_password import on_done, on_failed
+from kilonova.workflows.admin_password import on_done, on_failed
 from kilonova.workflows.engine.step import (
     NOTHING,
     TRIES,

@@ -18,7 +18,7 @@ from kilonova.core.errors import KINDS, KilonovaError
 from tests import provoked
 
 UNREACHABLE: Final[dict[str, str]] = {
-    "core.concurrency.threads.ProcessMustEnd": "it ends the process, so tests/unit/core/test_threads.py starts another one",
+    "core.concurrency.threads.ProcessMustEnd": "it ends the process; see tests/unit/core/test_threads.py",
     "bus.interface.BrokerUnavailable": "a broker goes away below a service that runs: tests/deploy/test_broker_away.py",
     "core.errors.TryAgain": "the base of sql.transient_errors.TransientFailure",
     "workflows.engine.step.StepFailed": "the base of the errors with which steps fail",

@@ -173,7 +173,7 @@ def test_a_late_attachment_that_the_rival_could_not_see_is_deleted(
 ) -> None:
     def lost(volumes: Any, *_: Any, **fields: Any) -> None:
         lose(cloud, *living(cloud), deleted=deleted)
-        unseen(monkeypatch, type(volumes), "list_attachments", disks, "get_attachments")
+        unseen(monkeypatch, type(volumes), "list_attachments", disks, "list_attachments")
         unseen(monkeypatch, type(volumes), "list_attachments", device_volumes, "detach", "detach")
         unseen(monkeypatch, type(volumes), "list_attachments", disks, "detach")
 

@@ -23,7 +23,7 @@ from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db.queries import actions as records
 from kilonova.db.queries import journal, journal_statements, servers
-from kilonova.db.queries.journal import JournalTables
+from kilonova.db.queries.journal_statements import JournalTables
 from kilonova.db.queries.new_workflow import NO_PARAMS, ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 

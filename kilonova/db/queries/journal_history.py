@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.db.queries.journal import JournalTables
+from kilonova.db.queries.journal_statements import JournalTables
 from kilonova.sql.engine import Database
 
 

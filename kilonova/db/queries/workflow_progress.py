@@ -7,7 +7,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from kilonova.db.queries.journal import LIVE, JournalTables
+from kilonova.db.queries.journal_statements import LIVE, JournalTables
 from kilonova.sql.engine import Database
 
 

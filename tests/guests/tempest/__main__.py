@@ -1,4 +1,6 @@
-"""Runs tempest with logins against a new cloud with real guests, and compares with docs/compatibility/tempest-guests.md.
+"""Runs tempest with logins against a new cloud with real guests.
+
+It compares the results with docs/compatibility/tempest-guests.md.
 
 It exits with 1 when a test does not pass that is not in the document, or passes although it is.
 """

@@ -1,4 +1,6 @@
-"""Runs tempest with logins on the controller of tests/openstack/cloud, and compares with docs/compatibility/tempest-openstack.md.
+"""Runs tempest with logins on the controller of tests/openstack/cloud.
+
+It compares the results with docs/compatibility/tempest-openstack.md.
 
 It exits with 1 when a test does not pass that is not in the document, or passes although it is.
 """

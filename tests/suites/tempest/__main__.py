@@ -1,4 +1,6 @@
-"""Runs tempest's tests of the Compute API and its scenarios against a new cloud, and compares with docs/compatibility/tempest.md.
+"""Runs tempest's tests of the Compute API and its scenarios against a new cloud.
+
+It compares the results with docs/compatibility/tempest.md.
 
     python -m tests.suites.tempest                      all of them
     python -m tests.suites.tempest --short              some of each kind, for every change

@@ -33,8 +33,8 @@ def fail():
 def start():
     {start}
 
-process = lambda *_, **__: process_components.create_process([process_components.Part(start, lambda: print("stopped"))], [])
-scheduler.create_scheduler_service = process
+part = process_components.Part(start, lambda: print("stopped"))
+scheduler.create_scheduler_service = lambda *_, **__: process_components.create_process([part], [])
 script()
 """
 
