@@ -212,12 +212,14 @@ def _check_flavor_isolation(state: CloudState, row: Aggregate) -> Iterator[str]:
     admitted = _split_list(row.metadata.get(_TYPE, "")) if "AggregateTypeAffinityFilter" in active else set()
     if confined and not admitted:
         yield (
-            f"flavors {_format_names(confined)} go nowhere else, but other flavors are not kept out: list them in {_TYPE} "
+            f"flavors {_format_names(confined)} go nowhere else, but other flavors "
+            f"are not kept out: list them in {_TYPE} "
             "and enable AggregateTypeAffinityFilter."
         )
     if free := admitted - confined:
         yield (
-            f"only flavors {_format_names(admitted)} are admitted, but {_format_names(free)} may go elsewhere too: add an extra "
+            f"only flavors {_format_names(admitted)} are admitted, but "
+            f"{_format_names(free)} may go elsewhere too: add an extra "
             f"spec {_SCOPE}KEY that matches this aggregate, and enable AggregateInstanceExtraSpecsFilter."
         )
 
@@ -237,7 +239,8 @@ def _check_project_isolation(state: CloudState, row: Aggregate) -> Iterator[str]
         )
     if free := reserved - confined:
         yield (
-            f"projects {_format_names(free)} are admitted, but may go elsewhere too: give each a key {_TENANT}N and set "
+            f"projects {_format_names(free)} are admitted, but may go elsewhere "
+            f"too: give each a key {_TENANT}N and set "
             "[scheduler]limit_tenants_to_placement_aggregate."
         )
     if row.metadata.get(_TAGS) and "ProjectTagsFilter" in active and not reserved:
@@ -264,7 +267,10 @@ def _check_trait_isolation(state: CloudState, row: Aggregate) -> Iterator[str]:
         if lacking := row.hosts - with_trait:
             yield f"hosts {_format_names(lacking)} accept no server: they lack the trait {trait} of their aggregate."
         if unreserved := with_trait - reserved:
-            yield f"servers with {trait} may go to {_format_names(unreserved)} too, which are in no aggregate reserved for it."
+            yield (
+                f"servers with {trait} may go to {_format_names(unreserved)} too, which "
+                "are in no aggregate reserved for it."
+            )
 
 
 def _split_list(text: str) -> set[str]:

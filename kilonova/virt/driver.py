@@ -1,8 +1,8 @@
 """The protocols of hypervisor drivers. A driver implements those that its hypervisor supports.
 
 Callers get a protocol only through `need`, so an operation whose protocol is missing raises Unsupported (501). Drivers
-know guests and hosts; they must not depend on workflows, databases, the API, or each other. `docs/contributing/drivers.md`
-explains how to write a driver, and `virt/conformance/rules.py` tests it.
+know guests and hosts; they must not depend on workflows, databases, the API, or each other.
+`docs/contributing/drivers.md` explains how to write a driver, and `virt/conformance/rules.py` tests it.
 """
 
 from __future__ import annotations

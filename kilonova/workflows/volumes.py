@@ -1,7 +1,7 @@
 """Workflows `attach_volume` and `detach_volume`, in the server's cell.
 
-The API request has already reserved the volume, or set it to "detaching" (`compute.servers.volume_attachments`). For a server
-without a host only the rows and the attachment change, and its next host connects the volume.
+The API request has already reserved the volume, or set it to "detaching" (`compute.servers.volume_attachments`). For a
+server without a host only the rows and the attachment change, and its next host connects the volume.
 """
 
 from __future__ import annotations

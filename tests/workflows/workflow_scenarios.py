@@ -334,7 +334,10 @@ STORIES: Final[tuple[Story, ...]] = (
     Story("createImage-volumes", states.ACTIVE, prepare=server_on_a_volume, start=create_image),
     Story("createBackup", states.ACTIVE, prepare=_server_with_a_backup, start=create_backup),
     Story("os-migrateLive", states.ACTIVE, start=live_migration_scenarios.migrate_live),
-    Story("move_batch", None, prepare=live_migration_scenarios.disabled_host, start=live_migration_scenarios.drain_disabled_host),
+    Story(
+        "move_batch", None, prepare=live_migration_scenarios.disabled_host,
+        start=live_migration_scenarios.drain_disabled_host,
+    ),
     Story("changePassword", states.ACTIVE, start=_change_password),
     Story("trigger_crash_dump", states.ACTIVE),
     Story("attach-volume", states.ACTIVE, start=_attach),

@@ -146,9 +146,13 @@ OPS: Final = (
         errors=(400, 404, 409), faults={ZoneConflict: 400},
         response=_RESPONSE,
     ),
-    Op("DELETE", _ITEM_PATH, delete, policy=_RULE + "delete", policy_first=True, target=find_aggregate, errors=(400, 404)),
     Op(
-        "POST", _ACTION_PATH, add_host, action="add_host", policy=_RULE + "add_host", policy_first=True, target=parse_aggregate_id,
+        "DELETE", _ITEM_PATH, delete, policy=_RULE + "delete", policy_first=True, target=find_aggregate,
+        errors=(400, 404),
+    ),
+    Op(
+        "POST", _ACTION_PATH, add_host, action="add_host", policy=_RULE + "add_host", policy_first=True,
+        target=parse_aggregate_id,
         body=HOST, errors=(400, 404, 409),
         response=_RESPONSE,
     ),

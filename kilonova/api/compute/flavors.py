@@ -250,21 +250,26 @@ _TENANT = Obj(Field("tenant", Str(1, 255), required=True))
 OPS: Final = (
     Op("GET", "/flavors", index, query=LIST, errors=(400,), response=page("flavors", FLAVOR.type("basic"))),
     Op(
-        "POST", "/flavors", create, policy=_MANAGE_RULE + "create", also=(_EXTRA_SPECS_RULE,), body=CREATE, errors=(400, 409),
+        "POST", "/flavors", create, policy=_MANAGE_RULE + "create", also=(_EXTRA_SPECS_RULE,), body=CREATE,
+        errors=(400, 409),
         response=_RESPONSE,
     ),
     Op(
         "GET", "/flavors/detail", detail, also=(_EXTRA_SPECS_RULE,), query=LIST, errors=(400,),
         response=page("flavors", FLAVOR.type()),
     ),
-    Op("GET", "/flavors/{id}", show, also=(_EXTRA_SPECS_RULE,), target=find_flavor, query=NO_QUERY, errors=(404,), response=_RESPONSE),
+    Op(
+        "GET", "/flavors/{id}", show, also=(_EXTRA_SPECS_RULE,), target=find_flavor, query=NO_QUERY, errors=(404,),
+        response=_RESPONSE,
+    ),
     Op(
         "PUT", "/flavors/{id}", update, policy=_MANAGE_RULE + "update", policy_first=True, also=(_EXTRA_SPECS_RULE,),
         target=find_flavor, body=UPDATE, errors=(400, 404), since="2.55",
         response=_RESPONSE,
     ),
     Op(
-        "DELETE", "/flavors/{id}", delete, policy=_MANAGE_RULE + "delete", policy_first=True, target=find_flavor, ok=202,
+        "DELETE", "/flavors/{id}", delete, policy=_MANAGE_RULE + "delete", policy_first=True, target=find_flavor,
+        ok=202,
         errors=(404,),
     ),
     Op(
@@ -280,7 +285,8 @@ OPS: Final = (
         response=_ACCESS_RESPONSE,
     ),
     Op(
-        "GET", "/flavors/{id}/os-flavor-access", list_access, policy=_ACCESS_RULE, policy_first=True, target=find_flavor,
+        "GET", "/flavors/{id}/os-flavor-access", list_access, policy=_ACCESS_RULE, policy_first=True,
+        target=find_flavor,
         query=NO_QUERY, errors=(404,),
         response=_ACCESS_RESPONSE,
     ),

@@ -69,7 +69,8 @@ _QUERY = Query(strict="2.102")
 
 OPS: Final = (
     Op(
-        "GET", _PATH, index, policy=_RULE + "index", also=(_HOST_RULE,), target=find_server, query=_QUERY, errors=(404,),
+        "GET", _PATH, index, policy=_RULE + "index", also=(_HOST_RULE,), target=find_server, query=_QUERY,
+        errors=(404,),
         since="2.23",
         response=wrap("migrations", Arr(MIGRATION.type("list"))),
     ),

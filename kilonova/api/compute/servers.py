@@ -266,7 +266,8 @@ CREATED = AnyOf(
 
 OPS: Final = (
     Op(
-        "GET", "/servers", index, policy=_RULE + "index", query=server_schemas.LIST, errors=(400, 403), flags=_LIST_FLAGS,
+        "GET", "/servers", index, policy=_RULE + "index", query=server_schemas.LIST, errors=(400, 403),
+        flags=_LIST_FLAGS,
         also=(_RULE + "index:get_all_tenants", _RULE + "allow_all_filters"),
         response=page("servers", AnyOf(INDEX.type(), PARTIAL.type("index"))),
     ),
@@ -287,7 +288,8 @@ OPS: Final = (
         response=page("servers", AnyOf(SERVER.type("detail"), PARTIAL.type("detail"))),
     ),
     Op(
-        "GET", "/servers/{id}", get, policy=_RULE + "show", target=find_server_or_partial, query=server_schemas.NO_QUERY,
+        "GET", "/servers/{id}", get, policy=_RULE + "show", target=find_server_or_partial,
+        query=server_schemas.NO_QUERY,
         errors=(404,), also=VIEW_RULES, flags=_PARTIAL, task_on=_get_uuid_if_busy,
         response=wrap("server", AnyOf(SERVER.type(), PARTIAL.type())),
     ),

@@ -110,7 +110,8 @@ OPS: Final = (
         response=page("tenant_usages", AnyOf(PROJECT.type("sums"), PROJECT.type("detail"))),
     ),
     Op(
-        "GET", _PATH + "/{id}", show, policy=_RULE + "show", target=get_project_target, query=SHOW, errors=(400,), flags=_FLAGS,
+        "GET", _PATH + "/{id}", show, policy=_RULE + "show", target=get_project_target, query=SHOW, errors=(400,),
+        flags=_FLAGS,
         response=_RESPONSE,
     ),
 )  # fmt: skip

@@ -48,7 +48,8 @@ def _list(arguments: argparse.Namespace) -> None:
         tables.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
     else:
         print(
-            f"There are no snapshots. `kilonova snapshot save NAME{api_clients.format_cloud_options(arguments)}` saves one."
+            "There are no snapshots. `kilonova snapshot save "
+            f"NAME{api_clients.format_cloud_options(arguments)}` saves one."
         )
 
 

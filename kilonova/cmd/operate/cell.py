@@ -224,15 +224,19 @@ ACTIONS: Final[Mapping[str, Action]] = {
         NAME, TRANSPORT, DATABASE, _build_flag("--disabled", "send no new servers to the cell"),
         _build_flag("--verbose", "print the new cell's uuid"),
     ), {"cell_exists": 2}),
-    "list_cells": Action("show the cells", _list, (_build_flag("--verbose", "show the passwords in URLs"),), table=True),
+    "list_cells": Action(
+        "show the cells", _list, (_build_flag("--verbose", "show the passwords in URLs"),), table=True,
+    ),
     "update_cell": Action(
         "update a cell; without options, set its URLs from the configuration", _update, (
-            _build_uuid_option(required=True), NAME, TRANSPORT, DATABASE, _build_flag("--disable", "send no new servers to the cell"),
+            _build_uuid_option(required=True), NAME, TRANSPORT, DATABASE,
+            _build_flag("--disable", "send no new servers to the cell"),
             _build_flag("--enable", "send new servers to the cell again"),
         ), {"no_such_cell": 1, "cell_exists": 3, "cell0_stays": 5, "database_address_unusable": 2,
             "cell_transport_invalid": 2}),
     "delete_cell": Action("remove a cell from the registry", _delete, (
-        _build_uuid_option(required=True), _build_flag("--force", "delete the cell even if it has hosts or deleted servers"),
+        _build_uuid_option(required=True),
+        _build_flag("--force", "delete the cell even if it has hosts or deleted servers"),
     ), {"no_such_cell": 1, "cell_has_hosts": 2, "cell_has_servers": 3, "cell_has_deleted_servers": 4}),
     "discover_hosts": Action("map new compute hosts to their cells", _discover, (
         _build_uuid_option(required=False), _build_flag("--strict", "exit with 1 if no new host is found"),

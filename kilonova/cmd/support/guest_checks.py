@@ -102,7 +102,10 @@ def _check_packages() -> Iterator[str]:
     python_name = f"python{sys.version_info.major}.{sys.version_info.minor}"
     if _BINDING in missing and _SYSTEM_PYTHON.resolve().name != python_name:
         missing.remove(_BINDING)
-        build = f"{_format_install_command([_TO_BUILD_BINDING])} && {shlex.quote(sys.executable)} -m pip install libvirt-python"
+        build = (
+            f"{_format_install_command([_TO_BUILD_BINDING])} && "
+            f"{shlex.quote(sys.executable)} -m pip install libvirt-python"
+        )
         yield _format_problem(f"{_BINDING} is missing, and the distribution has none for {python_name}.", build)
     if missing:
         yield _format_problem(

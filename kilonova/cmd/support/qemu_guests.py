@@ -65,7 +65,8 @@ def release_if_idle(path: Path) -> list[str]:
     if count := count_running(path):
         verb, them = ("keeps", "it") if count == 1 else ("keep", "them")
         return [
-            f"{format_count(count, 'guest')} {verb} running. To end {them}: {state_dir.format_down_command(path)} --guests"
+            f"{format_count(count, 'guest')} {verb} running. To end {them}: "
+            f"{state_dir.format_down_command(path)} --guests"
         ]
     with open_namespace(path) as namespace:
         namespace.destroy()

@@ -197,7 +197,8 @@ def _render_claim(stage: Doc) -> Iterator[RenderableType]:
 
 
 _STAGE_RENDERERS = {
-    "request": _render_request, "request filters": _render_request_filters, "query": _render_query, "candidates": _render_candidates, "host states": _render_host_states,
+    "request": _render_request, "request filters": _render_request_filters, "query": _render_query,
+    "candidates": _render_candidates, "host states": _render_host_states,
     "filters": _render_filters, "weighers": _render_weighers, "claim": _render_claim,
 }  # fmt: skip
 

@@ -60,7 +60,10 @@ def _check_layout(vcpus: int, memory_mb: int, masks: tuple[int, ...], sizes: tup
         assigned |= mask
     if assigned & ~vcpus:
         raise CellsInvalid(
-            why=f"CPUs {format_mask(assigned & ~vcpus)} of the NUMA cells are not among the flavor's {vcpus.bit_count()}."
+            why=(
+                f"CPUs {format_mask(assigned & ~vcpus)} of the NUMA cells are not "
+                f"among the flavor's {vcpus.bit_count()}."
+            )
         )
     if assigned != vcpus:
         raise CellsInvalid(why=f"CPUs {format_mask(vcpus & ~assigned)} are in no NUMA cell.")

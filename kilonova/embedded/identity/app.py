@@ -41,7 +41,8 @@ _NO_GROUPS = "roles are granted to users only"
 NOT_SERVED: tuple[UnimplementedApi, ...] = (
     UnimplementedApi("/v3/groups", _NO_GROUPS, "groups", policy="read"),
     UnimplementedApi("/v3/credentials", "no second factors and no EC2 keys are kept", "credentials"),
-    UnimplementedApi("/v3/users/{user_id}/credentials/OS-EC2", "no EC2 keys are kept", "credentials", policy="read_or_owner",
+    UnimplementedApi("/v3/users/{user_id}/credentials/OS-EC2", "no EC2 keys are kept", "credentials",
+       policy="read_or_owner",
            target=get_user_target),
     UnimplementedApi("/v3/policies", "policy is the services' own"),
     UnimplementedApi("/v3/role_inferences", "admin implies manager implies member implies reader, always"),
@@ -51,7 +52,9 @@ NOT_SERVED: tuple[UnimplementedApi, ...] = (
     UnimplementedApi("/v3/projects/{id}/groups/{id}/roles", _NO_GROUPS),
     UnimplementedApi("/v3/system/groups/{id}/roles", _NO_GROUPS),
     UnimplementedApi("/v3/projects/{id}/tags", "tags are set with the project"),
-    UnimplementedApi("/v3/users/{user_id}/groups", _NO_GROUPS, "groups", policy="read_or_owner", target=get_user_target),
+    UnimplementedApi(
+        "/v3/users/{user_id}/groups", _NO_GROUPS, "groups", policy="read_or_owner", target=get_user_target,
+    ),
     UnimplementedApi("/v3/users/{user_id}/access_rules", "application credentials have no access rules", "access_rules",
            policy="read_or_owner", target=get_user_target),
     UnimplementedApi("POST /v3/services, /v3/endpoints, /v3/regions", "the catalogue is that of the deployment"),

@@ -204,7 +204,10 @@ CREDENTIAL = declare(
 )
 _PATH = "/v3/users/{user_id}/application_credentials"
 OPS = (
-    Op("GET", _PATH, handlers.build_list_handler(CREDENTIAL), policy="read_or_owner", target=get_user_target, query=ANY_QUERY),
+    Op(
+        "GET", _PATH, handlers.build_list_handler(CREDENTIAL), policy="read_or_owner", target=get_user_target,
+        query=ANY_QUERY,
+    ),
     Op("POST", _PATH, _create, policy="owner", target=get_user_target, body=_CREATE, ok=201, errors=(409,)),
     Op("GET", f"{_PATH}/{{id}}", lambda req: handlers.render_one(req, CREDENTIAL, _find(req)), policy="read_or_owner",
        target=get_user_target),

@@ -113,7 +113,9 @@ _ATTRIBUTES = (
 )
 PROJECT = declare("project", PROJECTS, _ATTRIBUTES, create=_create, update=_update, delete=_delete)
 OPS = (
-    *build_crud_ops(PROJECT, lambda req: req.ctx.project_id == req.path["id"], lambda req: get_domain_values(req, "project")),
+    *build_crud_ops(
+        PROJECT, lambda req: req.ctx.project_id == req.path["id"], lambda req: get_domain_values(req, "project"),
+    ),
     Op("GET", "/v3/users/{user_id}/projects", lambda req: list_user_projects(req, req.path["user_id"]),
        policy="read_or_owner", target=get_user_target, query=ANY_QUERY),
 )  # fmt: skip

@@ -191,7 +191,10 @@ OPS: tuple[Op, ...] = (
     Op("POST", "/v2/images", _create, policy="add_image", also=("publicize_image",), body=CREATE, ok=201,
        errors=(409, 503)),
     Op("GET", _IMAGE, _show, target=load_target_image, policy="get_image"),
-    Op("PATCH", _IMAGE, _update, target=load_target_image, policy="modify_image", also=("publicize_image",), errors=(409,)),
+    Op(
+        "PATCH", _IMAGE, _update, target=load_target_image, policy="modify_image", also=("publicize_image",),
+        errors=(409,),
+    ),
     Op("DELETE", _IMAGE, _delete, target=load_target_image, policy="delete_image", ok=204),
     Op("GET", f"{_IMAGE}/tasks", _list_tasks, target=load_target_image, policy="get_image"),
     Op("PUT", _TAG, _update_tag, target=load_target_image, policy="modify_image", ok=204, errors=(409,)),

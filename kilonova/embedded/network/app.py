@@ -89,7 +89,9 @@ NOT_SERVED: tuple[UnimplementedApi, ...] = (
     UnimplementedApi("/v2.0/service-providers", "there is one implementation of everything", "service_providers"),
     UnimplementedApi("/v2.0/flavors", "there is one implementation of everything", "flavors"),
     UnimplementedApi("/v2.0/service_profiles", "there is one implementation of everything", "service_profiles"),
-    UnimplementedApi("/v2.0/metering, /v2.0/vpn, /v2.0/bgp-speakers, /v2.0/fwaas, /v2.0/log", "outside what compute uses"),
+    UnimplementedApi(
+        "/v2.0/metering, /v2.0/vpn, /v2.0/bgp-speakers, /v2.0/fwaas, /v2.0/log", "outside what compute uses",
+    ),
     UnimplementedApi("/v2.0/floatingips/{id}/port_forwardings", "a floating IP leads to one address as a whole",
            "port_forwardings", target=handlers.build_show_handler(FLOATING_IP)),
     UnimplementedApi("/v2.0/default-security-group-rules", "the default group begins with Neutron's four rules"),

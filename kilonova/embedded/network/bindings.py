@@ -151,9 +151,15 @@ _BINDING = Obj(
 _ALL, _ONE = "/v2.0/ports/{id}/bindings", "/v2.0/ports/{id}/bindings/{host}"
 OPS: tuple[Op, ...] = (
     Op("GET", _ALL, _list, query=Query(open=True)),
-    Op("POST", _ALL, _with_locked_port(_create), policy=SERVICES_ONLY, body=Obj(Field("binding", _BINDING, required=True)),
+    Op(
+        "POST", _ALL, _with_locked_port(_create), policy=SERVICES_ONLY,
+        body=Obj(Field("binding", _BINDING, required=True),
+    ),
        ok=201, errors=(409, 500)),
     Op("GET", _ONE, _show, target=_check_visible),
-    Op("PUT", _ONE + "/activate", _with_locked_port(_activate), target=_check_visible, policy=SERVICES_ONLY, errors=(400, 409)),
+    Op(
+        "PUT", _ONE + "/activate", _with_locked_port(_activate), target=_check_visible, policy=SERVICES_ONLY,
+        errors=(400, 409),
+    ),
     Op("DELETE", _ONE, _with_locked_port(_delete), target=_check_visible, policy=SERVICES_ONLY, ok=204),
 )  # fmt: skip

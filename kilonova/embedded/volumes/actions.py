@@ -211,7 +211,10 @@ _ROWS: dict[str, tuple[Act, Type, int]] = {
 _PATH, _RULE = "/volumes/{id}/action", "volume_extension:volume_actions"
 OPS: tuple[Op, ...] = (
     *(
-        Op("POST", _PATH, _with_locked_volume(act), policy=f"{_RULE}:{name}", action=name, body=body, ok=ok, errors=(409,))
+        Op(
+            "POST", _PATH, _with_locked_volume(act), policy=f"{_RULE}:{name}", action=name, body=body, ok=ok,
+            errors=(409,),
+        )
         for name, (act, body, ok) in _ROWS.items()
     ),
     *(Op("POST", _PATH, _detach, policy=f"{_RULE}:{name}", action=name, body=_DETACH, ok=202, errors=(409,))

@@ -56,8 +56,8 @@ class VolumeContext:
     """The volume service's shared dependencies, available to every handler.
 
     emit: queues events for compute without blocking. swap(server, old, new): asks compute to copy an attached volume to
-    a new one. get_attachment_id(server, volume): returns the id of the attachment in use. image_service: receives uploads;
-    None if volumes have no data.
+    a new one. get_attachment_id(server, volume): returns the id of the attachment in use. image_service: receives
+    uploads; None if volumes have no data.
     """
 
     database: Database

@@ -214,7 +214,10 @@ OPS: tuple[Op, ...] = (
 )
 _LISTED = {op.path for op in _DOCUMENTS}
 REFUSED: tuple[Op, ...] = _add_project_paths((
-    *(Op("POST", "/v3/volumes/{id}/action", build_reject_handler(row, NotServed), action=row.path) for row in NOT_SERVED_ACTIONS),
+    *(
+        Op("POST", "/v3/volumes/{id}/action", build_reject_handler(row, NotServed),
+           action=row.path) for row in NOT_SERVED_ACTIONS
+    ),
     *(Op(method, row.path + rest, build_reject_handler(row, NotServed))
       for row in NOT_SERVED for method in ("GET", "POST", "PUT", "DELETE") for rest in ("", "/{_a}", "/{_a}/{_b}")
       if method != "GET" or row.path + rest not in _LISTED),

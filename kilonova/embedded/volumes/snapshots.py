@@ -126,12 +126,18 @@ _ONE, _ADMIN = "/snapshots/{id}", "volume_extension:snapshot_admin_actions"
 _STATUS = Obj(Field("status", Enum(*STATUSES), required=True))
 _REPORT = Obj(Field("status", NAME, required=True), Field("progress", NAME))
 OPS: tuple[Op, ...] = (
-    Op("GET", "/snapshots", handlers.build_list_handler(SNAPSHOT, shape="create"), policy="volume:get_all_snapshots", **LIST),
+    Op(
+        "GET", "/snapshots", handlers.build_list_handler(SNAPSHOT, shape="create"), policy="volume:get_all_snapshots",
+        **LIST,
+    ),
     Op("GET", "/snapshots/detail", handlers.build_list_handler(SNAPSHOT), policy="volume:get_all_snapshots", **LIST),
     Op("POST", "/snapshots", _create, policy="volume:create_snapshot", body=SNAPSHOT.body("create"), ok=202,
        flags={"in_use": "3.66"}),
     Op("GET", _ONE, handlers.build_show_handler(SNAPSHOT)),
-    Op("PUT", _ONE, handlers.build_update_handler(SNAPSHOT), policy="volume:update_snapshot", body=SNAPSHOT.body("update")),
+    Op(
+        "PUT", _ONE, handlers.build_update_handler(SNAPSHOT), policy="volume:update_snapshot",
+        body=SNAPSHOT.body("update"),
+    ),
     Op("DELETE", _ONE, handlers.build_delete_handler(SNAPSHOT), policy="volume:delete_snapshot", ok=202),
     Op("POST", f"{_ONE}/action", _reset, policy=f"{_ADMIN}:reset_status", action="os-reset_status", ok=202,
        body=_STATUS),

@@ -173,12 +173,21 @@ _ONE, _SPECS = "/types/{id}", "/types/{id}/extra_specs"
 _TYPE, _EXTRA = "volume_extension:type", "volume_extension:types_extra_specs"
 OPS: tuple[Op, ...] = (
     Op("GET", "/types", handlers.build_list_handler(TYPE), policy=f"{_TYPE}_get_all", **LIST),
-    Op("POST", "/types", handlers.build_create_handler(TYPE), policy=f"{_TYPE}_create", body=TYPE.body("create"), errors=(409,)),
+    Op(
+        "POST", "/types", handlers.build_create_handler(TYPE), policy=f"{_TYPE}_create", body=TYPE.body("create"),
+        errors=(409,),
+    ),
     Op("GET", _ONE, _with_resolved_type(handlers.build_show_handler(TYPE)), policy=f"{_TYPE}_get"),
-    Op("PUT", _ONE, _with_resolved_type(handlers.build_update_handler(TYPE)), policy=f"{_TYPE}_update", body=TYPE.body("update", min=1),
+    Op(
+        "PUT", _ONE, _with_resolved_type(handlers.build_update_handler(TYPE)), policy=f"{_TYPE}_update",
+        body=TYPE.body("update", min=1,
+    ),
        errors=(409,)),
     Op("DELETE", _ONE, _with_resolved_type(handlers.build_delete_handler(TYPE)), policy=f"{_TYPE}_delete", ok=202),
-    Op("GET", f"{_ONE}/encryption", _with_resolved_type(_show_encryption), policy="volume_extension:volume_type_encryption:get"),
+    Op(
+        "GET", f"{_ONE}/encryption", _with_resolved_type(_show_encryption),
+        policy="volume_extension:volume_type_encryption:get",
+    ),
     Op("GET", _SPECS, _list_specs, policy=f"{_EXTRA}:index"),
     Op("POST", _SPECS, _add_specs, policy=_EXTRA, body=wrap("extra_specs", ENTRIES)),
     Op("GET", f"{_SPECS}/{{key}}", _show_spec, policy=f"{_EXTRA}:index"),

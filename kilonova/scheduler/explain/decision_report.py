@@ -109,11 +109,17 @@ def explain_failure(trace: Trace, requested: int, placed: int) -> str:
         return f"{prefix}Host states: no compute service is known for the {trace.candidates} candidates of Placement."
     decisive = next((row for row in trace.filters if row.after == 0 and row.before), None)
     if decisive is not None:
-        return f"{prefix}Filters: {decisive.name} left none of {_format_host_count(decisive.before)}. {_format_reasons(decisive)}"
+        return (
+            f"{prefix}Filters: {decisive.name} left none of "
+            f"{_format_host_count(decisive.before)}. {_format_reasons(decisive)}"
+        )
     if placed:
         return f"{prefix}Claim: none of {_format_host_count(len(trace.hosts))} has room for one more."
     tried = len({row.host for row in trace.attempts if not row.taken})
-    return f"{prefix}Claim: every host that passed was taken by somebody else in the meantime ({_format_host_count(tried)} tried)."
+    return (
+        f"{prefix}Claim: every host that passed was taken by somebody else in the "
+        f"meantime ({_format_host_count(tried)} tried)."
+    )
 
 
 def _explain_no_candidates(trace: Trace) -> str:
@@ -122,7 +128,10 @@ def _explain_no_candidates(trace: Trace) -> str:
         return "Candidates: Placement could not answer the query; the scheduler's log says what it answered."
     if not shortage.before:
         return "Candidates: Placement has none, and no host has reported itself to the scheduler."
-    return f"Candidates: Placement has none of {_format_host_count(shortage.before)} for the request. {_format_reasons(shortage)}"
+    return (
+        f"Candidates: Placement has none of {_format_host_count(shortage.before)} for "
+        f"the request. {_format_reasons(shortage)}"
+    )
 
 
 def _format_reasons(result: FilterResult) -> str:

@@ -1,8 +1,8 @@
 """Creates, binds, unbinds and deletes the ports of a server. All functions are idempotent.
 
 A port that was created for a server has the server's uuid in its binding profile, which only services can write
-(`compute.servers.port_ownership.SERVER_PROFILE_KEY`). A retried step finds it by this mark and its network. Other ports that only name
-the server as their device are ignored.
+(`compute.servers.port_ownership.SERVER_PROFILE_KEY`). A retried step finds it by this mark and its network. Other ports
+that only name the server as their device are ignored.
 
 The server's row describes each port as a vif (`compute.servers.port_binding`).
 """

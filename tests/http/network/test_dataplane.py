@@ -1,4 +1,7 @@
-"""What the service answers and refuses for the sake of real guests. tests/guests/test_dataplane.py sends their packets."""
+"""What the service answers and refuses for the sake of real guests.
+
+tests/guests/test_dataplane.py sends their packets.
+"""
 
 from __future__ import annotations
 
@@ -99,5 +102,8 @@ def test_one_project_cannot_take_all_ports_on_the_loopback(
 
 
 def test_a_simulated_cloud_does_not_import_the_wires() -> None:
-    program = "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up_process; sys.exit('kilonova.embedded.network.dataplane' in sys.modules)"
+    program = (
+        "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up_process; "
+        "sys.exit('kilonova.embedded.network.dataplane' in sys.modules)"
+    )
     subprocess.run([sys.executable, "-c", program], check=True)

@@ -51,7 +51,8 @@ OPS: Final = (
         errors=(400, 404), faults=_LOCKED, until="2.43",
     ),
     Op(
-        "POST", _PATH, remove_fixed, action="removeFixedIp", policy=_FIXED + "remove", target=find_server, body=_ADDRESS,
+        "POST", _PATH, remove_fixed, action="removeFixedIp", policy=_FIXED + "remove", target=find_server,
+        body=_ADDRESS,
         ok=202, errors=(400, 404), faults=_LOCKED, until="2.43",
     ),
     Op(
@@ -63,7 +64,8 @@ OPS: Final = (
         body=_ADDRESS, ok=202, errors=(400, 403, 404, 409), until="2.43",
     ),
     Op(
-        "POST", _PATH, inject_network_info, action="injectNetworkInfo", policy="os_compute_api:os-admin-actions:inject_network_info",
+        "POST", _PATH, inject_network_info, action="injectNetworkInfo",
+        policy="os_compute_api:os-admin-actions:inject_network_info",
         target=find_server, body=Any_, ok=202, errors=(404, 409),
     ),
 )  # fmt: skip

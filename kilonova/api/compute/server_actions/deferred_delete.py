@@ -30,7 +30,8 @@ OPS: Final = (
         body=Any_, ok=202, errors=(403, 404, 409),
     ),
     Op(
-        "POST", "/servers/{id}/action", force_delete, action="forceDelete", policy=_POLICY + "force", target=find_server,
+        "POST", "/servers/{id}/action", force_delete, action="forceDelete", policy=_POLICY + "force",
+        target=find_server,
         body=Any_, ok=202, errors=(404, 409),
     ),
 )  # fmt: skip
