@@ -75,10 +75,6 @@ class CellBuses:
                 self._opened[address] = self._open(address)
             return self._opened[address]
 
-    def list_open_urls(self) -> Iterable[str]:
-        """Return the transport URLs of the open buses, without the process's own."""
-        return tuple(self._opened)
-
     def _route(self, row: Call[Req, Rep], request: Req, to: str) -> Bus:
         database = getattr(getattr(request, "ticket", request), "database", None)
         if row.topic == "agent":  # in a resize, the agent may be in another cell than the workflow

@@ -96,8 +96,3 @@ class Cells:
         for cell in self._cells.values():
             cell.database.dispose()
         self.api.dispose()
-
-
-def get_schema(name: str) -> object:
-    """Return the module with the table definitions of a database: `api`, or a cell's uuid."""
-    return api_schema if name == API else cell_schema

@@ -41,13 +41,6 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
         copy.auth_token = token
         return copy
 
-    def elevated(self) -> Context:
-        """Return the same context with administrator rights, for operations that the user could not do directly."""
-        message = self.to_message()
-        message["is_admin"] = True
-        message["roles"] = sorted({*message["roles"], "admin"})
-        return from_message(message, overwrite=False)
-
 
 def from_message(message: dict[str, Any], *, overwrite: bool = True) -> Context:
     """Build a context from the result of `to_message`. With `overwrite` it becomes the thread's current context."""

@@ -31,7 +31,6 @@ class EmbeddedErrorFormat:
 
     render: Render
     media_types: tuple[str, ...] = ("application/json",)
-    wrong_method_is_404: bool = False
 
     def format_fault(
         self, status: int, text: str, environ: dict[str, Any], error: KilonovaError | None

@@ -135,10 +135,6 @@ class Auth:
         self._epoch_lock = threading.Lock()
         self._validation = threading.local()
 
-    def warm_up(self) -> None:
-        """Import and set up keystonemiddleware now instead of at the first request."""
-        self._get_protocol()
-
     def invalidate(self, token: str) -> None:
         """Remove a revoked token from the caches, so that no later request is accepted with it."""
         hashed = "tokens/" + hashlib.sha256(token.encode()).hexdigest()

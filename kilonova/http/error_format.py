@@ -26,11 +26,6 @@ class ErrorFormat(Protocol):
     """A service's format for error responses. In its methods, `environ` is the request's WSGI environ."""
 
     @property
-    def wrong_method_is_404(self) -> bool:
-        """Whether an unsupported method on a known path gets 404 instead of 405."""
-        ...
-
-    @property
     def media_types(self) -> tuple[str, ...]:
         """The media types that the service accepts for request bodies."""
         ...
@@ -99,7 +94,6 @@ COMPUTE_FAULT: dict[str, Any] = {
 class ComputeErrorFormat:
     """The Compute API's error format. It has no 405: an unsupported method gets 404, like an unknown path."""
 
-    wrong_method_is_404: bool = True
     media_types: tuple[str, ...] = ("application/json", "application/vnd.openstack.compute+json", "text/plain")
 
     def format_fault(

@@ -358,11 +358,6 @@ def normalize_ip(text: str) -> str:
     return str(ip_address(text))
 
 
-def get_field_names(fields: Sequence[Field]) -> list[str]:
-    """Return the names of the given fields."""
-    return [row.name for row in fields]
-
-
 # -- types that many bodies use ------------------------------------------------------------------------------------
 
 NAME = Str(1, 255, "name")

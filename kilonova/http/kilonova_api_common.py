@@ -17,7 +17,6 @@ from kilonova.http.versions import Versions, format_version
 class OwnErrorFormat:
     """The error format of Kilonova's own APIs: `{"<fault name>": {"code", "message"}}`, as in Compute."""
 
-    wrong_method_is_404: bool = False
     media_types: tuple[str, ...] = ("application/json",)
 
     def format_fault(

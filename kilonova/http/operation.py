@@ -285,8 +285,3 @@ class Request(Generic[Api, Target_co]):
 AnyOp = Op[Any, Any]
 AnyRequest = Request[Any, Any]
 """Operations and requests of any service, for service-independent code."""
-
-
-def list_policy_rules(ops: Iterable[AnyOp]) -> set[str]:
-    """Return the names of all policy rules that the operations use."""
-    return {rule for op in ops for rule in (op.policy, *op.also) if rule}

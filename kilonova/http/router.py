@@ -56,10 +56,6 @@ class Router:
         match = self.find(path.split("/")[1:])
         return match is not None and method in match[0].methods
 
-    def has_first_segment(self, segment: str) -> bool:
-        """Return whether any route starts with this literal segment."""
-        return segment in self._root.literals
-
 
 def _walk(node: _Node, segments: list[str], depth: int) -> tuple[Route, list[str]] | None:
     if depth == len(segments):

@@ -52,7 +52,6 @@ class PlacementErrorFormat:
     The Accept header selects JSON, HTML or plain text. JSON errors have a `code` since microversion 1.23.
     """
 
-    wrong_method_is_404: bool = False
     media_types: tuple[str, ...] = ("application/json",)
 
     def format_fault(

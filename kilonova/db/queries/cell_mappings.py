@@ -84,10 +84,3 @@ def ensure(database: Database, uuid: str, name: str, transport_url: str, databas
     with database.write() as connection:
         if not connection.execute(_UPDATE, {"b_cell": uuid, **values, "updated_at": clock.utcnow()}).rowcount:
             insert(connection, {"uuid": uuid, **values})
-
-
-def find_cell_for_host(database: Database, host: str) -> str | None:
-    """Return the uuid of the cell that contains a host, or None."""
-    with database.read() as connection:
-        cell_uuid: str | None = connection.execute(_HOST, {"b_host": host}).scalar()
-        return cell_uuid

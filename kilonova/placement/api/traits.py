@@ -103,6 +103,6 @@ OPS = (
     Op("GET", _PROVIDER_TRAITS, provider_traits, "placement:resource_providers:traits:list", since="1.6"),
     Op("PUT", _PROVIDER_TRAITS, replace_provider_traits, "placement:resource_providers:traits:update", body=REPLACE,
        errors=(409,), since="1.6"),
-    Op("DELETE", _PROVIDER_TRAITS, delete_provider_traits, "placement:resource_providers:traits:delete", ok=204, errors=(409,),
-       since="1.6"),
+    Op("DELETE", _PROVIDER_TRAITS, delete_provider_traits, "placement:resource_providers:traits:delete", ok=204,
+       errors=(409,), since="1.6"),
 )  # fmt: skip

@@ -478,8 +478,6 @@ class Engine:
             entry.run, entry.epoch, entry.stale, entry.lapses = None, None, True, lapses
         return entry.run or self._load_run(entry)
 
-    # -- leases ----------------------------------------------------------------------------------------------------
-
     def _renew_lease(self, name: str) -> None:
         if self._leases.write(name, self.settings.lease_s):
             LOG.warning("the lease of conductor %s in %s had lapsed", self.me, name)
