@@ -6,7 +6,7 @@ Cells with the same transport URL as the region share its bus.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 
 from kilonova.bus import calls
 from kilonova.bus.calls import Events

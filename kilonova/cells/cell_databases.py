@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from kilonova.core.errors import KilonovaError
-from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import cell_mappings
 from kilonova.sql.engine import Database
 

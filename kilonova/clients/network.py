@@ -136,8 +136,6 @@ class Network(Protocol):
 
     def list_extensions(self) -> frozenset[str]: ...
 
-    def get_quotas(self, project_id: str) -> dict[str, int]: ...
-
     def get_quota_usage(self, project_id: str, resource: str) -> tuple[int, int]: ...
 
     def auto_allocate(self, project_id: str, *, dry_run: bool = False) -> str: ...
@@ -322,10 +320,6 @@ class HttpNetwork:
             aliases = frozenset(row["alias"] for row in self._list("extensions", {}))
             self._extensions = (clock.monotonic(), aliases)
         return aliases
-
-    def get_quotas(self, project_id: str) -> dict[str, int]:
-        """Return a project's network quotas by resource; -1 is unlimited."""
-        return dict(self._rest.call("GET", f"/v2.0/quotas/{quote_segment(project_id)}")["quota"])
 
     def get_quota_usage(self, project_id: str, resource: str) -> tuple[int, int]:
         """Return the limit of one resource, such as `port`, and its usage with reservations."""

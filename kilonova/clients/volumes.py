@@ -59,8 +59,6 @@ class Volumes(Protocol):
 
     def reserve(self, ctx: Context | None, volume: str) -> None: ...
 
-    def unreserve(self, ctx: Context | None, volume: str) -> None: ...
-
     def begin_detaching(self, ctx: Context | None, volume: str) -> None: ...
 
     def roll_detaching(self, ctx: Context | None, volume: str) -> None: ...
@@ -98,10 +96,6 @@ class Volumes(Protocol):
     def report_snapshot(self, ctx: Context | None, snapshot: str, status: str) -> None: ...
 
     def list_types(self, ctx: Context | None) -> list[Doc]: ...
-
-    def show_type(self, ctx: Context | None, volume_type: str) -> Doc: ...
-
-    def get_absolute_limits(self, ctx: Context | None) -> Doc: ...
 
 
 class HttpVolumes:
@@ -143,10 +137,6 @@ class HttpVolumes:
     def reserve(self, ctx: Context | None, volume: str) -> None:
         """Change the status from available to attaching, so that nobody else can attach the volume."""
         self.action(ctx, volume, "os-reserve")
-
-    def unreserve(self, ctx: Context | None, volume: str) -> None:
-        """Change the status from attaching back to available."""
-        self.action(ctx, volume, "os-unreserve")
 
     def begin_detaching(self, ctx: Context | None, volume: str) -> None:
         """Change the status from in-use to detaching."""
@@ -272,16 +262,6 @@ class HttpVolumes:
     def list_types(self, ctx: Context | None) -> list[Doc]:
         """Return all volume types."""
         return pagination.read_all(self._build_getter(ctx), "/types", "volume_types")
-
-    def show_type(self, ctx: Context | None, volume_type: str) -> Doc:
-        """Return a volume type by its id, or the `default` one. Raises VolumeTypeNotFound."""
-        path = f"/types/{quote_segment(volume_type)}"
-        errors = {404: VolumeTypeNotFound}
-        return dict(self._call(ctx, "GET", path, None, errors, volume_type=volume_type)["volume_type"])
-
-    def get_absolute_limits(self, ctx: Context | None) -> Doc:
-        """Return the absolute limits of the project and their usage: `maxTotal…` and `total…Used`."""
-        return dict(self._call(ctx, "GET", "/limits")["limits"]["absolute"])
 
     def _call(
         self,

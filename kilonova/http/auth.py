@@ -117,8 +117,7 @@ class Auth:
     transport: carries the calls to the identity service; None uses keystonemiddleware's own sockets. overrides:
     keystonemiddleware options by name, which take precedence over the configuration.
 
-    Several services may share one instance. Nothing is imported or connected until the first token arrives or `warm_up`
-    is called.
+    Several services may share one instance. Nothing is imported or connected until the first token arrives.
     """
 
     def __init__(

@@ -5,7 +5,7 @@ Nodes whose nova-compute service was deleted are left out of all results.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
@@ -175,22 +175,6 @@ _BUILT = (
     .values(failed_builds=0)
 )
 _DELETE = compute_nodes.delete().where(compute_nodes.c.host == sa.bindparam("of_host"))
-
-
-def set_usage(connection: Connection, rows: Sequence[Mapping[str, Any]]) -> None:
-    """Update the usage of several hosts. Row keys: host, vcpus_used, memory_mb_used, local_gb_used, running_vms."""
-    if rows:
-        values = [
-            {
-                "of_host": row["host"],
-                "new_vcpus": row["vcpus_used"],
-                "new_memory": row["memory_mb_used"],
-                "new_disk": row["local_gb_used"],
-                "new_guests": row["running_vms"],
-            }
-            for row in rows
-        ]
-        connection.execute(_USE, values)
 
 
 def count_build(connection: Connection, host: str, *, failed: bool) -> None:

@@ -469,16 +469,12 @@ def test_refusals_of_a_new_floating_ip(cloud, nets, member, other, limit, undo):
     assert found == [case[2:] for case in cases]
 
 
-@covers(HttpNetwork, "get_quotas", "get_quota_usage")
+@covers(HttpNetwork, "get_quota_usage")
 def test_a_project_reads_only_its_own_quotas(cloud, nets, service, member, other, limit, undo):
     project = cloud.other.project_id
     limit(port=77, floatingip=-1)
     _, used = other.get_quota_usage(project, "port")
     undo(other.delete_port, other.create_port({"network_id": nets.foreign})["id"])
     for client in (service, other):
-        fields(
-            client.get_quotas(project), {"port": 77, "floatingip": -1, "security_group": 10, "security_group_rule": 100}
-        )
         assert client.get_quota_usage(project, "port") == (77, used + 1)
-    assert refusal(cloud, member.quotas, project) == (403, RemoteForbidden)
     assert refusal(cloud, member.get_quota_usage, project, "port") == (403, RemoteForbidden)

@@ -9,7 +9,6 @@ from kilonova.clients.volumes import (
     SnapshotNotFound,
     VolumeNotFound,
     VolumeQuotaExceeded,
-    VolumeTypeNotFound,
     VolumeUnusable,
 )
 from kilonova.core import ids
@@ -117,11 +116,9 @@ def test_the_service_user_cannot_act_in_the_url_of_another_project(cloud, volume
     assert refusal(cloud, volumes._rest.call, "POST", path, json=body) == (400, RemoteInvalid)
 
 
-@covers(HttpVolumes, "create", "get_absolute_limits")
+@covers(HttpVolumes, "create")
 def test_what_a_new_volume_is_refused_for(cloud, volumes):
-    limits = volumes.get_absolute_limits(cloud.member)
-    fields(limits, dict.fromkeys(("maxTotalVolumes", "totalVolumesUsed", "maxTotalVolumeGigabytes"), int))
-    too_large = limits["maxTotalVolumeGigabytes"] + 1
+    too_large = 1_000_000  # GiB, far above the default quota
     assert refusal(cloud, volumes.create, cloud.member, size=too_large) == (413, VolumeQuotaExceeded)
     assert refusal(cloud, volumes.create, cloud.member, size=1, imageRef=ABSENT) == (400, RemoteInvalid)
     assert refusal(cloud, volumes.create, cloud.member, size=1, snapshot_id=ABSENT) == (404, VolumeNotFound)
@@ -143,13 +140,13 @@ def test_a_volume_is_found_by_its_metadata_in_its_project_only(cloud, volumes, v
     assert volume not in [one["id"] for one in volumes.list_volumes(None, all_tenants=True, status="detaching")]
 
 
-@covers(HttpVolumes, "reserve", "unreserve", "action")
+@covers(HttpVolumes, "reserve", "action")
 def test_actions_need_their_status(cloud, volumes, volume):
     volumes.reserve(cloud.member, volume)
     assert (cloud.status, status(volumes, volume)) == (202, "attaching")
     assert refusal(cloud, volumes.reserve, cloud.member, volume) == (400, VolumeUnusable)
     assert refusal(cloud, volumes.delete, cloud.member, volume) == (400, VolumeUnusable)
-    volumes.unreserve(cloud.member, volume)
+    volumes.action(cloud.member, volume, "os-unreserve")
     assert (cloud.status, status(volumes, volume)) == (202, "available")
     volumes.action(cloud.member, volume, "os-extend", {"new_size": 2})
     assert (cloud.status, settled(volumes, volume)["size"]) == (202, 2)
@@ -166,12 +163,9 @@ def test_a_volume_on_which_the_service_works_is_not_deleted(cloud, volumes, volu
         volumes.action(None, volume, "os-reset_status", {"status": "available"})
 
 
-@covers(HttpVolumes, "list_types", "show_type")
-def test_a_type_is_listed_with_its_name_but_shown_only_by_its_id(cloud, volumes, shared_type):
+@covers(HttpVolumes, "list_types")
+def test_a_type_is_listed_with_its_name(cloud, volumes, shared_type):
     assert (shared_type["id"], shared_type["name"]) in [(t["id"], t["name"]) for t in volumes.list_types(cloud.member)]
-    fields(volumes.show_type(cloud.member, shared_type["id"]), {"name": shared_type["name"]})
-    assert refusal(cloud, volumes.show_type, cloud.member, shared_type["name"]) == (404, VolumeTypeNotFound)
-    fields(volumes.show_type(cloud.member, "default"), {"id": str, "name": str})
 
 
 # -- attachments

@@ -75,20 +75,6 @@ def test_statistics_of_nothing_are_zero(cell: Database) -> None:
         assert set(compute_nodes.get_statistics(connection).values()) == {0}
 
 
-def test_usage_is_set_for_several_hosts_and_what_is_free_follows(full: Database) -> None:
-    rows = [
-        {"host": host, "vcpus_used": 3, "memory_mb_used": 1000, "local_gb_used": 7, "running_vms": 2}
-        for host in ("h1", "h3")
-    ]
-    with full.write() as connection:
-        compute_nodes.set_usage(connection, rows)
-        compute_nodes.set_usage(connection, [])
-    with full.read() as connection:
-        found = {row.host: row for row in compute_nodes.list_nodes(connection)}
-    assert (found["h1"].vcpus_used, found["h1"].free_ram_mb, found["h1"].free_disk_gb) == (3, 3096, 93)
-    assert (found["h3"].running_vms, found["h2"].running_vms) == (2, 0)
-
-
 def test_failed_builds_are_counted_until_one_succeeds(full: Database) -> None:
     def failed() -> int:
         with full.read() as connection:

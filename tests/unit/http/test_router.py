@@ -66,8 +66,3 @@ def test_other_paths_find_none(path: str) -> None:
 def test_one_place_has_a_row_for_each_method() -> None:
     assert found("/servers/1", "DELETE") == (DROP, {"id": "1"})
     assert found("/servers/1", "PUT") is None
-
-
-def test_first_segments_are_known() -> None:
-    pass
-    pass
