@@ -34,6 +34,7 @@ AREAS: Final = (
         "contributing/scheduler-plugins.md",
         (FILTERS, WEIGHERS, REQUEST_FILTERS),
         {
+            "kilonova.plugins.scheduler": ALL,
             "kilonova.scheduler.plugins": ALL,
             "kilonova.scheduler.request": ALL,
             "kilonova.scheduler.host_state": ALL,
@@ -65,6 +66,7 @@ AREAS: Final = (
         "contributing/drivers.md",
         (DRIVERS,),
         {
+            "kilonova.plugins.driver": ALL,
             "kilonova.virt.driver": ALL,
             "kilonova.virt.host": ALL,
             "kilonova.virt.live_migration": ALL,

@@ -11,12 +11,27 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 
 from kilonova import __version__
+from kilonova.core.aliases import ALIASES, MOVED_MODULES
 from kilonova.core.public_api import AREAS
 from tools.distribution import ROOT, Failure
 from tools.released import RELEASES, environment_of, export
+
+
+def _add_former_names(modules: Mapping[str, tuple[str, ...]]) -> dict[str, tuple[str, ...]]:
+    """Add the modules and names under which earlier releases had the declared ones."""
+    former_modules = {new: old for old, new in MOVED_MODULES.items()}
+    extended = {}
+    for module, names in modules.items():
+        package = module.rpartition(".")[0]
+        became_package = any(target.startswith(f"{module}:") for target in ALIASES.get(package, {}).values())
+        released_as = package if became_package else former_modules.get(module, module)
+        extended[module] = names
+        extended[released_as] = (*names, *ALIASES.get(released_as, ())) if names else names
+    return extended
 
 
 def describe_tree(tree: Path) -> str:
@@ -25,8 +40,9 @@ def describe_tree(tree: Path) -> str:
     Raises Failure if they cannot be read.
     """
     command = [sys.executable, str(Path(__file__).with_name("describe.py"))]
+    areas = json.dumps([area._replace(modules=_add_former_names(area.modules)) for area in AREAS])
     environment = os.environ | environment_of(tree)
-    done = subprocess.run(command, input=json.dumps(AREAS), cwd=tree, env=environment, capture_output=True, text=True)
+    done = subprocess.run(command, input=areas, cwd=tree, env=environment, capture_output=True, text=True)
     if done.returncode:
         raise Failure(f"The interfaces cannot be read:\n{done.stderr}")
     kinds = (

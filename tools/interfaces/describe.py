@@ -105,7 +105,8 @@ def _members(cls: type) -> Entries:
 def _python(areas: Sequence[Any]) -> Entries:
     for _, _, _, modules in areas:
         for name, declared in modules.items():
-            if (_root() / name.replace(".", "/")).with_suffix(".py").exists():
+            path = _root() / name.replace(".", "/")
+            if path.with_suffix(".py").exists() or (path / "__init__.py").exists():
                 module = importlib.import_module(name)
                 for member in public_names(module, declared):
                     yield from python_entries(f"{name}:{member}", getattr(module, member))

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kilonova.core.scheduling.errors import NoValidHost
-from kilonova.scheduler.host_state import HostState
-from kilonova.scheduler.plugins import Additions, Check, Filter, RequestFilter, Weigher
-from kilonova.scheduler.request import Request
-from kilonova.scheduler.verdict import PASS, Verdict, fail
+from kilonova.plugins.scheduler import (
+    PASS,
+    Additions,
+    Check,
+    Filter,
+    HostState,
+    NoValidHost,
+    Request,
+    RequestFilter,
+    Verdict,
+    Weigher,
+    fail,
+)
 
 _LEAST = "roomy:min_free_mb"
 
