@@ -16,20 +16,20 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 OURS = ("kilonova", "tests", "tools", "benchmarks")
 MAX_FUNCTION, MAX_FILE = 60, 500
-HALLS = {"utils.py", "util.py", "helpers.py", "helper.py", "manager.py", "base.py", "common.py", "misc.py"}
+VAGUE_NAMES = {"utils.py", "util.py", "helpers.py", "helper.py", "manager.py", "base.py", "common.py", "misc.py"}
 
-SQL_ROOMS = (
+SQL_PACKAGES = (
     "kilonova/sql/",
     "kilonova/db/",
     "kilonova/placement/store/",
     "kilonova/operate/placement/",
     "kilonova/embedded/",
 )
-CLOCK_AND_CHANCE = {
+CLOCK_AND_RANDOM_CALLS = {
     "time.time", "time.monotonic", "time.sleep", "time.perf_counter", "datetime.now", "datetime.utcnow",
     "datetime.datetime.now", "datetime.datetime.utcnow", "uuid.uuid4", "uuid.uuid1",
 }  # fmt: skip
-"""What only core.clock and core.ids may call, so that a seed reproduces a run."""
+"""Functions that only core.clock and core.ids may call, so that a seed reproduces a run."""
 
 
 @cache
@@ -93,13 +93,44 @@ def test_1_no_file_is_longer_than_five_hundred_lines() -> None:
     assert long == []
 
 
-def test_2_no_file_is_named_for_everything_and_nothing() -> None:
-    assert [name for name in sources() if Path(name).name in HALLS] == []
+def test_2_no_file_has_a_vague_name() -> None:
+    assert [name for name in sources() if Path(name).name in VAGUE_NAMES] == []
 
 
 def test_3_every_module_says_what_it_is_for() -> None:
-    silent = [name for name, tree in product() if tree.body and not ast.get_docstring(tree)]
-    assert silent == []
+    assert [name for name, tree in product() if not ast.get_docstring(tree)] == []
+
+
+_BAD_DOCSTRING = re.compile(
+    r"\A(What|Whatever|Raises)\b"  # no summary
+    r"|\A[a-z_]+(, [a-z_]+)*: "  # a parameter in place of the summary
+    r"|(\A|\.\s+)(?!OpenStack)([A-Z][a-z]+){2,}(, ([A-Z][a-z]+){2,})*(\.(\s|\Z)| if | when | unless )"  # no "Raises"
+)
+
+
+def test_3_docstrings_start_with_a_summary_and_say_raises() -> None:
+    violations = [
+        f"{name}:{getattr(node, 'lineno', 1)}"
+        for name, tree in product()
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
+        and _BAD_DOCSTRING.search(ast.get_docstring(node) or "")
+    ]
+    assert violations == []
+
+
+@pytest.mark.parametrize(
+    ("docstring", "is_bad"),
+    [
+        ("What a conductor returns.", True),
+        ("allowed: by the microversion.", True),
+        ("Plug a port. GuestFailed.", True),
+        ("Parse the response. NoValidHost if it is empty.", True),
+        ("Plug a port. Raises GuestFailed.", False),
+    ],
+)
+def test_3_the_check_of_docstrings_can_fail(docstring: str, is_bad: bool) -> None:
+    assert bool(_BAD_DOCSTRING.search(docstring)) == is_bad
 
 
 def test_4_nothing_reads_like_unfinished_work() -> None:
@@ -114,31 +145,31 @@ def test_4_nothing_reads_like_unfinished_work() -> None:
 
 
 def test_5_sqlalchemy_is_imported_only_where_tables_live() -> None:
-    astray = [
+    violations = [
         f"{name} imports {module}"
         for name, tree in product()
-        if not name.startswith(SQL_ROOMS)
+        if not name.startswith(SQL_PACKAGES)
         for module in imports(tree)
         if module.split(".")[0] in ("sqlalchemy", "alembic")
     ]
-    assert astray == []
+    assert violations == []
 
 
 def test_6_time_and_chance_come_from_core() -> None:
-    astray = [
+    violations = [
         f"{name}:{node.lineno} {call}"
         for name, tree in product()
         if name not in ("kilonova/core/clock.py", "kilonova/core/ids.py", "kilonova/core/seeds.py")
         for node in ast.walk(tree)
         if isinstance(node, ast.Call) and (call := dotted(node.func))
-        if call in CLOCK_AND_CHANCE or call.startswith(("random.", "secrets."))
+        if call in CLOCK_AND_RANDOM_CALLS or call.startswith(("random.", "secrets."))
     ]
-    assert astray == []
+    assert violations == []
 
 
 def test_6_threads_are_started_where_they_are_supervised() -> None:
     bare = re.compile(r"(^|\.)(Thread|Timer|ThreadPoolExecutor|start_new_thread)$")
-    astray = [
+    violations = [
         f"{name}:{node.lineno} {made}"
         for name, tree in product()
         if name != "kilonova/core/concurrency/threads.py"
@@ -148,18 +179,18 @@ def test_6_threads_are_started_where_they_are_supervised() -> None:
         if bare.search(made := dotted(expression))
         and made != "Timer"  # workflows/engine/timers.py has a class of that name
     ]
-    assert astray == []
+    assert violations == []
 
 
 def test_7_only_commands_print() -> None:
-    astray = [
+    violations = [
         f"{name}:{node.lineno}"
         for name, tree in product()
         if not name.startswith("kilonova/cmd/")
         for node in ast.walk(tree)
         if isinstance(node, ast.Call) and dotted(node.func) == "print"
     ]
-    assert astray == []
+    assert violations == []
 
 
 _GENERATED = re.compile(r"\..*|__pycache__|build|dist|.*\.egg-info")
@@ -176,12 +207,12 @@ def text_files() -> Iterator[tuple[str, str]]:
 
 def test_8_no_file_names_a_place_on_one_machine() -> None:
     places = re.compile("|".join(("/[r]oot/", "/[w]ork/", r"/home/(?!user\b)\w", "/tmp/[k]n")))
-    astray = [
+    violations = [
         f"{name}:{text.count(chr(10), 0, match.start()) + 1}"
         for name, text in text_files()
         if (match := places.search(text))
     ]
-    assert astray == []
+    assert violations == []
 
 
 def declared() -> dict[str, str]:
@@ -228,7 +259,7 @@ def is_tuple(node: ast.expr) -> bool:
     return isinstance(node, ast.Tuple)
 
 
-def test_16_only_the_kit_compares_versions() -> None:
+def test_16_only_the_web_framework_compares_versions() -> None:
     found = {
         f"{name}:{node.lineno}"
         for name, tree in product()
@@ -239,6 +270,18 @@ def test_16_only_the_kit_compares_versions() -> None:
     assert sorted(found) == [], (
         "write a flag of the row, or rows with since= and until= (docs/contributing/howto/add-a-microversion.md)"
     )
+
+
+def test_24_no_test_module_is_imported_by_another_file() -> None:
+    violations = [
+        f"{name}:{node.lineno}"
+        for name, tree in trees().items()
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Import | ast.ImportFrom)
+        for alias in node.names
+        if re.search(r"\btests\.(\w+\.)*test_", f"{getattr(node, 'module', '')}.{alias.name}")
+    ]
+    assert violations == []
 
 
 LOCKS = {
