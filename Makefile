@@ -178,18 +178,20 @@ openapi: $(VENV)/.dev $(SUITES)/.done  ## Send requests generated from the OpenA
 screenshots: $(VENV)/.dev  ## Write the pictures in docs/images anew from the tests of the web page
 	KILONOVA_TEST_NO_SKIPS=1 KILONOVA_TEST_SCREENSHOTS=docs/images $(PYTEST) tests/browser $(ARGS)
 
-lint: $(VENV)/.dev  ## Check style, types and who imports whom
+lint: $(VENV)/.dev  ## Check style, types, imports, and the links of the manual
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/mypy
 	$(VENV)/bin/lint-imports --no-cache
+	$(VENV)/bin/mkdocs build
 
 find:  ## Find a word in code, tests and documents: make find q=word
 	@test -n "$(q)" || { echo 'Say what to look for: make find q=word' >&2; exit 1; }
 	@grep -rniI --color=auto --exclude='*.lock' --exclude-dir='.*' --exclude-dir=vendor -e '$(q)' . || { echo 'Nothing has "$(q)" in it.'; exit 1; }
 
-docs: $(VENV)/.dev  ## Write docs/reference anew from the declared rows
+docs: $(VENV)/.dev  ## Generate docs/reference, and build the manual as a site in build/site
 	$(VENV)/bin/python -m tools.reference
+	$(VENV)/bin/mkdocs build
 
 dist: $(VENV)/.dev  ## Write wheel, source archive, bill of materials and checksums to dist/
 	$(VENV)/bin/python -m tools.distribution

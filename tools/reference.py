@@ -21,7 +21,7 @@ from kilonova.bus import calls
 from kilonova.compute.servers.actions import ACTIONS, ANY, NONE, Action
 from kilonova.conf.load import APPLICATIONS
 from kilonova.core import states
-from kilonova.core.aliases import ALIASES
+from kilonova.core.aliases import ALIASES, MOVED_MODULES
 from kilonova.core.metrics import Metric
 from kilonova.core.public_api import AREAS
 from kilonova.http.operation import AnyOp
@@ -35,16 +35,17 @@ from kilonova.wiring.metrics import TABLES
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.state_machine import flatten
 from kilonova.workflows.engine.step import DECLARATIONS, NOTHING, Step
+from tools.command_reference import render_commands
 from tools.interfaces.describe import public_names
 
 FOLDER = Path(__file__).parents[1] / "docs/reference"
-NOTICE = "<!-- Made by `make docs` from the declared rows. Changes made here are lost. -->"
+NOTICE = "<!-- Generated from the code by `make docs`. Changes made here are lost. -->"
 
 SERVICES = (
     ("Compute", "/compute/v2.1", "kilonova.api.compute.operations"),
     ("Placement", "/placement", "kilonova.placement.app"),
     ("Scheduler", "/scheduler", "kilonova.api.scheduler.app"),
-    ("Laboratory", "/lab", "kilonova.lab.app"),
+    ("Lab", "/lab", "kilonova.lab.app"),
     ("Identity (embedded)", "/identity", "kilonova.embedded.identity.app"),
     ("Images (embedded)", "/image", "kilonova.embedded.images.app"),
     ("Network (embedded)", "/networking", "kilonova.embedded.network.app"),
@@ -69,6 +70,7 @@ def render_pages() -> dict[str, str]:
         "faults.md": render_faults,
         "guest-hardware.md": render_guest_hardware,
         "python-api.md": render_python_api,
+        "cli.md": render_commands,
     }
     return {name: "\n".join((NOTICE, "", *render())).rstrip() + "\n" for name, render in renderers.items()}
 
@@ -87,14 +89,17 @@ def render_operations() -> Iterator[str]:
     """Yield the lines of operations.md: the supported and unsupported operations of each service."""
     yield "# Operations"
     yield ""
-    yield "What is served, by service. Versions: nothing means all. Errors: besides those that every operation may"
-    yield "answer (400, 401, 403, 404, 406, 413, 415, 501). Rule: the policy that is checked before anything is done."
+    yield "The operations of each API. Versions: the microversions that have the operation; empty for all. Errors: in"
+    yield (
+        "addition to 400, 401, 403, 404, 406, 413, 415 and 501, which every "
+        "operation may return. Rule: its policy rule."
+    )
     for title, prefix, module in SERVICES:
         rows = sorted(rows_of(module), key=lambda op: (op.path, op.action or "", _METHODS.index(op.method)))
         yield from ("", f"## {title}", "", f"Under `{prefix}`; {len(rows)} operations.", "")
         yield from render_table(("Operation", "Versions", "Success", "Errors", "Rule"), map(_format_operation, rows))
         left_out = list_not_served(module)
-        yield from ("", "Not served:", "", *(f"- `{what}`: {why}." for what, why in left_out)) if left_out else ()
+        yield from ("", "Not implemented:", "", *(f"- `{what}`: {why}." for what, why in left_out)) if left_out else ()
 
 
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE")
@@ -168,7 +173,7 @@ def render_states() -> Iterator[str]:
     yield ""
     yield "## Status"
     yield ""
-    yield "What the API shows, by vm_state, and by task_state where it makes a difference."
+    yield "The status that the API shows for each vm_state, and for the task_states that change it."
     yield ""
     yield from render_table(
         ("vm_state", "Status", "With a task_state"),
@@ -184,7 +189,7 @@ def render_states() -> Iterator[str]:
         ("Action", *names),
         ((f"`{action}`", *("●" if name in places else "" for name in names)) for action, places in allowed.items()),
     )
-    yield from ("", "## What an action asks and does", "")
+    yield from ("", "## Preconditions and effects of actions", "")
     head = ("Action", "task_state before", "Also asked", "task_state set", "Then", "Instance action", "Notification")
     yield from render_table(head, map(_format_action, ACTIONS))
 
@@ -221,7 +226,7 @@ def render_workflows() -> Iterator[str]:
     """Yield the lines of workflows.md: each workflow with its steps and their reasons."""
     yield "# Workflows"
     yield ""
-    yield "Steps run in this order. After a failure those that have an undo and were started are undone in the reverse"
+    yield "Steps run in this order. After a failure the started steps that have an undo are undone in reverse"
     yield "order. [How workflows work](../contributing/architecture.md#workflows)."
     for declaration, workflow in sorted(zip(DECLARATIONS, WORKFLOWS, strict=True), key=lambda pair: pair[1].name):
         orders = [f"`{row.name}`" for row in ACTIONS if row.workflow == workflow.name]
@@ -246,8 +251,10 @@ def render_configuration() -> Iterator[str]:
     yield "# Configuration"
     yield ""
     yield "Options of `kilonova.conf`, by group. Names and defaults are Nova's where the meaning is. Options that Nova"
-    yield "has and that are not here may stand in the file; they have no effect, and a warning says so. What libraries"
-    yield "read (`keystone_authtoken`, `oslo_policy`, and the options of oslo.log) is documented with them."
+    yield (
+        "has and that are not listed here are allowed, have no effect, and cause a warning. The options that libraries"
+    )
+    yield "read (`keystone_authtoken`, `oslo_policy`, and the options of oslo.log) are in their own documentation."
     for application, groups in APPLICATIONS.items():
         yield from ("", f"## {application.capitalize()}")
         for group, options in groups.items():
@@ -295,10 +302,10 @@ def render_policies() -> Iterator[str]:
 
 def render_calls() -> Iterator[str]:
     """Yield the lines of calls.md: all RPC calls with the fields of their messages."""
-    yield "# Calls"
+    yield "# RPC messages"
     yield ""
-    yield "Messages between processes. A call waits for its reply; a cast may be lost or come twice. Fields with a"
-    yield "default may be missing: messages grow only by such fields."
+    yield "Messages between processes. A call waits for its reply; a cast may be lost or duplicated. Fields with a"
+    yield "default may be missing: new releases add only such fields."
     rows = calls.CALLS
     yield ""
     yield from render_table(
@@ -336,7 +343,7 @@ def render_metrics() -> Iterator[str]:
     """Yield the lines of metrics.md: all Prometheus metrics."""
     yield "# Metrics"
     yield ""
-    yield "What `/metrics` tells, in Prometheus' format. [What to watch](../admin/monitoring.md)."
+    yield "The Prometheus metrics at `/metrics`. See also [Monitoring](../admin/monitoring.md)."
     for title, rows in TABLES.items():
         yield from ("", f"## {title}", "")
         yield from render_table(("Metric", "Kind", "Labels", "Meaning"), map(_format_metric, rows))
@@ -348,7 +355,7 @@ def _format_metric(row: Metric) -> Row:
 
 def render_faults() -> Iterator[str]:
     """Yield the lines of faults.md: the kinds of faults that the lab can inject."""
-    yield "# Kinds of faults"
+    yield "# Fault injection: kinds of faults"
     yield ""
     yield "Each parameter is a member in `POST /lab/faults`, and an option of `kilonova fault add KIND`."
     yield "[How to use faults](../testing/fault-injection.md)."
@@ -367,9 +374,9 @@ def _format_fault_parameter(row: Parameter) -> Row:
 
 def render_guest_hardware() -> Iterator[str]:
     """Yield the lines of guest-hardware.md: the extra specs and image properties that the libvirt driver reads."""
-    yield "# Hardware of guests"
+    yield "# Guest hardware"
     yield ""
-    yield "What extra specs (with a colon) and image properties become in a domain of"
+    yield "The domain XML that flavor extra specs (with a colon) and image properties produce in"
     yield "[the libvirt driver](../deploy/libvirt-hosts.md)."
     yield "Of two names, the first that is set counts. A server with an invalid value goes to ERROR, and its fault"
     yield "lists the valid ones. [NUMA, pinning, huge pages and PCI](../admin/numa-and-pci.md) have their own page."
@@ -407,6 +414,8 @@ def render_python_api() -> Iterator[str]:
     yield from render_table(
         ("Module", "Former names"), ((f"`{name}`", _format_aliases(found)) for name, found in ALIASES.items())
     )
+    yield ""
+    yield from render_table(("Former module", "Now"), ((f"`{old}`", f"`{new}`") for old, new in MOVED_MODULES.items()))
 
 
 def _format_names(names: Iterable[str]) -> str:

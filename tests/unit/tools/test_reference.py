@@ -4,6 +4,8 @@ import pytest
 
 from tools import reference
 
+NOT_GENERATED = {"glossary.md"}
+
 
 @pytest.fixture(scope="module")
 def pages() -> dict[str, str]:
@@ -11,10 +13,10 @@ def pages() -> dict[str, str]:
 
 
 def test_there_is_a_page_for_each_table_and_no_other(pages: dict[str, str]) -> None:
-    assert {path.name for path in reference.FOLDER.iterdir()} == pages.keys()
+    assert {path.name for path in reference.FOLDER.iterdir()} == pages.keys() | NOT_GENERATED
 
 
-@pytest.mark.parametrize("name", sorted(path.name for path in reference.FOLDER.iterdir()))
+@pytest.mark.parametrize("name", sorted({path.name for path in reference.FOLDER.iterdir()} - NOT_GENERATED))
 def test_the_page_says_what_the_rows_say(name: str, pages: dict[str, str]) -> None:
     assert (reference.FOLDER / name).read_text() == pages[name], "make docs writes it anew"
 
