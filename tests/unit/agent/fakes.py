@@ -1,3 +1,5 @@
+"""Test doubles and message builders for the agent's unit tests."""
+
 from __future__ import annotations
 
 import threading
@@ -11,7 +13,7 @@ from kilonova.core.errors import Conflict, Unavailable
 
 
 class Inline:
-    """An executor that runs at once, so that a cast is done when it returns."""
+    """An executor that runs each function synchronously, so a cast has been handled when it returns."""
 
     def submit(self, function: Any, *arguments: Any) -> None:
         function(*arguments)
@@ -20,7 +22,7 @@ class Inline:
 
 
 class Placement:
-    """Placement as far as the tracker knows it, with generations that are really compared."""
+    """A fake Placement client for the resource tracker; it enforces provider generations."""
 
     def __init__(self) -> None:
         self.providers: dict[str, dict[str, Any]] = {}

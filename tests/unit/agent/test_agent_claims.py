@@ -1,4 +1,4 @@
-"""What guests have of their host for themselves: claimed once, given back with the guest, refused when it is gone."""
+"""Claims of dedicated CPUs, huge pages and PCI devices: made once, freed with the guest, refused if full."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ from tests.unit.agent.fakes import spawn, ticket
 
 
 class Desk:
-    """An agent's dispatch with the conductor's end of the bus."""
+    """An agent's command dispatcher, plus the conductor's end of the bus to collect its reports."""
 
     def __init__(self, bus: LocalBus, directory: Path, *faults: str, rows: tuple[Command, ...] | None = None) -> None:
         directory.mkdir(exist_ok=True)
@@ -43,7 +43,7 @@ class Desk:
         self.begin()
 
     def begin(self) -> None:
-        """A process that starts on what the one before left."""
+        """Start a dispatcher on the state that the previous process left on disk."""
         claims, state = Claims(self.driver, AgentSettings()), AgentState(self.directory)
         self.dispatch = Dispatcher(self.bus, self.driver, claims, state, self.moved.append, 10)
         self._stop = self.bus.serve("agent", self.dispatch.build_handlers(self.commands), address="a1")
@@ -150,7 +150,7 @@ def test_a_report_that_nobody_takes_is_given_when_the_command_comes_again(desk: 
 
 
 class Slow:
-    """Commands that wait until they are let go, and note in which order and how many at once they ran."""
+    """Command handlers that block until released, and record their order and peak concurrency."""
 
     def __init__(self) -> None:
         self.go, self.lock = threading.Event(), threading.Lock()

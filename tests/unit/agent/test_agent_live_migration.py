@@ -26,7 +26,7 @@ HERE, THERE = "a0001", "b0001"
 
 
 class Hosts:
-    """The source with its agent's part, and the destination. Guests have 1 GiB of memory and 1 GiB of disk."""
+    """A source host with its agent, and a destination host. Guests have 1 GiB of memory and 1 GiB of disk."""
 
     def __init__(self, source: SimulatedDriver, destination: SimulatedDriver, settings: AgentSettings) -> None:
         self.source, self.destination, self.settings, self.clock = source, destination, settings, JumpingClock()

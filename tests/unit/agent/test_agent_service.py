@@ -31,7 +31,7 @@ RARELY = AgentSettings(report_interval=3600)  # beats are made by hand
 
 
 class Cloud:
-    """A cell, its conductor's handlers, placement, and agents that come and go in one state directory."""
+    """A cell, its conductor's handlers, a fake Placement, and agents that share one state directory."""
 
     def __init__(self, directory: Path, bus: LocalBus, placement: Placement) -> None:
         directory.mkdir()
@@ -41,7 +41,7 @@ class Cloud:
         self.build()
 
     def build(self) -> None:
-        """Fresh databases."""
+        """Create empty API and cell databases."""
         number = len(list(self.directory.glob("cell*.db")))
         self.cell, self.api = (Database(f"sqlite:///{self.directory}/{name}{number}.db") for name in ("cell", "api"))
         cell_schema.metadata.create_all(self.cell._writer)
@@ -51,7 +51,7 @@ class Cloud:
             connection.execute(api_schema.cell_mappings.insert(), row)
 
     def conduct(self) -> None:
-        """A conductor begins to serve."""
+        """Start serving the conductor's RPC handlers."""
         handlers = AgentReports(self.cell, self.api, CELL, self.bus).handlers()
         take = handlers["host_reports"]
 

@@ -1,4 +1,4 @@
-"""The tracker against our Placement through the client that production uses."""
+"""The resource tracker against the real Placement application, through the production client."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.support.waiting import wait_until
 
 
 class Counting:
-    """The Placement application behind its authentication; counts what is written."""
+    """A WSGI wrapper that authenticates requests to Placement as an admin and counts the writes."""
 
     def __init__(self, app: Any) -> None:
         self._app, self.writes = app, 0
@@ -51,7 +51,7 @@ def client(app: Counting) -> HttpPlacement:
 
 
 def bring(app: Counting, directory: Path, count: int = 3, disabled: tuple[str, ...] = ()) -> SimulatedDriver:
-    """One life of an agent's tracker."""
+    """Start a resource tracker, wait until it has synchronised its hosts with Placement, and stop it."""
     driver = SimulatedDriver(str(directory / "guests.db"), hosts=count)
     tracker = ResourceTracker(client(app), driver, AgentState(directory), AgentSettings())
     tracker.set_disabled(driver.hosts(), disabled)

@@ -1,4 +1,4 @@
-"""The memory that a hypervisor takes for each guest counts in Placement, and for guests that come at once."""
+"""A hypervisor's per-guest memory overhead is reserved in Placement and enforced for concurrent builds."""
 
 from __future__ import annotations
 

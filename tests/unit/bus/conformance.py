@@ -1,7 +1,7 @@
-"""What every transport must do, written over a factory: `transports` lists them, tests/unit/bus/test_bus.py runs it.
+"""The conformance suite that every message bus transport must pass; test_bus.py runs it on `transports`.
 
-A transport factory answers a line: one and the same object as client and server for the local transport, two
-connections for a broker. Where a broker cannot keep the suite's word to the letter, the line says what it does instead.
+Each factory in `transports` returns a BusPair: one object as both client and server for the local transport, two
+connections for a broker. The pair's attributes describe where a broker behaves differently.
 """
 
 from __future__ import annotations
@@ -33,10 +33,12 @@ class HostIsFull(Conflict):
 
 
 class Line:
-    """One way to talk: through `client`, to handlers served with `server`.
+    """A client bus and a server bus on the same transport.
 
-    stopped: what a caller is told of an address whose server has stopped.
-    another: a server that takes what `server` left in the transport when it was closed; None where nothing is left.
+    stopped: the error that a caller gets from an address whose server has stopped.
+
+    another: opens a new server, which receives the messages still queued when `server` was closed; None if the
+    transport keeps none.
     """
 
     def __init__(
@@ -80,7 +82,7 @@ def rabbit_line(request: pytest.FixtureRequest) -> Line:
 
 
 class _Noting:
-    """A bus that notes which queues its servers have."""
+    """A bus wrapper that records the queues that its servers create."""
 
     def __init__(self, bus: Bus) -> None:
         self.connect, self.call, self.cast, self.close = bus.connect, bus.call, bus.cast, bus.close
@@ -118,7 +120,7 @@ def _console() -> calls.GetConsoleOutput:
 
 
 def _naming(name: str) -> Handler:
-    """A handler of console_output whose text is this name."""
+    """Return a console_output handler that replies with the given name."""
     return lambda ctx, r: calls.ConsoleText(name)
 
 

@@ -11,6 +11,6 @@ from tests.rabbitmq import virtual_host
 
 @pytest.fixture(scope="session")
 def rabbit_url() -> Iterator[str]:
-    """Its URL; skips, and says why, where no broker may be used."""
+    """The URL of a RabbitMQ virtual host; skips the test, with the reason, if no broker is available."""
     with virtual_host() as url:
         yield url

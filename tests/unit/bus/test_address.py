@@ -1,4 +1,4 @@
-"""Two addresses of one virtual host are one place, however they are written."""
+"""Transport URLs that name the same virtual host compare equal, however they are written."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the RabbitMQ transport does beyond the suite that all transports pass: its options, its limits of time."""
+"""The RabbitMQ transport's options and timeouts, which the common conformance suite does not cover."""
 
 from __future__ import annotations
 

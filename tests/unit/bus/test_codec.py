@@ -14,7 +14,7 @@ from kilonova.core.errors import KINDS, Conflict, KilonovaError, NotFound
 
 
 class Strange(NotFound):
-    """Its __init__ wants other arguments than the kinds do."""
+    """An error whose constructor takes other arguments than its base class."""
 
     code, message = "codec_strange", "?"
 

@@ -1,4 +1,4 @@
-"""Notifications: what is sent where, what a full queue or a broker that is away costs."""
+"""Sending notifications: formats, topics, a full queue and an unreachable broker."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ EVENT, WHO = "thing.done", "nova-thing:h1"
 
 
 class Sent:
-    """A sender that remembers, and that waits or fails when it is told to."""
+    """A notification sender that records what it sends, and can be made to block or fail."""
 
     def __init__(self) -> None:
         self.seen: list[Notification] = []

@@ -13,7 +13,7 @@ from kilonova.cells.bus_routing import CellBuses
 
 
 class Heard:
-    """A bus that keeps what it is given."""
+    """A fake bus that records its calls, casts and served topics."""
 
     def __init__(self, name: str) -> None:
         self.name = name

@@ -1,4 +1,4 @@
-"""New hosts from time to time: who looks, what is said, and what a cell that is away does to the others."""
+"""Periodic host discovery: which scheduler runs it, what it logs, and how it handles a down cell."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Site:
         return self.cells.database(self.uuids[number])
 
     def add_host(self, number: int, host: str) -> None:
-        """One that has reported."""
+        """Insert a compute node into a cell, as if its agent had reported it."""
         values = {
             "uuid": ids.new_uuid(),
             "host": host,
@@ -62,7 +62,7 @@ class Site:
             connection.execute(cell_schema.compute_nodes.insert().values(**values))
 
     def add_scheduler(self, name: str, silent_for: float = 0.0) -> None:
-        """In the first cell, as schedulers are."""
+        """Register a scheduler service; schedulers register in the first cell."""
         services.register_own(self.cell(0), name, {"nova-scheduler": "scheduler"}, 74)
         table = cell_schema.services
         seen = clock.utcnow() - timedelta(seconds=silent_for)

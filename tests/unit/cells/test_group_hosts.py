@@ -1,4 +1,4 @@
-"""Hosts of server groups: the policy holds whoever takes them at the same time, and members of older groups count."""
+"""Host reservations of server groups: policies hold under concurrency, and older groups' members count."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class Region:
         return made.uuid
 
     def take(self, group: str, host: str, member: str = "") -> bool:
-        """Whether a server got the host."""
+        """Try to reserve a host for a group member; return whether it succeeded."""
         try:
             group_hosts.reserve(self, group, {member or ids.new_uuid(): host})
         except HostRefused:
@@ -80,7 +80,7 @@ def region(api: Database, cell: Database) -> Region:
 
 
 def at_once(region: Region, group: str, hosts: list[str]) -> Counter[str]:
-    """Several servers take a host each at the same moment; how many each host got."""
+    """Reserve hosts for several servers concurrently; return the number of reservations per host."""
     all_have_looked, look = threading.Barrier(len(hosts)), queries.list_member_hosts
 
     def look_together(connection: Connection, group_id: int) -> set[MemberHost]:

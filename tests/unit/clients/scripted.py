@@ -1,4 +1,4 @@
-"""A transport that answers from a script and remembers what it was asked."""
+"""A fake HTTP transport that returns scripted responses and records the requests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from kilonova.core import json
 
 
 class Scripted:
-    """Answers in order: (status, document or bytes), or RpcTimeout. `asked` has (method, path, headers, document)."""
+    """A fake HTTP transport that returns the given responses in order.
+
+    Each is (status, document or bytes), or the class TransportError to fail the request. `asked` records each request
+    as (method, path, headers, document).
+    """
 
     def __init__(self, *answers: Any) -> None:
         self.answers = list(answers)

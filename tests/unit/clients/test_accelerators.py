@@ -1,4 +1,4 @@
-"""Accelerators: addresses, bodies and the errors they become."""
+"""The Cyborg client: request URLs, request bodies and error translation."""
 
 from __future__ import annotations
 

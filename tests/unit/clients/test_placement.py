@@ -1,4 +1,4 @@
-"""The rules of the claim (scheduler facts, "Claim") and the reading of generations."""
+"""The Placement client: retries of allocation claims, and provider and consumer generations."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ FULL = {"errors": [{"code": "placement.undefined_code", "detail": "Unable to all
 
 
 class Naps(clock.SystemClock):
-    """A clock that notes sleeps and does not sleep."""
+    """A clock that records sleeps instead of sleeping."""
 
     def __init__(self) -> None:
         self.naps: list[float] = []

@@ -1,4 +1,4 @@
-"""What every client shares: headers, tokens, one renewal, errors."""
+"""The base REST client: headers, tokens, token renewal and error translation."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.unit.clients.scripted import Scripted, rest
 
 
 class Renewing:
-    """Tokens old, new, newer …: one more at each renewal."""
+    """A token source that moves on to the next of the given tokens at each renewal."""
 
     def __init__(self, *tokens: str) -> None:
         self.tokens = list(tokens)

@@ -1,4 +1,4 @@
-"""How the compute service is read: page by page, with what it says of servers that it knows little of."""
+"""The client that lists servers and migrations from the Compute API: pagination and down cells."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Network, images, volumes, identity and compute: addresses, bodies and the errors they become."""
+"""The Neutron, Glance, Cinder, Keystone and Nova clients: URLs, request bodies and error translation."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def nowhere() -> str:
 
 
 class Writable:
-    """The embedded identity service, and the writes to the catalogue that Keystone has and it has not."""
+    """The embedded identity service, extended with the catalog writes that only Keystone supports."""
 
     KINDS = {"services": SERVICES, "endpoints": ENDPOINTS, "regions": REGIONS}
 
@@ -104,7 +104,7 @@ def session_for(url, *who):
 
 @dataclass
 class Directory:
-    """What an identity service has."""
+    """A client that lists an identity service's users, services and endpoints."""
 
     session: Any
     url: str
@@ -137,7 +137,7 @@ def remove_ours(url: str, password: str) -> None:
 
 @pytest.fixture
 def run(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Bootstrap:
-    """Runs the command with variables; answers its lines and what it said beside them."""
+    """Run `kilonova bootstrap` with environment variables; return its stdout lines and its stderr."""
     for name in [name for name in os.environ if name.startswith("OS_") or "proxy" in name.lower()]:
         monkeypatch.delenv(name)
     monkeypatch.delenv("KILONOVA_SERVICE_PASSWORD", raising=False)

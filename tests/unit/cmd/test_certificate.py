@@ -15,7 +15,7 @@ from kilonova.core import clock
 
 
 class Later(clock.SystemClock):
-    """So many days from now."""
+    """A clock that runs the given number of days ahead."""
 
     def __init__(self, days: int) -> None:
         self._days = timedelta(days=days)

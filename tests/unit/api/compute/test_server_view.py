@@ -1,4 +1,4 @@
-"""The keys of a server in each shape and version, compared with a table written from Nova's responses."""
+"""The keys of a server in each response and microversion, compared with a table taken from Nova."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ scheduler_hints|2.100|2.100|2.100|2.100
 
 
 def expected(shape: str, version: tuple[int, int]) -> dict[str, str | None]:
-    """key → rule, of a shape at a version."""
+    """Return the keys of a response at a microversion, each with the policy rule that guards it."""
     found: dict[str, str | None] = {}
     for line in TABLE.split():
         key, *ranges = line.split("|")
@@ -91,7 +91,7 @@ def test_a_shape_has_just_the_keys_of_its_version(shape: str, text: str) -> None
 
 
 class Asking:
-    """A request of somebody who may do what is named."""
+    """A fake request that passes only the given policy rules and counts the checks."""
 
     version = (2, 3)
 

@@ -1,4 +1,4 @@
-"""The table of versions is the one place that knows them: whatever announces a version follows it."""
+"""Every place that announces a microversion derives it from the one table of microversions."""
 
 from __future__ import annotations
 
