@@ -1,0 +1,1 @@
+"""HTTP clients for Placement and the other OpenStack services."""

@@ -1,0 +1,1 @@
+"""Alembic migrations of the API database and the cell databases."""
