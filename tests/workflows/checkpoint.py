@@ -1,7 +1,7 @@
-"""The state of a whole cloud, kept in memory and put back: a server is prepared once for hundreds of faults.
+"""Saves and restores the state of a test cloud in memory, so one prepared server serves hundreds of faults.
 
-All databases are copied, also those of agent and hypervisors. A process that is killed leaves nothing else, so whoever
-restores a checkpoint of some moment sees a kill at that moment.
+All databases are copied, including those of the agent and the hypervisors. A killed process leaves no other state, so
+restoring a checkpoint is equivalent to a kill at the moment it was saved.
 """
 
 from __future__ import annotations
@@ -23,7 +23,11 @@ _OWN_FILES: Final = ("guests", "agent")
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
-    """databases: copies in memory, by name. agent: whether its process runs. The others are attributes of `Cloud`."""
+    """The saved state of a test cloud.
+
+    databases: in-memory copies, by name. agent: whether the agent was running. The other fields are copies of
+    attributes of `Cloud`.
+    """
 
     databases: Mapping[str, sqlite3.Connection]
     agent: bool
@@ -50,7 +54,9 @@ def save(cloud: Cloud) -> Checkpoint:
 
 
 def restore(cloud: Cloud, saved: Checkpoint, change: Change | None = None) -> None:
-    """Kill a cloud's process, put back a state, start the process and let it end what it finds.
+    """Kill the cloud's process, restore a checkpoint, restart the process and run pending workflows to the end.
+
+    change: a modification to apply to the steps of all workflows.
 
     change: for the steps of all workflows.
     """
@@ -85,7 +91,7 @@ def _copied(cloud: Cloud, name: str) -> sqlite3.Connection:
 
 @contextmanager
 def _connection(cloud: Cloud, name: str) -> Iterator[sqlite3.Connection]:
-    """One of the cloud's own, where SQLAlchemy keeps them; opening one costs more than the copy."""
+    """Yield a SQLite connection to a database, pooled if possible: opening one costs more than the copy."""
     if name in _OWN_FILES:
         with closing(sqlite3.connect(cloud.folder / f"{name}.db")) as connection:
             yield connection

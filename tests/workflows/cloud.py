@@ -1,8 +1,8 @@
-"""A whole cloud to be killed in: the real parts in one thread, on SQLite files copied from a template made once.
+"""A single-threaded cloud for crash tests: the real components, on SQLite files copied from a template.
 
-Placement, network, volumes and images are the embedded services behind their real clients; agent, simulated driver,
-scheduler, conductor and use cases are those of the all-in-one. Time jumps, casts run when told, and a kill takes away
-what the process had in memory. What was done outside counts as an effect of `Faults`, to be killed at.
+Placement, network, volumes and images are the embedded services behind their real clients. The agent, simulated driver,
+scheduler, conductor and use cases are those of the all-in-one. The clock jumps, casts run on demand, and a kill
+discards the in-memory state. Every external side effect is counted by `Faults` as a possible crash point.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ QUOTAS = {**ComputeSettings().quotas, "instances": -1, "cores": -1, "ram": -1}
 
 
 class TickingClock(JumpingClock):
-    """Jumps like its parent, and no two looks at it are equal. It begins when the template was made."""
+    """A jumping clock that starts at the real time and never returns the same timestamp twice."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -110,7 +110,7 @@ class TickingClock(JumpingClock):
 
 @dataclass
 class Process:
-    """What one process has in memory."""
+    """The in-memory state of the cloud's process, which a kill discards."""
 
     pool: ManualPool
     bus: LocalBus
@@ -123,7 +123,10 @@ class Process:
 
 
 def behind(app: Any, script: str, users: dict[str, Context] | None = None) -> Any:
-    """The application as its pipeline would call it. users: by their valid tokens; without it all are the service."""
+    """Wrap a WSGI application with fake authentication middleware.
+
+    users: request contexts by valid token. Without it, every request comes from the service user.
+    """
 
     def call(environ: dict[str, Any], start_response: Any) -> Any:
         environ["SCRIPT_NAME"] = script
@@ -143,7 +146,7 @@ def behind(app: Any, script: str, users: dict[str, Context] | None = None) -> An
 
 @dataclass
 class Cloud:
-    """Files that survive, services that are not killed, and the present process."""
+    """A test cloud: databases and external services that survive a kill, and the current process."""
 
     folder: Path
     settings: ComputeSettings = field(default_factory=lambda: ComputeSettings(quotas=QUOTAS, shelved_offload_time=-1))
@@ -179,7 +182,7 @@ class Cloud:
         self.settle()
 
     def close(self) -> None:
-        """Let go of files; the folder may be removed."""
+        """Close all files, so that the folder can be removed."""
         self.stop_agent()
         for database in self.files.values():
             database.dispose()
@@ -256,7 +259,7 @@ class Cloud:
         return _Counted(self.files[name], self)
 
     def start_agent(self) -> None:
-        """The agent process begins: it takes commands and beats."""
+        """Start the agent, which then accepts commands and sends heartbeats."""
         driver = TroubledDriver(str(self.folder / "guests.db"), hosts=HOSTS, sources=CloudSources(self))
         driver.cloud = self
         self.driver = driver
@@ -267,7 +270,7 @@ class Cloud:
         self.process.agent = agent
 
     def stop_agent(self) -> None:
-        """The agent process dies; guests stay."""
+        """Kill the agent; its guests keep running."""
         agent, self.process.agent = self.process.agent, None
         if agent is not None:
             agent._stop_accepting()
@@ -284,7 +287,7 @@ class Cloud:
             return driver.guests(host)
 
     def start_conductor(self, *, me: str = "conductor-0") -> None:
-        """A conductor begins, with nothing in memory."""
+        """Start a conductor with no in-memory state."""
         p = self.process
         workflows: Sequence[Workflow] = [_changed(one, self.change) if self.change else one for one in WORKFLOWS]
         p.timers = ManualTimers(self.clock)
@@ -341,7 +344,7 @@ class Cloud:
         self.start_conductor(me=f"conductor-{self.number}")
 
     def _tell_again(self) -> None:
-        """As the network and volume services do when they start (`AppWithEvents.start`)."""
+        """Queue lost events again, as the network and volume services do at startup (`AppWithEvents.start`)."""
         for service, waiting in zip((self.net, self.disks), self._waiting(), strict=True):
             waiting.extend(service.lost())
 
@@ -352,7 +355,7 @@ class Cloud:
     # -- life ----------------------------------------------------------------------------------------------------------
 
     def run(self, *, whole: bool = True, until: Callable[[], bool] | None = None, most: int = 4000) -> None:
-        """To the end (or until something is so), through the kill that `faults` holds."""
+        """Run until all workflows finish or `until` is true, restarting after any crash that `faults` injects."""
         from tests.workflows.harness import Crash
 
         for _ in range(most):
@@ -366,7 +369,7 @@ class Cloud:
         raise AssertionError(f"no end: {live_rows(self.process.api)}")
 
     def step(self) -> bool:
-        """One round; whether everything is over."""
+        """Run one round of pending work and return whether all workflows have finished."""
         p = self.process
         assert p.conductor is not None
         assert p.timers is not None
@@ -389,7 +392,7 @@ class Cloud:
         return False
 
     def settle(self) -> None:
-        """Run what is under way; nothing may be left to do."""
+        """Run all pending workflows to completion."""
         self.run()
 
     def work(self) -> None:
@@ -406,12 +409,12 @@ class Cloud:
                 pass
 
     def beat(self) -> None:
-        """What the agent does by the clock."""
+        """Run the agent's periodic tasks that are due."""
         if self.process.agent is not None:
             self.process.agent._periodic.run_due()
 
     def pump(self) -> bool:
-        """The other services tell compute, unless they are made to hold their tongues."""
+        """Deliver the other services' pending events unless `hold_events` is set; return whether any were sent."""
         waiting = self._waiting()
         if self.hold_events or not (any(waiting) or self.cyborg.binding):
             return False
@@ -435,7 +438,7 @@ class Cloud:
 
 
 class _Counted(FaultyDatabase):
-    """Asks the cloud for its faults at each write, since a test may arm others."""
+    """A faulty database that reads the cloud's current faults at each write, since a test may replace them."""
 
     def __init__(self, database: Database, cloud: Cloud) -> None:
         super().__init__(database, cloud.faults)
@@ -451,7 +454,7 @@ class _Counted(FaultyDatabase):
 
 @cache
 def template() -> Path:
-    """A folder with the databases of a cloud whose hosts are known everywhere; made once a process."""
+    """Return a folder with the databases of a cloud whose hosts are all registered; built once per process."""
     folder = quick_folder() / "template"
     folder.mkdir()
     files = {name: Database(f"sqlite:///{folder}/{name}.db") for name in DATABASES}

@@ -1,4 +1,4 @@
-"""A cloud for one test, and a way to make others."""
+"""Fixtures that provide test clouds for the workflow tests."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def cloud(clouds: Callable[..., Cloud]) -> Cloud:
 
 @pytest.fixture(scope="module")
 def walk() -> Iterator[Walk]:
-    """One cloud for all stories. Interfaces are not plugged before the network service says so."""
+    """One cloud shared by all scenarios. Interfaces are not plugged until the network service reports it."""
     folder = quick_folder()
     cloud = new_cloud(folder / "cloud", slow_plug=True)
     yield Walk(cloud)

@@ -1,8 +1,8 @@
-"""An accelerator service in memory: device profiles, and requests whose binding takes until `resolve` is called.
+"""A fake in-memory Cyborg with device profiles, and ARQs whose binding completes when `resolve` is called.
 
-It keeps to Cyborg's API v2: ARQs are made one for each device of a profile's groups; all of a server are bound by one
-PATCH, which is answered before they are; a server that has some gets no more. Binding, and deleting by
-server, need a service token.
+It follows Cyborg's API v2: one ARQ is created for each device of a profile's groups; one PATCH binds all ARQs of a
+server and returns before they are bound; a server that has ARQs gets no more. Binding, and deleting by server, need a
+service token.
 """
 
 from __future__ import annotations
@@ -113,11 +113,11 @@ class Cyborg:
 
     @property
     def binding(self) -> list[Doc]:
-        """What is not decided yet."""
+        """The ARQs whose binding has started but not finished."""
         return [arq for arq in self.arqs.values() if arq["state"] == "BindStarted"]
 
     def resolve(self) -> list[Doc]:
-        """Bind what is to be bound, or fail to; the events that tell of it."""
+        """Complete or fail every pending binding and return the resulting external events."""
         told = []
         for arq in self.binding:
             failed = arq["device_rp_uuid"] in self.refuses
@@ -134,7 +134,7 @@ class Cyborg:
         return told
 
     def used_by(self, server: str) -> set[tuple[str, str, str, int]]:
-        """(server, provider, class, amount) that its ARQs stand for."""
+        """Return the (server, provider, resource class, amount) tuples that a server's ARQs use."""
         found: dict[tuple[str, str], int] = {}
         for arq in self.arqs.values():
             if arq["instance_uuid"] == server:

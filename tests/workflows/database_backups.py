@@ -1,4 +1,4 @@
-"""Database backups, for several test modules."""
+"""Test helpers that back up and restore the database files of a test cloud."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ FILES = ("guests", *(name for name in DATABASES if name not in ("images", "cell0
 
 
 def save(cloud: Cloud, moment: str) -> None:
-    """Copy every file as it is now."""
+    """Back up the database files under the label `moment`."""
     _closed(cloud)
     for name in FILES:
         shutil.copy(cloud.folder / f"{name}.db", cloud.folder / f"{name}.{moment}")
@@ -19,7 +19,7 @@ def save(cloud: Cloud, moment: str) -> None:
 
 
 def restore(cloud: Cloud, moment: str, names: Iterable[str]) -> None:
-    """Put the files of a moment into the place of those of now, while nothing runs."""
+    """Stop the cloud, replace the named databases with their backups labelled `moment`, and restart it."""
     _closed(cloud)
     for name in names:
         shutil.copy(cloud.folder / f"{name}.{moment}", cloud.folder / f"{name}.db")

@@ -1,4 +1,4 @@
-"""Bodies made from the rows' own schemas: the least one that fits, and one with a given value at a given place."""
+"""Builds request bodies from operation schemas: a minimal valid body, or one with a given field value."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _TEXTS = ("x", "1", "/dev/vdz", "/1", "CUSTOM_X", "1.0", "", "ab-c", "abcdefgh",
 
 
 def places(schema: Schema, at: Place = ()) -> Iterator[Place]:
-    """Every place of a body that a schema speaks of, outermost first."""
+    """Yield the path of every field that a schema describes, outermost first."""
     yield at
     for part in _parts(schema):
         for name, inner in part.get("properties", {}).items():
@@ -29,7 +29,7 @@ def places(schema: Schema, at: Place = ()) -> Iterator[Place]:
 
 
 def least(schema: Schema) -> Any:
-    """A small value that fits."""
+    """Return a minimal value that is valid for the schema."""
     if len(_parts(schema)) > 1:
         return least(_parts(schema)[1])
     if "enum" in schema:
@@ -48,7 +48,7 @@ def least(schema: Schema) -> Any:
 
 
 def with_value(schema: Schema, place: Place, value: Any) -> Any:
-    """The least body that has this value at this place."""
+    """Return a minimal body that has the given value at the given field path."""
     if not place:
         return value
     name, rest = place[0], place[1:]

@@ -1,4 +1,4 @@
-"""A cloud that is only there to be sent nonsense. Whatever a test sends, nothing may end as an error in the log."""
+"""Fixtures for the invalid-input tests: an all-in-one cloud, and a check that no test logs an error."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ __all__ = ["admin", "alt", "cloud", "demo", "state_dir", "transport"]
 
 
 NO_HOST = "Failed to schedule instances "
-"""How the line begins that tells the operator that there was no host: no fault of ours."""
+"""Prefix of the log line for a server that could not be scheduled, which is not a bug."""
 
 
 class Errors(logging.Handler):
-    """Keeps what is logged as an error, but for `NO_HOST`."""
+    """A log handler that collects error messages, except those that start with `NO_HOST`."""
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)

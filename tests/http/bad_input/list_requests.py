@@ -1,4 +1,4 @@
-"""List requests, for several test modules."""
+"""The list endpoint of each service, and a helper that sends a raw request to any service."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def ask(
     version: str | None = None,
     **headers: str,
 ) -> tuple[int, Any, dict[str, str]]:
-    """(status, document or text, headers). token "" sends none."""
+    """Send a request and return (status, JSON document or text, headers). An empty token sends no token."""
     sent = target.headers(version or target.versions[-1])
     sent |= {} if token == "" else {"X-Auth-Token": token or client.token}
     sent |= {} if body is None else {"Content-Type": "application/json"}

@@ -1,4 +1,4 @@
-"""The services of one cloud, as somebody meets them who sends nonsense to all of them."""
+"""The services of an all-in-one cloud and their operations, as targets of the invalid-input tests."""
 
 from __future__ import annotations
 
@@ -21,7 +21,11 @@ UNKNOWN = "00000000-0000-4000-8000-000000000000"
 
 @dataclass(frozen=True)
 class Target:
-    """A service: versions are those to try, `None` where it has none; message finds the words in its error body."""
+    """A service under test.
+
+    versions: the microversions to test, `None` if the service has none. message: extracts the message from an error
+    response.
+    """
 
     name: str
     prefix: str
@@ -30,11 +34,11 @@ class Target:
     message: Callable[[Any], str]
 
     def ops(self) -> list[AnyOp]:
-        """Its rows, once where a project may stand in the path."""
+        """Return the service's operations, without the duplicates that have a project ID in the path."""
         return [op for op in importlib.import_module(self.rows).OPS if "{_" not in op.path]
 
     def headers(self, version: str | None) -> dict[str, str]:
-        """The header that asks for a version."""
+        """Return the header that requests a microversion."""
         return {} if version is None else {"OpenStack-API-Version": f"{self.name} {version}"}
 
 
@@ -78,7 +82,7 @@ BY_NAME = {target.name: target for target in TARGETS}
 
 @dataclass(frozen=True)
 class Case:
-    """A row at a version."""
+    """One API operation of a service at one microversion."""
 
     target: Target
     op: AnyOp
@@ -93,7 +97,7 @@ class Case:
         return parse(self.version) if self.version else None
 
     def send(self, client: ComputeClient, body: bytes, **headers: str) -> tuple[int, Any]:
-        """(status, document) of a request with this body, to resources that are not there."""
+        """Send the body to the operation, with unknown resource IDs in the path. Return (status, document)."""
         path, _, rest = self.op.path.partition("{")
         while rest:
             path, _, rest = (path + UNKNOWN + rest.partition("}")[2]).partition("{")
@@ -104,7 +108,7 @@ class Case:
 
 
 def cases() -> Iterator[Case]:
-    """Every row of every service that takes a body, oldest and newest version."""
+    """Yield every operation that takes a body, for each service at its oldest and newest microversion."""
     for target in TARGETS:
         for version in target.versions:
             for op in target.ops():

@@ -1,4 +1,4 @@
-"""A hundred at once, for less than a hundred: nothing is counted twice, lost, or half made."""
+"""A hundred concurrent requests compete for few resources: nothing is counted twice, lost or half created."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CROWD = 100
 
 
 def at_once(ask: Callable[[int], Response]) -> list[Response]:
-    """The answers of a hundred requests from sixteen threads."""
+    """Send a hundred requests from sixteen threads and return the responses."""
     with ThreadPoolExecutor(16) as pool:
         return list(pool.map(ask, range(CROWD)))
 
@@ -28,7 +28,7 @@ def counted(answers: list[Response]) -> dict[int, int]:
 
 @pytest.fixture(scope="module")
 def crowd(admin: ComputeClient) -> ComputeClient:
-    """A member of a project of its own, which other tests of the module use up."""
+    """A member of a dedicated project, whose quotas the tests of this module exhaust."""
     values = {"name": "crowd", "domain_id": "default"}
     user = admin.ok("POST", "/v3/users", {"user": values | {"password": PASSWORD}}, service="/identity")["user"]["id"]
     project = admin.ok("POST", "/v3/projects", {"project": values}, service="/identity")["project"]["id"]
@@ -48,7 +48,7 @@ def quota(crowd: ComputeClient, admin: ComputeClient) -> Iterator[Callable[..., 
 
 @pytest.fixture
 def nothing_left(crowd: ComputeClient, admin: ComputeClient) -> Iterator[None]:
-    """Afterwards all servers go, and with them every claim, port and used quota."""
+    """Delete all servers after the test, and check that no allocation, port or quota usage remains."""
     yield
     for server in crowd.get("/servers")["servers"]:
         crowd.ok("DELETE", f"/servers/{server['id']}", status=204)
@@ -72,7 +72,7 @@ def new_server(client: ComputeClient, **values: Any) -> dict[str, Any]:
 
 
 def settled(client: ComputeClient) -> Counter[str]:
-    """How many servers are in which status, once none is being built."""
+    """Wait until no server is building, then return the number of servers in each status."""
 
     def look() -> Counter[str] | None:
         found = Counter(server["status"] for server in client.get("/servers/detail")["servers"])

@@ -1,4 +1,4 @@
-"""Every field of every body of every service gets values of wrong types, sizes and characters, made from the rows."""
+"""Sends values of wrong type, size and characters in every request body field of every service."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ DEEP = b"[" * 50_000 + b"]" * 50_000
 
 @pytest.fixture(scope="module", autouse=True)
 def provider(admin: ComputeClient) -> Iterator[None]:
-    """Placement says that there is no provider before it says what is wrong with a body: so there is one."""
+    """Create a resource provider, because Placement looks up the provider before it validates the body."""
     admin.ok("POST", "/resource_providers", {"name": "nonsense", "uuid": UNKNOWN}, service="/placement")
     yield
     admin.ok("DELETE", f"/resource_providers/{UNKNOWN}", service="/placement")
@@ -40,7 +40,10 @@ def encoded(case: Case, body: Any) -> bytes:
 
 
 def is_refused(case: Case, status: int, document: Any, place: Place, value: Any) -> bool:
-    """Whether this is the 400 of the schema, in the service's format. Placement says first who may not (403)."""
+    """Return whether the response is a validation error (400) in the service's format.
+
+    A 403 also counts for Placement and the scheduler, which check policy first.
+    """
     if status == 403 and case.target.name in ("placement", "scheduler"):
         return True
     assert case.target.message(document), (place, value, document)
@@ -64,7 +67,7 @@ def test_a_field_with_a_wrong_value_is_refused_and_one_that_fits_breaks_nothing(
 
 
 def closed_places(schema: dict[str, Any], at: Place = ()) -> list[Place]:
-    """Where an object is that takes no unknown keys."""
+    """Return the paths of the objects in a schema that reject unknown keys."""
     found = [at] if schema.get("additionalProperties") is False and "patternProperties" not in schema else []
     for name, inner in schema.get("properties", {}).items():
         found += closed_places(inner, (*at, name))

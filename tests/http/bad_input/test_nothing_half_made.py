@@ -1,4 +1,4 @@
-"""Requests that are well formed and cannot be: the right code, and nothing is left of them anywhere."""
+"""Well-formed requests that cannot be fulfilled get the right status code and leak no resources."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.waiting import wait_until
 
 
 def traces(client: ComputeClient) -> dict[str, list[str]]:
-    """The ids of all that a request for a server may leave behind in a project."""
+    """Return the resource IDs and quota usage that a server create request could leak in a project."""
     own = f"project_id={client.project}"
     found = {
         "servers": client.get("/servers")["servers"],
@@ -32,7 +32,7 @@ def traces(client: ComputeClient) -> dict[str, list[str]]:
 
 @pytest.fixture(scope="module")
 def things(demo: ComputeClient, alt: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
-    """Things that a bad request may name: of another project, not fit, disabled, private, in use."""
+    """IDs of resources that a bad request may refer to: another project's, unsuitable or private."""
 
     def made(client: ComputeClient, service: str, path: str, body: dict[str, Any]) -> str:
         answer = client.ok("POST", path, body, service=service)

@@ -1,4 +1,4 @@
-"""Requests that are wrong before anybody looks at what they are about: size, form, method, path, query."""
+"""Requests that are invalid at the HTTP level: size, format, method, path or query string."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tokens that do not hold, or hold for others, at every service."""
+"""Every service rejects invalid tokens and hides the resources of other projects."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login
 
 
 class ShiftedClock(clock.SystemClock):
-    """The machine's clock, `ahead` of itself."""
+    """The system clock, shifted forward by `ahead`."""
 
     ahead = timedelta(0)
 
@@ -34,12 +34,12 @@ def shifted() -> Iterator[ShiftedClock]:
 
 
 def path_for_demo(target: Target) -> str:
-    """Something of the service that a member may read."""
+    """Return a path of the service that a project member may read."""
     return "/v3/auth/projects" if target.name == "identity" else LISTS[target.name]
 
 
 def statuses(client: ComputeClient) -> dict[str, int]:
-    """What each service answers this token: 403 counts as known."""
+    """Return the status code that each service gives this token. A 403 means that the token is valid."""
     return {target.name: ask(client, target, "GET", path_for_demo(target))[0] for target in TARGETS}
 
 

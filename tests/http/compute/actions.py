@@ -1,4 +1,4 @@
-"""Actions, for several test modules."""
+"""Test helpers that run a server action and wait for the resulting status."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def act(client: ComputeClient, server: Any, name: str, body: Any = None, **more:
 
 
 def becomes(client: ComputeClient, server: Any, status: str) -> dict[str, Any]:
-    """The server, once it has this status and nothing is under way."""
+    """Wait until the server has the given status and no task state, then return it."""
 
     def found() -> dict[str, Any] | None:
         shown: dict[str, Any] = client.get(f"/servers/{server['id']}")["server"]

@@ -1,4 +1,4 @@
-"""A client of a whole cloud in this process: requests to the Compute API and its neighbours as one account."""
+"""A test client for the Compute API and the other services of an in-process all-in-one cloud."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ COMPUTE = "/compute/v2.1"
 
 @dataclass(frozen=True)
 class ComputeClient(ApiClient):
-    """One account. Paths begin after `/compute/v2.1`, or with `service=` after that service's prefix."""
+    """A client logged in to one account. Paths are relative to `/compute/v2.1`, or to the `service=` prefix."""
 
     transport: Transport
     token: str
@@ -27,7 +27,7 @@ class ComputeClient(ApiClient):
     version: str = "2.1"
 
     def at(self, version: str) -> ComputeClient:
-        """The same account at another microversion; `latest` is one."""
+        """Return a client for the same account at another microversion, which may be `latest`."""
         return replace(self, version=version)
 
     def request(self, method: str, path: str, body: Any = None, *, service: str = COMPUTE, **headers: str) -> Response:
@@ -42,7 +42,7 @@ class ComputeClient(ApiClient):
         return response
 
     def refused(self, status: int, method: str, path: str, body: Any = None, **more: Any) -> str:
-        """The message of an answer that is this error, in the Compute API's format."""
+        """Assert that the request fails with this status in the Compute API's error format; return the message."""
         answer = self.request(method, path, body, **more)
         assert answer.status == status, (method, path, answer.status, answer.body)
         (fault,) = answer.body.values()
@@ -51,7 +51,7 @@ class ComputeClient(ApiClient):
 
 
 def login(transport: Transport, user: str, project: str, password: str = PASSWORD) -> ComputeClient:
-    """A client with a token of its own."""
+    """Log in with a password and return a client with a new token."""
     domain = {"id": "default"}
     body = {
         "auth": {
@@ -85,6 +85,6 @@ def _stable(client: ComputeClient, server: str) -> dict[str, Any] | None:
 
 
 def remove(client: ComputeClient, server: str) -> None:
-    """Delete a server and see it gone."""
+    """Delete a server and wait until it is gone."""
     client.ok("DELETE", f"/servers/{server}", status=204)
     wait_until(lambda: client.status("GET", f"/servers/{server}") == 404)

@@ -25,7 +25,10 @@ def state_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def cloud(state_dir: Path) -> Iterator[Cloud]:
-    """Five simulated hypervisors (sim-0001 …; a test takes the fifth away), no socket; networks inside 127.0.0.0/8."""
+    """An all-in-one cloud with five simulated hosts (sim-0001 …), no socket and networks in 127.0.0.0/8.
+
+    One test deletes the fifth host.
+    """
     secrets = Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
     cloud = all_in_one(
         AllInOneSettings(
@@ -76,7 +79,7 @@ def alt(transport: WsgiTransport) -> ComputeClient:
 
 @pytest.fixture(scope="module")
 def reader(transport: WsgiTransport, admin: ComputeClient, demo: ComputeClient) -> ComputeClient:
-    """Somebody who may look at the project demo."""
+    """A user with the reader role in the project demo."""
     user = {"user": {"name": "reader", "domain_id": "default", "password": PASSWORD}}
     made = admin.ok("POST", "/v3/users", user, service="/identity")["user"]["id"]
     role = admin.get("/v3/roles?name=reader", service="/identity")["roles"][0]["id"]

@@ -1,4 +1,4 @@
-"""Consoles, for several test modules."""
+"""Test helpers that open a remote console and extract the token from its URL."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.http.compute.cloud import ComputeClient
 
 
 def open_console(client: ComputeClient, server: dict[str, Any], protocol: str, console_type: str) -> str:
-    """The address of a console."""
+    """Open a remote console and return its URL."""
     body = {"remote_console": {"protocol": protocol, "type": console_type}}
     found = client.at("latest").ok("POST", f"/servers/{server['id']}/remote-consoles", body, status=200)
     assert found["remote_console"] | {"url": ""} == {"protocol": protocol, "type": console_type, "url": ""}

@@ -1,4 +1,4 @@
-"""Compares responses of the Compute API with the types that the rows of its operations declare."""
+"""Validates Compute API responses against the response types that the operations declare."""
 
 from __future__ import annotations
 

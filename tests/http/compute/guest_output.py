@@ -1,4 +1,4 @@
-"""Guest output, for several test modules."""
+"""Test helpers that read a server's console log and the result of its latest instance action."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def console(client: ComputeClient, server: dict[str, Any]) -> str:
 
 
 def newest(client: ComputeClient, server: dict[str, Any]) -> tuple[str, list[tuple[str, str]]]:
-    """The action that began last, with the results of its events once it has ended."""
+    """Wait for the latest instance action to finish; return its name and its (event, result) pairs."""
 
     def found() -> tuple[str, list[tuple[str, str]]] | None:
         path = f"/servers/{server['id']}/os-instance-actions"

@@ -1,4 +1,4 @@
-"""Interfaces, for several test modules."""
+"""Test helpers that attach, list and detach the network interfaces of a server."""
 
 from __future__ import annotations
 

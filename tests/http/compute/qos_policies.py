@@ -1,4 +1,4 @@
-"""Qos policies, for several test modules."""
+"""A test helper that creates QoS policies with a minimum bandwidth rule."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ NET, PLACEMENT = "/networking/v2.0", "/placement"
 
 
 def guarantee(admin: ComputeClient, rate: int) -> str:
-    """The id of a new policy for everybody that guarantees so much."""
+    """Create a shared QoS policy that guarantees `rate` kbit/s and return its ID."""
     made = admin.ok("POST", "/qos/policies", {"policy": {"name": "q", "shared": True}}, service=NET)["policy"]["id"]
     rule = {"minimum_bandwidth_rule": {"min_kbps": rate}}
     admin.ok("POST", f"/qos/policies/{made}/minimum_bandwidth_rules", rule, service=NET)

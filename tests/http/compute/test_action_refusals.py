@@ -1,6 +1,6 @@
-"""An action that the server's state does not allow is answered with 409 and the reason, and changes nothing.
+"""An action that the server's state does not allow returns 409 with the reason, and changes nothing.
 
-`tests/contract/test_server_actions.py` has every state and action; this is the way of a refusal to the user.
+`tests/contract/test_server_actions.py` covers every state and action; this tests how the error reaches the user.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""/os-aggregates: hosts in groups, groups as zones, and the mirror in placement."""
+"""/os-aggregates: host membership, availability zones, and the mirroring of aggregates to Placement."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Make = Callable[..., dict[str, Any]]
 
 @pytest.fixture
 def make(admin: ComputeClient) -> Iterator[Make]:
-    """Makes aggregates, and takes them away with their hosts."""
+    """A factory for aggregates. Their hosts are removed and they are deleted after the test."""
     made: list[int] = []
 
     def create(name: str, **values: Any) -> dict[str, Any]:

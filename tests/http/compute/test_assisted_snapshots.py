@@ -1,4 +1,4 @@
-"""Snapshots of attached volumes that the volume service has hypervisors take."""
+"""/os-assisted-volume-snapshots: the volume service asks the hypervisor to snapshot an attached volume."""
 
 from __future__ import annotations
 

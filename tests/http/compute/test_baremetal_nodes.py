@@ -28,7 +28,7 @@ def node(**properties: Any) -> dict[str, Any]:
 
 
 class Ironic:
-    """Two nodes in pages of one, of which the second has a port."""
+    """A fake Ironic with two nodes, listed one per page. The second node has a port."""
 
     def __init__(self) -> None:
         self.nodes = [node(), node(cpus=8, memory_mb="4096", local_gb=10)]

@@ -1,4 +1,4 @@
-"""Disks of new servers: those of the request, those that the image names, and those of the flavor."""
+"""Block devices of new servers, as defined by the request, the image and the flavor."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def request(client: ComputeClient, **values: Any) -> dict[str, Any]:
 
 
 def own_image(client: ComputeClient) -> dict[str, Any]:
-    """The image as the first disk, which clients add to their lists."""
+    """Return the block device mapping for the image as root disk, which clients add to their requests."""
     return {"uuid": image(client), "source_type": "image", "destination_type": "local", "boot_index": 0}
 
 

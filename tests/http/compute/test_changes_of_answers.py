@@ -1,6 +1,6 @@
-"""The keys of each answer change at the microversions in this table, and at no other.
+"""The keys of each response change at the microversions in this table, and at no other.
 
-A row names the keys that come and go. `part.*` stands for all keys within a part.
+Each entry lists the keys that are added (+) and removed (-). `part.*` stands for all keys within a part.
 """
 
 from __future__ import annotations
@@ -144,7 +144,7 @@ def _item(document: dict[str, Any]) -> Any:
 
 @pytest.fixture(scope="module")
 def made(admin: ComputeClient) -> Iterator[dict[str, str]]:
-    """The ids of a server with everything that answers may show, and of other resources."""
+    """The IDs of a server that has every attribute a response can show, and of other resources."""
     newer = admin.at("2.96")
     newer.at("2.2").ok("POST", "/os-keypairs", {"keypair": {"name": "changes"}})
     group = {"server_group": {"name": "changes", "policy": "affinity"}}

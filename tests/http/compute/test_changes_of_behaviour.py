@@ -1,4 +1,4 @@
-"""Operations behave in another way from some microversion on, with the same members, parameters and keys."""
+"""Microversions that change the behaviour of an operation but not its request or response schema."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.waiting import wait_until
 
 @pytest.fixture(scope="module")
 def server(demo: ComputeClient) -> Iterator[str]:
-    """A server of demo's that nothing here changes for good."""
+    """A server in the project demo that no test of this module changes permanently."""
     made = boot(demo, name="behaves")["id"]
     yield made
     remove(demo, made)

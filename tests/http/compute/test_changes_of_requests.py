@@ -1,6 +1,6 @@
-"""Members of bodies and parameters of queries are known at the microversions in these tables, and refused at others.
+"""Body fields and query parameters are accepted at the microversions in these tables, and rejected at others.
 
-A reader asks: what the schema accepts is forbidden to it (403) or not found (404), so nothing is made.
+Requests are sent with the reader role, so valid ones end in 403 or 404 and create nothing.
 """
 
 from __future__ import annotations
@@ -154,7 +154,7 @@ def _body(method: str, path: str, member: dict[str, Any], version: str) -> Any:
 
 
 def _around(versions: str) -> dict[str, bool]:
-    """Each version at which a span begins or ends, and the one beside it; whether the span has it."""
+    """Map the microversions at and next to each boundary of a range to whether the range includes them."""
     found = [EVERY[0], EVERY[-1]]
     for low, high in span(versions).intervals:
         if low:

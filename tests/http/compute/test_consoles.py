@@ -1,4 +1,4 @@
-"""The operations that open consoles of servers, and those that show proxies where they are."""
+"""Operations that open remote consoles, and those that give console proxies the connection details."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a request for a new server may not ask for, in the order in which it is checked, with Nova's status."""
+"""Invalid server create requests, in the order of validation, with the status code that Nova returns."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ REFUSED: tuple[tuple[str, str, int, Values], ...] = (
     ("demo", "2.37", 403, {"flavorRef": "diskless"}),
     ("demo", "2.37", 403, {"min_count": 1000}),
 )
-"""who asks, at which microversion, the status, and what the request has beside the usual"""
+"""Account, microversion, expected status, and the fields added to a valid request."""
 
 
 @pytest.fixture(scope="module")
@@ -117,7 +117,7 @@ def made(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
 
 
 def filled(value: Any, ids: dict[str, str]) -> Any:
-    """The value with ids in the place of their names in braces."""
+    """Return the value with each `{name}` placeholder replaced by its ID."""
     if isinstance(value, dict):
         return {key: filled(inner, ids) for key, inner in value.items() if inner is not None}
     if isinstance(value, list):

@@ -1,4 +1,4 @@
-"""Servers whose cell does not answer are shown in part from 2.69 on, and do not disturb those of other cells."""
+"""Servers in an unreachable cell are shown with partial data from 2.69 on, and do not affect other cells."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PARTS = {"id", "status", "links"}
 
 @pytest.fixture(scope="module")
 def found(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Stage, str, str]]:
-    """A cloud with two servers, and the ids of the one that is still there and of the one whose cell went down."""
+    """A cloud, the ID of a server in a reachable cell, and the ID of a server in a down cell."""
     with stage(tmp_path_factory.mktemp("down") / "state", hosts=1) as cloud:
         (network,) = cloud.demo.get("/networks?name=private", service=NETWORK)["networks"]
         client = cloud.demo.at("2.96")

@@ -1,4 +1,4 @@
-"""Events of other services that start work on a server: a volume has grown, a machine was switched on or off."""
+"""External events that trigger an action on a server: volume-extended and power-update."""
 
 from __future__ import annotations
 

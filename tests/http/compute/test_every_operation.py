@@ -1,4 +1,4 @@
-"""What each row of the Compute API declares holds over HTTP, at its first and its last version."""
+"""Every Compute API operation honours its declared microversion range and its declared 404 response."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def case(op: AnyOp, version: Version) -> Case:
 
 
 def body(op: AnyOp, version: Version) -> bytes:
-    """The smallest body that the row accepts; nothing where it takes none."""
+    """Return the smallest body that the operation accepts, or empty bytes if it takes none."""
     kind = at(op.body, version)
     value = None if kind is None else least(kind.schema(version))
     if op.action:
@@ -58,7 +58,7 @@ def edges() -> Iterator[Case]:
 
 
 def ends() -> Iterator[Case]:
-    """Each operation on something that can be unknown, at its first and its last version."""
+    """Yield each operation that can return 404 for a path ID, at its first and its last microversion."""
     for op in OPS:
         if "{" not in op.path or op.path.startswith(tuple(ELSEWHERE)):
             continue

@@ -1,4 +1,4 @@
-"""What the API says of failures to the people who see them."""
+"""Host names in failure messages are visible to administrators only."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Anybody may write any server's id into the `device_id` of a port of his own: that does not affect the server."""
+"""A port of another project whose `device_id` names a server does not affect that server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Orders to running guests, as a user sees them: a new password of the administrator, a crash dump."""
+"""The changePassword and trigger_crash_dump server actions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""/os-hypervisors: ids, paging, what is shown at which version, and the routes that end."""
+"""/os-hypervisors: IDs, pagination, the fields of each microversion, and the routes that were removed."""
 
 from __future__ import annotations
 

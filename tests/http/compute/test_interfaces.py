@@ -67,7 +67,7 @@ def test_a_users_own_port_stays_when_it_is_detached(
 
 
 def test_an_interface_can_be_detached_at_once(demo: ComputeClient, server: dict[str, Any], private: str) -> None:
-    """The guest may not have it yet."""
+    """The interface may not be plugged into the guest yet."""
     for _ in range(5):
         detach(demo, server, attach(demo, server, net_id=private)["port_id"])
     assert demo.get(f"/servers/{server['id']}")["server"]["OS-EXT-STS:task_state"] is None

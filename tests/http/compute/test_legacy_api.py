@@ -1,4 +1,4 @@
-"""`/v2` is the oldest microversion, whatever the headers say, and ignores what it does not know."""
+"""The legacy `/v2` endpoint always uses the oldest microversion and ignores unknown fields."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def closed_objects(schema: Schema, path: tuple[str, ...] = ()) -> Iterator[tuple
 
 
 def holding(path: tuple[str, ...], value: Any) -> Any:
-    """A body with the value in this place, and nothing else."""
+    """Return a body that contains only the value, at the given path."""
     for name in reversed(path):
         value = [value] if name == "[]" else {name: value}
     return value

@@ -1,4 +1,4 @@
-"""Networks, security groups and floating IPs, for which old clients ask the Compute API, read back at their service."""
+"""The Compute API's proxies for networks, security groups and floating IPs, checked at the network service."""
 
 from __future__ import annotations
 

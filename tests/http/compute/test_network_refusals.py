@@ -1,4 +1,4 @@
-"""What the Compute API says when a project's networks do not allow a request. Each test has a project of its own."""
+"""Compute API errors when a project's networks do not allow a request. Each test has its own project."""
 
 from __future__ import annotations
 

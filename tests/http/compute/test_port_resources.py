@@ -14,7 +14,7 @@ from tests.support.waiting import wait_until
 
 BANDWIDTH = "NET_BW_EGR_KILOBIT_PER_SEC"
 ALL = 10_000_000
-"""What a host has, in kbit/s."""
+"""Total bandwidth of a host, in kbit/s."""
 
 MakePort = Callable[[int], str]
 
@@ -32,7 +32,7 @@ def network(admin: ComputeClient) -> Iterator[str]:
 
 @pytest.fixture
 def make_port(admin: ComputeClient, demo: ComputeClient, network: str) -> Iterator[MakePort]:
-    """Makes a port of demo's with so much guaranteed bandwidth."""
+    """A factory for ports in the project demo with a given guaranteed bandwidth."""
     made: list[tuple[str, str]] = []
 
     def make(rate: int) -> str:

@@ -1,4 +1,4 @@
-"""Operations of other services end with the microversion that their rows name."""
+"""Proxy operations for other services return 404 after their last declared microversion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the Compute API refuses to do with things that exist, and how it says so. One row is one error."""
+"""Status codes and messages of requests on existing resources that the Compute API rejects."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ REFUSED: tuple[tuple[str, str, int, str, Any, str], ...] = (
     ("admin", "2.1", 404, "DELETE /flavors/{private}/os-extra_specs/none", None, "no extra specs with key none"),
     ("admin", "2.1", 400, "PUT /flavors/{private}/os-extra_specs/a", {"b": "1"}, "Request body and URI mismatch"),
 )  # fmt: skip
-"""who asks, at which microversion, the status, the request, its body, and a part of the message"""
+"""Account, microversion, expected status, request line, body, and part of the expected message."""
 
 
 @pytest.fixture(scope="module")
@@ -80,7 +80,7 @@ def ids(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
 
 
 def filled(value: Any, ids: dict[str, str]) -> Any:
-    """The value with ids in the place of their names in braces."""
+    """Return the value with each `{name}` placeholder replaced by its ID."""
     if isinstance(value, dict):
         return {key: filled(inner, ids) for key, inner in value.items()}
     return value.format_map(ids) if isinstance(value, str) else value

@@ -1,4 +1,4 @@
-"""/os-server-groups: policies of each version, members, whose they are, and the quota."""
+"""/os-server-groups: the policies of each microversion, members, ownership and quota."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Make = Callable[..., dict[str, Any]]
 
 @pytest.fixture
 def make(demo: ComputeClient) -> Iterator[Make]:
-    """Makes groups of demo's, and takes them away."""
+    """A factory for server groups in the project demo, which are deleted after the test."""
     made: list[str] = []
 
     def create(version: str = "2.64", **values: Any) -> dict[str, Any]:

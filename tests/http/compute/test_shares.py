@@ -1,4 +1,4 @@
-"""/servers/{id}/shares: shares of the shared file system service, which `Manila` stands for."""
+"""/servers/{id}/shares, tested against a fake Manila."""
 
 from __future__ import annotations
 

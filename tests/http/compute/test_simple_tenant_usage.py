@@ -1,4 +1,4 @@
-"""The hours that servers ran in a period, with servers that were launched long before all others."""
+"""/os-simple-tenant-usage: server hours in a period, using servers backdated to before all others."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The usage audit: who is notified of which servers, and what administrators see of it."""
+"""The instance usage audit: the notifications it sends and the log that administrators see."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ START, END = MONTH.get_last_completed(clock.utcnow())
 
 
 class Listener:
-    """A sender that remembers. broken: ids of servers about which nothing can be sent."""
+    """A notification sender that records notifications. broken: IDs of servers for which sending fails."""
 
     def __init__(self) -> None:
         self.heard: list[Notification] = []
@@ -71,7 +71,7 @@ def old(server: dict[str, Any], cell: Database) -> Iterator[str]:
 
 @pytest.fixture
 def hosts(admin: ComputeClient) -> list[str]:
-    """The hosts that there are; another test may have removed one."""
+    """The names of the existing hosts; another test may have removed one."""
     return sorted(one["host"] for one in admin.get("/os-services?binary=nova-compute")["services"])
 
 

@@ -1,4 +1,4 @@
-"""Volumes and snapshots, for which old clients ask the Compute API, read back at the volume service."""
+"""The Compute API's proxies for volumes and snapshots, checked at the volume service."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def volume(old: ComputeClient) -> Iterator[str]:
 
 
 def stored(client: ComputeClient, path: str) -> Any:
-    """The answer of the volume service."""
+    """Return the volume service's response for a path."""
     return client.get(f"/v3/{client.project}{path}", service="/volume")
 
 

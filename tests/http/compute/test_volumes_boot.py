@@ -1,4 +1,4 @@
-"""/os-volumes_boot is another address of /servers."""
+"""/os-volumes_boot is an alias of /servers."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ PASSWORD, SERVICE_PASSWORD = "opensesame", "service-secret"
 
 @dataclass(frozen=True)
 class IdentityClient(ApiClient):
-    """Requests with one token, or none, from one address."""
+    """An identity API client with an optional token and a fixed source IP address."""
 
     app: Any
     token: str | None = None
@@ -28,7 +28,7 @@ class IdentityClient(ApiClient):
         return call_wsgi(self.app, method, path, body, environ)
 
     def make(self, noun: str, **values: Any) -> dict[str, Any]:
-        """Create a thing."""
+        """Create a resource of the given type and return it."""
         answer = self.request("POST", f"/v3/{noun}s", {noun: values})
         assert answer.status == 201, answer.body
         made: dict[str, Any] = answer.body[noun]
@@ -57,14 +57,14 @@ def password_login(user: str, password: str = PASSWORD, scope: Any = None) -> di
 
 
 def login(client: IdentityClient, user: str, password: str = PASSWORD, scope: Any = None) -> IdentityClient:
-    """The client as that user."""
+    """Return a client logged in as the given user."""
     answer = client.request("POST", "/v3/auth/tokens", password_login(user, password, scope))
     assert answer.status == 201, answer.body
     return client.with_token(answer.headers["X-Subject-Token"])
 
 
 def id_of(client: IdentityClient, plural: str, name: str) -> str:
-    """The id of a thing by its name."""
+    """Return the ID of the identity resource with the given name."""
     found = client.get(f"/v3/{plural}?name={name}")[plural]
     assert len(found) == 1
     return str(found[0]["id"])

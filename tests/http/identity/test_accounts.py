@@ -1,4 +1,4 @@
-"""Domains, projects, users, roles and grants: who may do what, and what they look like."""
+"""Domains, projects, users, roles and grants: authorization and response formats."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from tests.http.identity.account import IdentityClient, id_of, login
 
 
 def make(client: IdentityClient, admin: IdentityClient, **values: Any) -> tuple[str, Any]:
-    """(path of the collection, answer) of making a credential for demo."""
+    """Create an application credential for demo. Return (collection path, response)."""
     path = f"/v3/users/{id_of(admin, 'users', 'demo')}/application_credentials"
     return path, client.request("POST", path, {"application_credential": {"name": "mine", **values}})
 

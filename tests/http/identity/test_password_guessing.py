@@ -1,4 +1,4 @@
-"""Whoever guesses a user's password from one address has to wait, and nobody else has."""
+"""Repeated wrong passwords lock out that user at that source address only."""
 
 from __future__ import annotations
 

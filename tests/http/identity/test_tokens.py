@@ -1,4 +1,4 @@
-"""Logging in, what tokens say, and when they end."""
+"""Authentication, token contents, expiry and revocation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TOKENS_PATH = "/v3/auth/tokens"
 
 
 class ShiftedClock(clock.SystemClock):
-    """The machine's clock, `ahead` of itself."""
+    """The system clock, shifted forward by `ahead`."""
 
     ahead = timedelta(0)
 
@@ -43,7 +43,7 @@ def validate(asking: IdentityClient, token: str | None, query: str = "") -> Any:
 
 
 def subject(client: IdentityClient) -> dict[str, Any]:
-    """What a client's own token says."""
+    """Validate the client's own token and return its contents."""
     answer = validate(client, client.token)
     assert answer.status == 200
     token: dict[str, Any] = answer.body["token"]

@@ -16,7 +16,7 @@ BYTES = "application/octet-stream"
 
 
 class Pieces(io.RawIOBase):
-    """A body that comes in pieces, of unknown length; it may break off."""
+    """A chunked request body of unknown length. With `breaks`, it ends in a connection reset."""
 
     def __init__(self, pieces: Iterable[bytes], breaks: bool = False) -> None:
         self.pieces, self.breaks, self.largest, self._rest = iter(pieces), breaks, 0, b""
@@ -32,7 +32,7 @@ class Pieces(io.RawIOBase):
 
 @dataclass(frozen=True)
 class ImageClient(ApiClient):
-    """Requests as one project; without one, as nobody."""
+    """An image API client for one project; unauthenticated if the project is None."""
 
     app: Any
     project: str | None

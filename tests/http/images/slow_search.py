@@ -1,4 +1,4 @@
-"""A slow and obvious search over images: what a list with a query has to answer."""
+"""A simple reference implementation of image filtering and sorting, to check the image list against."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ Doc = dict[str, Any]
 
 @dataclass(frozen=True)
 class SlowSearch:
-    """All images as the API shows them. members: (image, project) → status."""
+    """A brute-force search over all images as the API shows them. members: (image, project) → status."""
 
     images: list[Doc]
     members: dict[tuple[str, str], str]

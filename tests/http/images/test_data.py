@@ -1,4 +1,4 @@
-"""Bytes: up, down, broken off, deleted meanwhile, after a crash; and the images of a new deployment."""
+"""Image upload and download, including aborts, concurrent deletes, crashes and a new deployment's images."""
 
 from __future__ import annotations
 
@@ -198,7 +198,7 @@ def serve(place: Path) -> ImageClient:
 
 
 def hang() -> None:
-    """For a process of its own: begin an upload, print the image's id, and never end."""
+    """Start an upload, print the image ID and block forever. Runs in a subprocess."""
     demo = serve(Path(sys.argv[1]))
     image = demo.create()["id"]
 

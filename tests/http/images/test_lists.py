@@ -1,4 +1,4 @@
-"""Lists answer what a slow and obvious search answers, and cost a project nothing for what others keep."""
+"""Image lists match a reference implementation, and other projects' images do not slow them down."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def test_a_page_reads_no_more_for_a_long_list_than_for_a_short_one(database: Dat
 
 @pytest.fixture(params=KINDS)
 def filled(request: pytest.FixtureRequest, shared: Shared, tmp_path: Path) -> tuple[Any, SlowSearch]:
-    """The service with sixty images of all sorts, and the slow search over them."""
+    """The image service with sixty varied images, and the reference search over them."""
     random, database = Random(7), shared.empty(request.param, "images", metadata)
     app = make_app(make_context(database, tmp_path / "bytes"))
     members: dict[tuple[str, str], str] = {}
@@ -143,7 +143,7 @@ def filled(request: pytest.FixtureRequest, shared: Shared, tmp_path: Path) -> tu
 
 
 def query_of(random: Random) -> list[tuple[str, str]]:
-    """Up to three filters, an order, and often what is left out otherwise."""
+    """Return a random query: up to three filters, and sometimes visibility, member status, hidden or sort."""
     moment = (START - timedelta(days=random.randrange(12))).isoformat() + "Z"
     filters = [
         ("name", random.choice(("a", "b", "in:a,c", 'in:"a",b'))),

@@ -20,7 +20,7 @@ MIB = 1024 * 1024
 
 @pytest.fixture
 def limits() -> dict[str, int]:
-    """What the identity service has for every project; a test changes it."""
+    """The limits that the identity service returns for every project; tests modify them."""
     return {}
 
 

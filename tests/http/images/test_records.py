@@ -1,4 +1,4 @@
-"""Records: creating, showing, listing, changing, deleting, and who may."""
+"""Image records: create, show, list, update and delete, and their authorization."""
 
 from __future__ import annotations
 

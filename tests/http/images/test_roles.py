@@ -25,7 +25,7 @@ def ask(client: ImageClient, operation: str, image: str, body: Any) -> int:
 
 @pytest.fixture
 def image(demo: ImageClient) -> str:
-    """An image that demo shares with pother, which is to be filled yet."""
+    """A queued image that demo shares with the project pother."""
     made = str(demo.create(tags=["t"])["id"])
     assert demo.request("POST", f"/v2/images/{made}/members", {"member": "pother"}).status == 200
     return made

@@ -1,4 +1,4 @@
-"""A cloud of its own for the metadata service: with a proxy secret, vendor data, and a server that has everything."""
+"""Fixtures for the metadata service: a cloud with a proxy secret, vendor data and a fully configured server."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ VENDOR = {"motd": "welcome"}
 
 @dataclass(frozen=True)
 class Guest:
-    """A server and its way to the metadata service: through the proxy, or straight from its address."""
+    """A server and its connection to the metadata service: through the proxy, or directly from its IP address."""
 
     transport: WsgiTransport
     server: dict[str, Any]
@@ -37,7 +37,7 @@ class Guest:
     headers: dict[str, str] = field(default_factory=dict)
 
     def request(self, path: str, method: str = "GET", body: bytes | None = None, **other: str) -> Response:
-        """An answer; `other` replaces headers of the proxy (empty: leaves one out), `X_Name=…`."""
+        """Send a request. `X_Name=…` overrides a proxy header; an empty value omits the header."""
         server = self.server["id"]
         sent = {"X-Instance-ID": server, "X-Tenant-ID": self.project, "X-Instance-ID-Signature": sign(SECRET, server)}
         sent = (self.headers or sent) | {name.replace("_", "-"): value for name, value in other.items()}
@@ -46,7 +46,7 @@ class Guest:
         return Response(status, headers, text)
 
     def get(self, path: str) -> bytes:
-        """The content of what is there."""
+        """Return the body of a successful GET."""
         answer = self.request(path)
         assert answer.status == 200, (path, answer.status, answer.body)
         return answer.data
@@ -56,13 +56,13 @@ class Guest:
         return self.get(path).decode().split("\n")
 
     def json(self, path: str) -> Any:
-        """A document."""
+        """Return the parsed JSON body of a successful GET."""
         return json.loads(self.get(path))
 
 
 @dataclass(frozen=True)
 class Place:
-    """A cloud, a user of it, and what its use cases work on."""
+    """A test cloud: its transport, clients for three accounts and its API context."""
 
     transport: WsgiTransport
     demo: ComputeClient
@@ -75,7 +75,7 @@ class Place:
         return Guest(self.transport, boot(self.demo.at("2.42"), **values), self.demo.project)
 
     def straight(self, guest: Guest, address: str, cache: float = 0) -> Guest:
-        """The same guest as it reaches a service without a proxy, from an address."""
+        """Return the guest connected to a metadata service without a proxy, from the given IP address."""
         app = MetadataApp(self.api, MetadataSettings(cache=cache))
 
         def come(environ: dict[str, Any], start_response: Any) -> Any:

@@ -1,4 +1,4 @@
-"""What guests read: the tree of EC2 and that of OpenStack, at each version."""
+"""The EC2 and OpenStack metadata that guests read, at each metadata version."""
 
 from __future__ import annotations
 

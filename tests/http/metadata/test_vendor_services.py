@@ -29,7 +29,7 @@ PATH = "/openstack/latest/vendor_data2.json"
 
 
 def front(place: Place, guest: Guest, settings: MetadataSettings, **limits: Any) -> AbstractContextManager[int]:
-    """The metadata service for one guest, behind an HTTP server; the port."""
+    """Serve the metadata service for one guest on an HTTP server; the context manager yields the port."""
     app = MetadataApp(place.api, settings)
     address = guest.server["addresses"]["private"][0]["addr"]
 

@@ -1,4 +1,4 @@
-"""Nobody reads another's metadata: signature, project, address; and the password, which is written once."""
+"""A guest reads only its own metadata (signature, project and address checks) and writes its password once."""
 
 from __future__ import annotations
 
@@ -91,13 +91,13 @@ def test_a_port_of_ones_own_that_the_server_was_not_given_does_not_count(guest: 
 
 
 def name_device(client: ComputeClient, server: str, device: str) -> None:
-    """Write another server's id into the port of a server of one's own."""
+    """Set the `device_id` of a server's port to another server's ID."""
     (port,) = client.get(f"/v2.0/ports?device_id={server}", service="/networking")["ports"]
     client.ok("PUT", f"/v2.0/ports/{port['id']}", {"port": {"device_id": device}}, service="/networking")
 
 
 class Later:
-    """A clock that goes on when it is told to."""
+    """A clock that a test advances by setting `seconds`."""
 
     def __init__(self) -> None:
         self._real, self.seconds = clock.SystemClock(), 0.0

@@ -1,4 +1,4 @@
-"""A vendor data service that answers over a real socket, and remembers what it was asked."""
+"""A fake dynamic vendor data service that listens on a real socket and records its requests."""
 
 from __future__ import annotations
 
@@ -19,7 +19,11 @@ from tests.unit.http.listening import listening
 
 @dataclass
 class VendorService:
-    """answer: status and body. open: cleared to keep requests waiting. asked, tokens: of the requests so far."""
+    """A fake vendor data service, as a WSGI application.
+
+    answer: status and body of the response. open: clear it to block requests. asked, tokens: the bodies and tokens of
+    the requests so far.
+    """
 
     port: int = 0
     answer: tuple[str, bytes] = ("200 OK", b'{"role": "web"}')
@@ -38,7 +42,7 @@ class VendorService:
 
 @contextmanager
 def serving(**values: Any) -> Iterator[VendorService]:
-    """A service that runs for a while."""
+    """Run a fake vendor data service for the duration of the context."""
     made = VendorService(**values)
     made.open.set()
     with listening(made, ServerSettings(workers=8)) as made.port:

@@ -1,4 +1,4 @@
-"""The network service in this process, with its bootstrap done and a notifier that remembers."""
+"""Fixtures: a bootstrapped in-process network service with a notifier that records events."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.api_client import ApiClient, Response, call_wsgi
 
 @dataclass
 class Remembered:
-    """A notifier that keeps what it was sent; it fails as often as `failures` says first."""
+    """A notifier that records the event batches it is sent. The first `failures` sends fail."""
 
     batches: list[list[dict[str, str]]] = field(default_factory=list)
     failures: int = 0

@@ -1,4 +1,6 @@
-"""What the service answers and refuses for the sake of real guests.
+"""Network API behaviour and validation that the data plane of real guests depends on.
+
+tests/guests/test_dataplane.py tests with real packets.
 
 tests/guests/test_dataplane.py sends their packets.
 """

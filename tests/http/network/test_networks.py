@@ -1,4 +1,4 @@
-"""Networks and subnets: who sees them, ranges, and what stands in the way of deleting them."""
+"""Networks and subnets: visibility, address ranges, and dependencies that block deletion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ports: their addresses, MACs, binding, and what compute is told of them."""
+"""Ports: IP and MAC addresses, binding, and the events sent to the compute service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""QoS policies: their rules, who may use them, and what ports demand of hosts because of them."""
+"""QoS policies: their rules, authorization, and the resource requests that they add to ports."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def policy(client: Any, **values: Any) -> str:
 
 
 def rule(client: Any, of: str, kind: str, **values: Any) -> tuple[int, Any]:
-    """The answer to a request for a new rule."""
+    """Create a QoS rule and return (status, document)."""
     answer: tuple[int, Any] = client.call("POST", f"/qos/policies/{of}/{kind}_rules", {f"{kind}_rule": values})
     return answer
 

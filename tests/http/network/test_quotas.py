@@ -1,4 +1,4 @@
-"""Quotas of the network service compare sums, which stay exact on each kind of database."""
+"""The network service's quota usage counters stay exact on every database backend."""
 
 from __future__ import annotations
 

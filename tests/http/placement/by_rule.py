@@ -1,4 +1,4 @@
-"""Requests and answers of the service in terms of the generated worlds and of the search that tries everything."""
+"""Checks Placement's allocation candidates against a brute-force search over generated providers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TRAITS: Final = {1: "HW_CPU_X86_AVX2", 2: "CUSTOM_TWO", 3: "CUSTOM_THREE", SHARE
 
 
 def make_names(client: PlacementClient) -> None:
-    """Make the custom classes and traits of the worlds."""
+    """Create the custom resource classes and traits that the generated providers use."""
     for kind, names in (("resource_classes", CLASSES), ("traits", TRAITS)):
         for name in names.values():
             if name.startswith("CUSTOM_"):
@@ -26,7 +26,7 @@ def make_names(client: PlacementClient) -> None:
 
 
 def uuid_of(name: str) -> str:
-    """Of a provider or aggregate of the worlds, whose names are short."""
+    """Return the UUID for the short name of a generated provider or aggregate."""
     return f"{name[-4:].encode().hex():0>8}-0000-4000-8000-000000000000"
 
 
@@ -36,7 +36,7 @@ def _any_of(members: frozenset[Any], name: Any) -> str:
 
 
 def parameters(group: RequestGroup) -> list[tuple[str, str]]:
-    """What a query string says of one group."""
+    """Return the query parameters for one request group."""
     found: list[tuple[str, str]] = []
     if group.resources:
         found.append(("resources", ",".join(f"{CLASSES[id_]}:{amount}" for id_, amount in group.resources)))
@@ -52,7 +52,7 @@ def parameters(group: RequestGroup) -> list[tuple[str, str]]:
 
 
 def query_string(query: Query) -> str:
-    """The whole request."""
+    """Return the query string for a whole allocation candidates request."""
     pairs = [pair for group in query.groups for pair in parameters(group)]
     pairs.append(("group_policy", "isolate" if query.isolate else "none"))
     pairs += [("same_subtree", ",".join(sorted(suffixes))) for suffixes in query.same_subtree]
@@ -65,12 +65,12 @@ def query_string(query: Query) -> str:
 
 
 def askable(query: Query) -> Query:
-    """The request as a query string can ask: of a group without resources and conditions it says nothing."""
+    """Return the query without its empty request groups, which a query string cannot express."""
     return replace(query, groups=tuple(group for group in query.groups if parameters(group)))
 
 
 def is_refused(query: Query) -> bool:
-    """Whether the request contradicts itself, asks for nothing, or places a group beside none."""
+    """Return whether the query is invalid: contradictory, without resources, or with a bad `same_subtree`."""
     placed = frozenset[str]().union(*query.same_subtree)
     return (
         not placed <= {group.suffix for group in query.groups}
@@ -82,7 +82,7 @@ def is_refused(query: Query) -> bool:
 
 
 def found_by_rule(query: Query, choices: set[tuple[str, ...]]) -> list[str]:
-    """What the API has to say of each choice that trying everything found, as sorted texts."""
+    """Return the expected candidates, as sorted JSON texts, for the choices of the brute-force search."""
     slots = reference._slots(query)
     found = []
     for choice in choices:
@@ -103,7 +103,7 @@ def candidate(allocations: dict[str, dict[str, int]], mappings: dict[str, list[s
 
 
 def candidates(document: dict[str, Any]) -> list[str]:
-    """The candidates of an answer, as sorted texts."""
+    """Return the candidates of a response as sorted JSON texts."""
     return sorted(
         candidate(
             {uuid: entry["resources"] for uuid, entry in one["allocations"].items()},
@@ -114,13 +114,13 @@ def candidates(document: dict[str, Any]) -> list[str]:
 
 
 def summaries(document: dict[str, Any]) -> dict[str, Any]:
-    """Those of an answer, with sorted traits."""
+    """Return the provider summaries of a response, with sorted traits."""
     found = document["provider_summaries"]
     return {uuid: one | {"traits": sorted(one["traits"])} for uuid, one in found.items()}
 
 
 def updated(earlier: dict[str, Any] | None, answer: dict[str, Any]) -> dict[str, Any]:
-    """The whole answer: the earlier one, in which the trees that `answer` names as changed are replaced."""
+    """Apply an incremental response to an earlier full one by replacing the provider trees that changed."""
     if "changed" not in answer:
         return answer
     assert earlier is not None
@@ -138,7 +138,7 @@ def updated(earlier: dict[str, Any] | None, answer: dict[str, Any]) -> dict[str,
 
 
 def summaries_by_rule(api: list[ProviderRecord], shown: set[str], *, nested: bool) -> dict[str, Any]:
-    """What the API has to say of the providers of these UUIDs."""
+    """Return the expected provider summaries for the given provider UUIDs."""
     uuids = {facts.id: uuid_of(facts.uuid) for facts in api}
     found: dict[str, Any] = {}
     for facts in api:
@@ -161,7 +161,7 @@ def summaries_by_rule(api: list[ProviderRecord], shown: set[str], *, nested: boo
 
 
 def check(client: PlacementClient, api: list[ProviderRecord], query: Query) -> None:
-    """Ask at the newest version, and compare the answer with what trying everything gives."""
+    """Query at the newest microversion and compare the response with the brute-force search."""
     answer = client("GET", f"/allocation_candidates?{query_string(query)}")
     if is_refused(query):
         assert answer.status == 400, answer.data

@@ -1,4 +1,4 @@
-"""A Placement service on a database of its own, called as the transport calls it."""
+"""Fixtures: an in-process Placement service with its own database, and a WSGI client for it."""
 
 from __future__ import annotations
 

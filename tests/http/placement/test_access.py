@@ -19,7 +19,7 @@ Make = Callable[..., PlacementClient]
 
 @pytest.fixture
 def service(tmp_path: Path) -> Iterator[Make]:
-    """Makes a service that believes its clients, with the text of a configuration file."""
+    """A factory for a noauth2 Placement service, given the text of a configuration file."""
     database = Database(f"sqlite:///{tmp_path}/placement.db")
     prepare(database)
 
@@ -33,7 +33,7 @@ def service(tmp_path: Path) -> Iterator[Make]:
 
 
 class _Headed(PlacementClient):
-    """A client whose every request has some headers, and no identity but theirs."""
+    """A client that adds fixed headers to every request and has no other credentials."""
 
     def __init__(self, app: Any, headers: dict[str, str]) -> None:
         super().__init__(app, who=None)

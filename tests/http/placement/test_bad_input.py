@@ -1,5 +1,7 @@
-"""Values chosen to hurt, at every parameter, variable, header and field: each is refused with a sentence that says
-which and why, and changes nothing."""
+"""Invalid values in every Placement parameter, path variable, header and body field.
+
+Each is rejected with a message that names the field and the reason, and changes nothing.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ NO_UUIDS = (
     "", "x", "null", "%00", "%ff", "%ED%A0%80", "0" * 31, "g" * 32, UUID[:-1] + "%D9%A1", UUID + UUID,
     "٠" * 32, "x" * 9_000,
 )  # fmt: skip
-"""What no UUID looks like, as it stands in a query."""
+"""Invalid UUIDs, as written in a query string."""
 
 NO_AMOUNTS = (
     "", "VCPU", "VCPU:", ":1", "VCPU:0", "VCPU:-1", "VCPU:1.5", "VCPU:1e3", "VCPU:0x1", "VCPU:1_0", "VCPU:true",

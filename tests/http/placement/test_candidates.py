@@ -1,4 +1,4 @@
-"""Allocation candidates through HTTP: the shapes of the answers, and what a query may be."""
+"""GET /allocation_candidates: the response format of each microversion, and query validation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Candidates from query string to answer, mappings and summaries included, against trying everything."""
+"""Allocation candidates, with mappings and summaries, match a brute-force search for generated queries."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def _ok(client: PlacementClient, method: str, path: str, body: Any = None) -> No
 
 
 def _settle(client: PlacementClient, api: list[ProviderRecord]) -> None:
-    """Make the providers as clients would: what is in use is claimed before the unit rules come."""
+    """Create the providers through the API. Allocations are written before the unit constraints are set."""
     used: dict[str, dict[str, int]] = {}
     uuids = {None: None} | {facts.id: uuid_of(facts.uuid) for facts in api}
     for facts in api:
@@ -122,7 +122,7 @@ def test_the_newest_version_answers_what_trying_everything_gives(
 
 
 def _as_in_1_28(query: Query) -> Query:
-    """Without what came later; groups are numbered."""
+    """Return the query without the features added after microversion 1.28, with numbered groups."""
     groups = tuple(
         replace(
             group,

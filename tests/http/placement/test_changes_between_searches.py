@@ -1,5 +1,7 @@
-"""Two long-lived processes answer searches as trying everything does, while providers, traits and classes are made and
-deleted between the searches. A model of the database says how each request must end."""
+"""Two long-lived Placement processes match a brute-force search while the data changes between queries.
+
+Providers, traits and resource classes are created and deleted. A model of the database predicts each response.
+"""
 
 from __future__ import annotations
 
@@ -53,10 +55,10 @@ asked = queries().map(askable)
 
 
 class Service(RuleBasedStateMachine):
-    """Two processes on one database, and the model: `api` has the providers by number, `names` the numbers of the
-    classes and traits that exist.
+    """A Hypothesis state machine of two Placement processes on one database, and a model of that database.
 
-    template: a database without providers. reused: the database gives ids of deleted rows to new ones.
+    `api` holds the model's providers by number, `names` the numbers of the existing classes and traits. template: a
+    database without providers. reused: whether the database reuses the IDs of deleted rows.
     """
 
     template: Path
@@ -90,7 +92,7 @@ class Service(RuleBasedStateMachine):
 
     @invariant()
     def standing_queries_are_answered(self) -> None:
-        """Not after every step: a process whose snapshot is some steps old must be right as well."""
+        """Check a fixed query every fourth step, so that processes with a stale snapshot are tested too."""
         self.steps += 1
         if self.steps % 4 == 0:
             self.search(self.steps // 4 % 2, self.standing[self.steps % 3])
@@ -105,7 +107,7 @@ class Service(RuleBasedStateMachine):
 
     @rule(side=sides, which=st.integers(0, 2))
     def update_answer(self, side: int, which: int) -> None:
-        """An earlier answer, of whichever process, with the differences since then is the whole answer of now."""
+        """Check that an earlier response of either process plus the changes since equals a full response."""
         path, earlier = f"/allocation_candidates?{query_string(self.standing[which])}", self.answers.get(which)
         position = "none" if earlier is None else str(earlier["position"])
         reply = self.sides[side]("GET", path, KILONOVA_CHANGES_SINCE=position)
@@ -256,7 +258,7 @@ class Service(RuleBasedStateMachine):
 
 
 def _one_of(there: Collection[int], number: int) -> int:
-    """One of those that are there, 0 for none."""
+    """Pick an element of the collection by `number`; return 0 if the collection is empty."""
     return sorted(there)[number % len(there)] if there else 0
 
 

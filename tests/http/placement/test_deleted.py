@@ -1,4 +1,4 @@
-"""What was deleted is gone, also for a process that remembers it, and what is made afterwards is something else."""
+"""A process that cached a deleted provider, class or trait neither uses it nor confuses it with a new one."""
 
 from __future__ import annotations
 

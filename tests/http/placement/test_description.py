@@ -1,4 +1,4 @@
-"""The description of the API is complete at every version, and served to everybody."""
+"""Placement's OpenAPI document is complete at every microversion and needs no token."""
 
 from __future__ import annotations
 

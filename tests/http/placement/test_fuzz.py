@@ -1,5 +1,7 @@
-"""Requests made from the API's own description, at versions that differ most: nothing breaks, and every refusal says
-what is wrong with which parameter or field."""
+"""Fuzzes Placement with requests generated from its OpenAPI document, at the most different microversions.
+
+No request causes a server error, and every rejection names the invalid parameter or field.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +40,7 @@ LIKELY: dict[str, list[str]] = {
     "resources_A": ["VCPU:1"], "resources_B": ["DISK_GB:1"], "required_B": ["CUSTOM_T"], "resources1": ["VCPU:1"],
     "in_tree_A": [HOST], "member_of_B": [AGGREGATE],
 }  # fmt: skip
-"""What gets a request further than what is made up."""
+"""Plausible values, which pass more of the validation than random ones."""
 
 NASTY = st.one_of(
     st.text(max_size=12),
@@ -76,7 +78,7 @@ def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PlacementClien
 
 @pytest.fixture(autouse=True)
 def host(service: PlacementClient) -> None:
-    """It may be gone: what an operation did before is not taken back."""
+    """Create the test provider again, because an earlier fuzzed request may have deleted it."""
     service("POST", "/resource_providers", {"name": "host", "uuid": HOST})
     stock = {"VCPU": {"total": 50}, "DISK_GB": {"total": 50}}
     service(

@@ -1,4 +1,4 @@
-"""What Placement tells of its work at /metrics and in its access line."""
+"""Placement's metrics at /metrics and its access log line."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 
 
 class Service(PlacementClient):
-    """A service whose every request is its administrator's."""
+    """A Placement client that sends every request as the administrator."""
 
     def __call__(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
         return super().__call__(method, path, body, X_AUTH_TOKEN="admin", **headers)
 
     def numbers(self) -> Samples:
-        """Placement's, without the start of their names."""
+        """Return Placement's metric samples, without the `kilonova_placement_` prefix."""
         found = values(self.nobody()("GET", "/metrics").data.decode())
         return {(name.removeprefix("kilonova_placement_"), what): value for (name, what), value in found.items()}
 

@@ -1,4 +1,4 @@
-"""An error in the snapshot costs no request: everything is read anew, and counted."""
+"""An error in Placement's in-memory snapshot fails no request: the snapshot is rebuilt and the error counted."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 
 @pytest.fixture
 def metered(client: PlacementClient) -> PlacementClient:
-    """A service that counts, with one host."""
+    """A Placement service with metrics enabled and one host."""
     made = PlacementClient(make_app(client.app.service.api.database, meters=Meters(METRICS)))
     made.provider("host", VCPU=1)
     return made
@@ -49,7 +49,7 @@ def _fail(*_: object, **__: object) -> None:
 
 
 def _without(work: Callable[..., Any], patched: pytest.MonkeyPatch) -> Callable[..., Any]:
-    """The work, with what was patched put right before it."""
+    """Wrap a function so that the monkeypatches are undone before it runs."""
 
     def undone(*arguments: Any) -> Any:
         patched.undo()

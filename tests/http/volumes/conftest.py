@@ -47,7 +47,7 @@ class VolumeClient(ApiClient):
         return call_wsgi(self.app, method, self.prefix + path, body, environ)
 
     def make(self, **values: Any) -> dict[str, Any]:
-        """A new volume, as its create answered."""
+        """Create a volume and return it as the create response shows it."""
         made: dict[str, Any] = self.ok("POST", "/volumes", {"volume": {"size": 1} | values})["volume"]
         return made
 
@@ -90,5 +90,5 @@ def admin(app: AppWithEvents) -> VolumeClient:
 
 @pytest.fixture
 def service(app: AppWithEvents) -> VolumeClient:
-    """Compute's account: an administrator, too."""
+    """The compute service's account, which also has the admin role."""
     return VolumeClient(app, "5" * 32, ("admin", "service"))

@@ -1,4 +1,4 @@
-"""Volumes with files: their data follow the API, also over a crash, and no request waits for a copy."""
+"""File-backed volumes: their data follows the API, also across a crash, and no request waits for a copy."""
 
 from __future__ import annotations
 

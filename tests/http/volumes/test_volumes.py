@@ -1,4 +1,4 @@
-"""Volumes: their life, sources, quotas and who sees them."""
+"""Volumes: lifecycle, sources, quotas and visibility."""
 
 from __future__ import annotations
 

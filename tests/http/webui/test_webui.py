@@ -1,4 +1,4 @@
-"""What the server does for the web page: its files, the sign-in, one-time keys and the map of hosts."""
+"""The server side of the web UI: static files, sign-in, one-time keys and the host map."""
 
 from __future__ import annotations
 
