@@ -1,4 +1,4 @@
-"""Databases for tests of what reads and writes them. Such a test runs on each kind of database that is at hand."""
+"""Database fixtures. A test that uses them runs on each available kind of database."""
 
 from __future__ import annotations
 

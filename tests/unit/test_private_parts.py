@@ -1,4 +1,4 @@
-"""Private parts of other libraries that we use. `pyproject.toml` bounds the versions of these libraries.
+"""Private APIs of other libraries that Kilonova uses. `pyproject.toml` bounds these libraries' versions.
 
 When a test fails, a new release has changed such a part: adapt the module that the message names, then raise the bound.
 """

@@ -191,7 +191,7 @@ versioned_notifications_topics = new
 
 
 def messages(url: str, queue: str) -> list[dict[str, Any]]:
-    """What waits in a queue of a virtual host."""
+    """Consume and return the messages in a queue of a virtual host."""
     import kombu
 
     found: list[dict[str, Any]] = []

@@ -35,7 +35,7 @@ NOWHERE = "11111111-2222-3333-4444-555555555555"
 
 @dataclass
 class Site:
-    """A configuration and what its commands print."""
+    """A configuration, with helpers that run commands against it and return their output."""
 
     conf: Path
     url: Callable[[str], str]
@@ -43,7 +43,7 @@ class Site:
     err: str = ""
 
     def run(self, *words: str, code: int = 0) -> str:
-        """What a command prints; it must end with the exit code."""
+        """Run a command, assert its exit code, and return its output."""
         ended = main([words[0], "--config-file", str(self.conf), *words[1:]])
         out, self.err = self.capsys.readouterr()
         assert ended == code, out + self.err
@@ -72,7 +72,7 @@ def site(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Site:
 def site_on_server(
     request: pytest.FixtureRequest, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> Iterator[Site]:
-    """The same on a server; making databases takes seconds there, so one test has to do."""
+    """Like `site`, on a database server. Creating databases there takes seconds, so only one test uses it."""
     server = SERVERS[request.param]
     if not server:
         pytest.skip(f"no URL of a server of {request.param} is given")
@@ -105,7 +105,7 @@ def _site(tmp_path: Path, capsys: pytest.CaptureFixture[str], url: Callable[[str
 
 @pytest.fixture
 def synced(site: Site) -> Site:
-    """The same with tables, cell0 and cell1."""
+    """Like `site`, with tables created and cell0 and cell1 registered."""
     site.run("db", "sync", "--api")
     site.run("cell", "map_cell0")
     site.run("cell", "create_cell", "--name", "cell1")
@@ -358,7 +358,7 @@ def test_a_host_that_reports_in_two_cells_is_a_collision(synced: Site) -> None:
 
 
 def put_server(site: Site, cell: str, host: str) -> None:
-    """A row of a server on the host, with nothing in it but what a row must have."""
+    """Insert a server row on the host, with only the mandatory columns."""
     must = [column for column in instances.c if not (column.nullable or column.primary_key or column.default)]
     row = {column.name: 0 if isinstance(column.type, sa.Integer) else "x" for column in must}
     database = site.database(cell)

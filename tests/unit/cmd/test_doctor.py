@@ -1,4 +1,4 @@
-"""`kilonova doctor` on SQLite files, without other services. tests/deploy and tests/openstack have those."""
+"""`kilonova doctor` on SQLite files. tests/deploy and tests/openstack run it with other services."""
 
 import shutil
 import sqlite3

@@ -1,4 +1,4 @@
-"""`kilonova metadata` as a process: ready, answering, and ending when it is told to."""
+"""`kilonova metadata` as a process: it becomes ready, serves requests and stops on a signal."""
 
 from __future__ import annotations
 

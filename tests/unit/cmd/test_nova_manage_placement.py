@@ -1,4 +1,4 @@
-"""`nova-manage placement`: which of our commands each is, with which exit codes; the mirror of aggregates."""
+"""`nova-manage placement`: translation to `kilonova` commands, exit codes, and aggregate sync."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ WRONG = Finding("missing", "server s", "holds nothing")
 
 
 def words_of(monkeypatch: pytest.MonkeyPatch, *words: str) -> list[str]:
-    """What `kilonova` is asked for by these words of nova-manage."""
+    """Return the `kilonova` arguments that these nova-manage arguments are translated to."""
     asked: list[str] = []
 
     def run(arguments: list[str]) -> int:
@@ -59,7 +59,7 @@ def test_options_that_cannot_be_used_end_with_127_and_a_sentence(
 
 
 def report(codes: str, *reasons: str, dry_run: bool = False, fix: bool = True, limit: int | None = None) -> int:
-    """The exit code after findings of which each repair answers one of the reasons (empty: it is repaired)."""
+    """Return the exit code for findings whose repairs fail with these reasons (empty: the repair succeeds)."""
     made = AuditReport(fix, dry_run, limit=limit, codes=codes)
     for reason in reasons:
         made.add(WRONG, lambda reason=reason: reason)  # type: ignore[misc]
@@ -104,7 +104,7 @@ def test_a_check_that_is_not_asked_for_is_neither_shown_nor_repaired() -> None:
 
 
 class Mirror:
-    """Placement's aggregates of a few providers, one of which others change as often as `busy` says."""
+    """A fake Placement client for provider aggregates; `busy` is the number of concurrent updates to simulate."""
 
     def __init__(self, busy: int = 0, **held: set[str]) -> None:
         self.held, self.busy, self.puts = held, busy, 0

@@ -1,4 +1,4 @@
-"""`kilonova placement ACTION`: options, exit codes and what is printed. A story in tests/scenario has a cloud."""
+"""`kilonova placement ACTION`: options, exit codes and output, without a running cloud."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.unit.placement.store.conftest import Store
 
 @dataclass
 class Site:
-    """A configuration of Placement and what its commands print."""
+    """A Placement configuration, with helpers that run commands against it and return their output."""
 
     path: Path
     capsys: pytest.CaptureFixture[str]
@@ -36,21 +36,21 @@ class Site:
         return f"sqlite:///{self.path}/placement.db"
 
     def run(self, *words: str, code: int = 0) -> str:
-        """What a command prints; it must end with the exit code."""
+        """Run a command, assert its exit code, and return its output."""
         ended = main.main(["placement", "--config-file", str(self.path / "placement.conf"), *words])
         out, self.err = self.capsys.readouterr()
         assert ended == code, out + self.err
         return out
 
     def rows(self, *words: str, code: int = 0) -> list[dict[str, str | int]]:
-        """The same as JSON."""
+        """Run a command like `run`, and return its JSON output."""
         found: list[dict[str, str | int]] = json.loads(self.run(*words, "-f", "json", code=code))
         return found
 
 
 @pytest.fixture
 def site(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Site:
-    """Without tables and without credentials."""
+    """A configuration without tables and without credentials."""
     for name in [name for name in os.environ if name.startswith("OS_")]:
         monkeypatch.delenv(name)
     monkeypatch.chdir(tmp_path)
@@ -61,7 +61,7 @@ def site(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest
 
 @pytest.fixture
 def store(site: Site) -> Iterator[Store]:
-    """Its database, with tables."""
+    """A Placement store on the database of `site`, with tables."""
     site.run("db", "sync")
     database = Database(site.url)
     yield Store.of(database)
@@ -69,7 +69,7 @@ def store(site: Site) -> Iterator[Store]:
 
 
 def drift(store: Store) -> None:
-    """Make the books wrong."""
+    """Make Placement's stored usage inconsistent."""
     host = store.provider("host", VCPU=8)
     store.claim(ids.new_uuid(), {host: {"VCPU": 3}})
     with store.database.write() as connection:

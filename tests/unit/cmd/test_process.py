@@ -1,4 +1,4 @@
-"""How a service comes up: it waits for what is not there yet, and says in one sentence what will never do."""
+"""Service start-up: it waits for unavailable dependencies, and reports permanent errors in one sentence."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Service:
 
 
 class Row:
-    """Builds one service after the other; what is an exception is raised instead."""
+    """A service factory that returns the given services in order, and raises those outcomes that are exceptions."""
 
     def __init__(self, *outcomes: Service | Exception) -> None:
         self.outcomes = list(outcomes)

@@ -1,4 +1,4 @@
-"""What the commands for real guests decide and refuse before a guest runs."""
+"""Checks that the commands for QEMU guests make before a guest runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands that cannot do what they are asked for say why in one sentence, and make nothing."""
+"""A command that cannot proceed gives the reason in one sentence and creates nothing."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ REFUSED: tuple[tuple[str, Callable[[Path], object], str], ...] = (
 
 
 def refusal(capsys: pytest.CaptureFixture[str], command: str) -> str:
-    """What the command says."""
+    """Run a command that must fail, and return its error message."""
     assert main(command.split()) == 1
     said = capsys.readouterr()
     assert (said.out, said.err.count("\n")) == ("", 1)

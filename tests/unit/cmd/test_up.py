@@ -19,7 +19,7 @@ Start = Callable[..., "subprocess.Popen[str]"]
 
 
 def one_sentence(result: subprocess.CompletedProcess[str]) -> str:
-    """What a refused command said; fails when it is more or less than one line on standard error."""
+    """Return a failed command's error message, which must be exactly one line on standard error."""
     assert (result.returncode, result.stdout) == (1, ""), result.stderr
     assert result.stderr.startswith("kilonova: ")
     assert result.stderr.count("\n") == 1

@@ -1,4 +1,4 @@
-"""Use cases over databases of their own, without services around them."""
+"""An API context on private databases, without other services, for tests of the compute layer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cell that cannot be reached is left out of lists, and its hosts are told as unknown."""
+"""An unreachable cell is left out of lists, and its hosts are reported as unknown."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What stands against fencing a host no more, and against removing it."""
+"""Conditions that block clearing a compute service's forced_down flag, or deleting the service."""
 
 from __future__ import annotations
 

@@ -149,7 +149,7 @@ def test_a_node_with_another_uuid_is_refused_and_named(rig: Rig) -> None:
 
 
 def untimed(reply: HeartbeatReply) -> HeartbeatReply:
-    """The reply to a beat, which has the time; without it."""
+    """Return a heartbeat reply without its timestamp."""
     assert reply.time is not None
     assert abs(reply.time - clock.utcnow()) < timedelta(minutes=5)
     return msgspec.structs.replace(reply, time=None)

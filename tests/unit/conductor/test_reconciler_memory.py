@@ -1,4 +1,4 @@
-"""What was amiss for a while is repaired; what cannot be repaired is tried ever less often."""
+"""Findings are repaired after a grace period; failed repairs are retried with exponential backoff."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who listens learns what servers read from their volumes and write to them, also over restarts of their guests."""
+"""Volume usage notifications report bytes read and written, summed across guest restarts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ VOLUME = "11111111-2222-3333-4444-555555555555"
 
 
 class Listener:
-    """A sender that remembers."""
+    """A notification sender that records what it sends."""
 
     def __init__(self) -> None:
         self.heard: list[Notification] = []

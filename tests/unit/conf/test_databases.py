@@ -1,4 +1,4 @@
-"""Where the databases of a configuration are."""
+"""The database URLs that a configuration resolves to."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nova's options, read from files of an operator who may have mistyped some."""
+"""Loading Nova's options from configuration files, including misspelt options and invalid values."""
 
 from __future__ import annotations
 

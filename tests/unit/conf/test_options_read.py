@@ -1,5 +1,6 @@
-"""An option that is declared is read by something, and not only copied; Nova's others parse and warn
-(kilonova.conf.load).
+"""Every declared option is used by the code, not just copied into a settings object.
+
+Nova's other options are parsed and cause a warning (kilonova.conf.load).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The console proxy with a console that is a unix socket and repeats what it gets."""
+"""The console proxy, with an echo server on a Unix socket as the guest's console."""
 
 from __future__ import annotations
 

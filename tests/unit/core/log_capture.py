@@ -1,4 +1,4 @@
-"""Log capture, for several test modules."""
+"""Helpers that log to a temporary file and read it back."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ def _root_logger() -> Iterator[None]:
 
 
 def written(tmp_path: Path, **options: Any) -> Path:
-    """Set up logging into a file and answer it."""
+    """Set up logging to a file, and return its path."""
     path = tmp_path / "x.log"
     log.setup(load(overrides={"log_file": str(path), **options}, warn=False), "kilonova")
     return path
 
 
 def text_of(path: Path) -> str:
-    """What was logged until now; lines below ERROR wait a moment for the writer."""
+    """Return the log's text so far; lines below ERROR are buffered briefly by the writer."""
     for handler in logging.getLogger().handlers:
         handler.flush()
     return path.read_text()

@@ -1,4 +1,4 @@
-"""Metric values, for several test modules."""
+"""Helpers that read the current values of Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kilonova.http.transport import WsgiTransport
 
 
 def look(meters: Any) -> dict[tuple[str, str], float]:
-    """(name, values of labels but the process's) to value of every sample."""
+    """Return the value of every sample, keyed by name and label values (without the process label)."""
     status, _, body = WsgiTransport(meters).send("GET", "http://h/metrics", {}, None)
     assert status == 200
     return values(body.decode())

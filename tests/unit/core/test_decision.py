@@ -1,4 +1,4 @@
-"""However large a decision is, what is kept of it is bounded, and the counts are whole."""
+"""A stored scheduling decision has a bounded size, and its counts stay complete."""
 
 from __future__ import annotations
 

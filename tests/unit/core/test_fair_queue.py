@@ -1,4 +1,4 @@
-"""Owners take turns."""
+"""The fair queue serves the owners of its items round-robin."""
 
 from __future__ import annotations
 

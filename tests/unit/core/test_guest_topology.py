@@ -1,4 +1,4 @@
-"""From flavor and image to a topology: what is dealt how, and every refusal."""
+"""A guest's NUMA topology from its flavor and image: the split of CPUs and memory, and invalid requests."""
 
 from __future__ import annotations
 

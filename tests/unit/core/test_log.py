@@ -1,4 +1,4 @@
-"""Each line says when, who and for which request; what only oslo.log can do is left to oslo.log."""
+"""The log format (time, service, request ids), log levels, and the fallback to oslo.log."""
 
 from __future__ import annotations
 

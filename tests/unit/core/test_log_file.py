@@ -15,7 +15,7 @@ from kilonova.core.log_file import DeferredHandler, LogFile
 
 
 class Disk:
-    """`os.write` with so much room left."""
+    """A replacement for `os.write` that simulates a disk with limited free space."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.room = 10**9

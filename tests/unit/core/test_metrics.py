@@ -1,4 +1,4 @@
-"""Numbers are kept from the first on, whoever looks when; without anybody looking, nothing is imported."""
+"""Metrics are recorded from the start, while the Prometheus library is imported only when needed."""
 
 from __future__ import annotations
 

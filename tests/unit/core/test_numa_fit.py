@@ -1,4 +1,4 @@
-"""The fit of guests into hosts against a slow and obvious one, and what holds of every fit."""
+"""NUMA fitting compared with a brute-force reference, and the invariants of every fit."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def guests(draw: st.DrawFn) -> GuestTopology:
 
 
 def obviously_fits(host: HostTopology, wanted: GuestTopology, limits: Limits) -> bool:
-    """Every way to put the guest's cells on different host cells, one after the other."""
+    """Return whether any assignment of guest cells to distinct host cells fits, by brute force."""
     if wanted.thread_policy in ("require", "isolate") and host.threads != (wanted.thread_policy == "require"):
         return False
     return any(

@@ -1,4 +1,4 @@
-"""Devices offered, aliases asked for, pools that are counted: single rules, and pools against devices themselves."""
+"""PCI device specs, aliases, requests and pools; pool counts are compared with the devices themselves."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pool: few threads, only when there is work."""
+"""The thread pool: it has a bounded size and starts threads only when there is work."""
 
 from __future__ import annotations
 

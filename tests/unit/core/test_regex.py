@@ -1,4 +1,4 @@
-"""Expressions of users: what they match, what is none, and that none of them takes long."""
+"""User-supplied regular expressions: matching, invalid patterns, and bounded run time."""
 
 from __future__ import annotations
 

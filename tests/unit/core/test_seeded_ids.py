@@ -1,4 +1,4 @@
-"""A simulation draws from its seed, whatever other threads draw."""
+"""Seeded ids are reproducible, even while other threads generate ids."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ages of times that were written down before the clock jumped, or before the process stood still."""
+"""Ages of timestamps that were taken before the clock jumped or the process was suspended."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Threads compute one after the other, and nobody waits for a thread that only waits."""
+"""The run token lets one thread compute at a time, and a thread that blocks releases it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def enabled() -> Iterator[None]:
 
 
 class Holder:
-    """A thread that keeps its turn until `end` is set."""
+    """A thread that holds the run token until `end` is set."""
 
     def __init__(self) -> None:
         self.began, self.end = threading.Event(), threading.Event()

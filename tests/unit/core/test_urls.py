@@ -1,4 +1,4 @@
-"""Passwords in addresses are not shown; users and hosts are."""
+"""Passwords in URLs are masked; user names and hosts are not."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rows as agents report them, and servers."""
+"""Builders of compute node rows and servers for database tests."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def nodes(*hosts: str) -> list[dict[str, Any]]:
 
 
 def server(name: str, **changes: Any) -> Server:
-    """A server of the least."""
+    """Return a server with only the mandatory fields set."""
     values: dict[str, Any] = {
         "uuid": ids.new_uuid(),
         "project_id": "p",

@@ -1,4 +1,4 @@
-"""What the API database is asked about aggregates, flavors, groups of servers, quotas, and servers without a cell."""
+"""API database queries for aggregates, flavors, server groups, quotas and build requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Deleted servers are moved to the archive with all their rows, and nothing of the living changes."""
+"""Deleted servers are archived with all their rows, and other servers are not touched."""
 
 from __future__ import annotations
 

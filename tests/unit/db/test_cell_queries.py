@@ -1,4 +1,4 @@
-"""What a cell is asked about servers and their disks, and what reconcilers look for."""
+"""Cell database queries for servers and their disks, and the queries of reconcilers."""
 
 from __future__ import annotations
 

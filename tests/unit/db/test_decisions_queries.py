@@ -1,4 +1,4 @@
-"""Scheduling decisions are found by what they were about, and go by number and age."""
+"""Scheduling decisions are found by server or request, and pruned by count and age."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reconcilers look at all servers that are there, and read none of those that are deleted."""
+"""The reconcilers' scans of all servers read no rows of deleted servers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No server list reads all servers, whatever its filter and sort key: what it reads is compared with a scan of all."""
+"""No filter or sort key makes a server list read all servers; its reads are compared with a full scan."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lists of servers that ran and of migrations, in pages."""
+"""Paginated lists of migrations, and of the servers that ran during a period."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Server lists answer the same, from whichever index the databases read them."""
+"""Server lists give the same results whichever index the database uses."""
 
 from __future__ import annotations
 

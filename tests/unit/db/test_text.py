@@ -1,4 +1,4 @@
-"""Text is the same to every database: what differs in anything is different, and all of Unicode is kept."""
+"""Every database compares text exactly and stores all of Unicode."""
 
 from __future__ import annotations
 

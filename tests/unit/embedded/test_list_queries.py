@@ -1,4 +1,4 @@
-"""Pages have the rows that match, in their order, wherever they start to read."""
+"""Paginated lists return the matching rows in order, from any marker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Secrets as hashes, and the memory of right ones."""
+"""Password hashing, and the cache of verified passwords."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kilonova.embedded.identity.passwords import Verifier, hash_secret
 
 @pytest.fixture
 def work(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """The secrets for which the dear function ran."""
+    """The secrets that were passed to the expensive hash function."""
     done: list[str] = []
     scrypt = passwords._scrypt
 

@@ -1,4 +1,4 @@
-"""Rows, conditions and pages."""
+"""The row store of the embedded services: conditions, updates and pagination."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Counting wrong passwords: bounded memory, guesses at the same time."""
+"""The login throttle counts failed logins in bounded memory, also for concurrent attempts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is remembered of tokens, and that it is forgotten in time."""
+"""The token cache of the embedded identity service drops revoked tokens."""
 
 from __future__ import annotations
 

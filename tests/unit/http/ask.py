@@ -1,4 +1,4 @@
-"""Requests to an App without anything around it."""
+"""Helpers that build an App and send requests to it directly, without middleware or a server."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ def app(
     body_last: bool = False,
     **more: Any,
 ) -> App:
-    """A service of these rows, with projects in paths. body_last: with Placement's order of checks."""
+    """Return an App that serves these operations, with project ids in paths.
+
+    body_last: validate the body last, as Placement does.
+    """
     checks = BODY_LAST if body_last else BODY_FIRST
     words = error_format or ComputeErrorFormat()
     return App(HttpService("compute", ops, None, words, versions, project_in_path=True, checks=checks, **more))
@@ -54,7 +57,7 @@ def ask(
     version: str | None = None,
     **headers: str,
 ) -> Answer:
-    """path with its query. `Accept="…"` and the like are headers."""
+    """Send a request and return its response. `path` includes the query; keywords such as `Accept` are headers."""
     path, _, query = path.partition("?")
     ctx = Context(project_id="abc0", user_id="u", roles=["member"], overwrite=False) if context else None
     environ: dict[str, Any] = {
@@ -78,7 +81,7 @@ def ask(
 
 
 class Allow:
-    """A policy that lets everybody do what it names."""
+    """A policy that grants the given rules to everybody."""
 
     def __init__(self, *rules: str) -> None:
         self.rules = rules

@@ -25,7 +25,7 @@ def auth(keystone: Keystone) -> Auth:
 
 
 class Echo:
-    """An application that says who it was told is asking and what it could read."""
+    """A WSGI application that echoes the caller's identity and the request body that it could read."""
 
     def __init__(self) -> None:
         self.environ: dict[str, Any] = {}

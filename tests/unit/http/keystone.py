@@ -1,4 +1,4 @@
-"""An identity service of one service user and the tokens a test gives it; counts how often it is asked for one."""
+"""A fake Keystone with one service user and test-supplied tokens; it records each token validation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A server that listens, and clients that speak HTTP by hand."""
+"""Helpers that run an HTTP server and talk to it over raw sockets."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kilonova.http.server.settings import ServerSettings
 
 @contextmanager
 def listening(app: Any, settings: ServerSettings | None = None, **more: Any) -> Iterator[int]:
-    """Serve an application for a while; the port."""
+    """Serve an application during the block, and yield its port."""
     given = socket.create_server(("127.0.0.1", 0))
     server = HttpServer(app, "127.0.0.1", 0, settings or ServerSettings(), sockets=[given], **more)
     port = int(given.getsockname()[1])
@@ -25,7 +25,7 @@ def listening(app: Any, settings: ServerSettings | None = None, **more: Any) -> 
 
 
 def client(port: int, data: bytes = b"", source: str = "127.0.0.1") -> socket.socket:
-    """A connection on which this much was sent."""
+    """Open a connection, send `data`, and return the socket."""
     made = socket.create_connection(("127.0.0.1", port), timeout=60, source_address=(source, 0))
     made.sendall(data)
     return made
@@ -41,5 +41,5 @@ def until_closed(connection: socket.socket) -> bytes:
 
 
 def ask(port: int, data: bytes) -> bytes:
-    """What the server answers before it closes the connection; the request has to ask for that."""
+    """Send a raw request, which must ask for `Connection: close`, and return the raw response."""
     return until_closed(client(port, data))

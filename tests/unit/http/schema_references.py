@@ -1,4 +1,4 @@
-"""Schema references, for several test modules."""
+"""A helper that collects the `$ref` values in a JSON schema or OpenAPI document."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What handlers say of a request stands in its line; requests are counted by what was asked for, not by whose id."""
+"""Access log lines include the fields that handlers add; request metrics are labelled by operation."""
 
 from __future__ import annotations
 

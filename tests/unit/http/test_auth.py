@@ -1,4 +1,4 @@
-"""The memo in front of keystonemiddleware: what it may remember, what it must forget, what never gets through."""
+"""The token cache in front of keystonemiddleware: caching, invalidation and rejected tokens."""
 
 from __future__ import annotations
 

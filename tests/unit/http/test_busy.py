@@ -1,4 +1,4 @@
-"""Who meets a database that is away or has no connection left is told to come again, and not that we are broken."""
+"""An unreachable database or an exhausted connection pool gives 503 with Retry-After, not 500."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ LIMITED = {
 
 @pytest.fixture
 def limited(kind: str) -> Iterator[sa.URL]:
-    """A database of a user whom its server lets in once at a time."""
+    """The URL of a database whose user is limited to one connection."""
     with databases(kind, ("busy",)) as url:
         there = sa.make_url(url("busy"))
         name = f"kilonova_{ids.new_hex()[:8]}"

@@ -1,4 +1,4 @@
-"""Which connections there may be, and who is closed when there is no room."""
+"""Connection limits of the HTTP server, and which connection it closes when a limit is reached."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ END = b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
 
 class App:
-    """Answers `/` at once, `/slow` when it is told to, `/large` with more than sockets hold."""
+    """A WSGI application: `/` responds at once, `/slow` when released, `/large` overflows socket buffers."""
 
     def __init__(self) -> None:
         self.begun, self.go_on = threading.Semaphore(0), threading.Event()

@@ -1,4 +1,4 @@
-"""Types of bodies: what fits, what it becomes, and the fields that come and go with the versions."""
+"""Request field types: validation, conversion, and fields that depend on the microversion."""
 
 from __future__ import annotations
 

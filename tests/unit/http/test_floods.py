@@ -1,4 +1,4 @@
-"""Clients without a token that send too much, take nothing, or leave, do not take the server from others."""
+"""Unauthenticated clients that send too much, never read, or disconnect do not starve other clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The compiled gate and the validator that words refusals say the same of every body, over all rows and many values."""
+"""The compiled body validator and the validator that builds error messages accept the same bodies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What applications and clients see of each other through the server."""
+"""The HTTP server's gateway to WSGI and ASGI applications: environ, headers, bodies and streaming."""
 
 from __future__ import annotations
 

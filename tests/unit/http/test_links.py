@@ -1,4 +1,4 @@
-"""What links begin with."""
+"""The base URL of links in responses."""
 
 from __future__ import annotations
 

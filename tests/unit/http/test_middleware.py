@@ -1,4 +1,4 @@
-"""What stands around every application: order, ids, sizes, who asks."""
+"""The middleware around every application: order, request ids, size limits and authentication."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The OpenAPI document: it is well formed, and says of every operation what its row says."""
+"""The OpenAPI document is well formed and agrees with the declaration of every operation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Of two mistakes in a request, the one that is checked first decides; and the form of each refusal."""
+"""The order in which a request is checked, and the form of each error response."""
 
 from __future__ import annotations
 

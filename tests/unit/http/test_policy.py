@@ -1,4 +1,4 @@
-"""Compiled rules answer what oslo.policy answers, follow the operator's files, and name themselves when they forbid."""
+"""Compiled policy rules agree with oslo.policy, follow the operator's files, and are named in errors."""
 
 from __future__ import annotations
 

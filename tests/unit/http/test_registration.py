@@ -1,4 +1,4 @@
-"""A module with rows is served because it is there."""
+"""Every module that declares operations is discovered without being registered."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The server's life: it binds at once, serves the sockets that it is given, and ends without leaving anybody out."""
+"""The HTTP server's lifecycle: binding, inherited sockets and graceful shutdown."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ from tests.unit.http.listening import client, listening, until_closed
 
 
 class Orchard:
-    """A service of plums, some of which ripen, on one thread."""
+    """A single-threaded sample service. Its resources are plums, and ripening is their running task."""
 
     def __init__(self, waits: TaskWaits) -> None:
         ops: tuple[AnyOp, ...] = (
@@ -52,7 +52,7 @@ class Orchard:
         return {req.target: self.plums[req.target]}
 
     def ripen(self, *plums: str) -> None:
-        """The task ends."""
+        """End the running task of these plums."""
         self.plums |= dict.fromkeys(plums, "ripe")
         self.waits.notify_task_ended(plums)
 

@@ -1,4 +1,4 @@
-"""Few threads work at once, and whoever takes long does not keep the others waiting."""
+"""The worker pool limits concurrent requests, and a long request does not block the others."""
 
 from __future__ import annotations
 

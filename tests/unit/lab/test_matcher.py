@@ -1,4 +1,4 @@
-"""Which differences between two runs count."""
+"""The matcher ignores generated values when it compares the API calls of two runs."""
 
 from __future__ import annotations
 

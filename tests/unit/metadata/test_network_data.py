@@ -1,4 +1,4 @@
-"""network_data.json: what a guest must be told of its addresses, and what it finds out by itself."""
+"""network_data.json for static, DHCP and autoconfigured addresses."""
 
 from __future__ import annotations
 

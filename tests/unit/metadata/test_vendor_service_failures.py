@@ -1,4 +1,4 @@
-"""How often a vendor data service is asked that does not answer."""
+"""How often an unreachable dynamic vendor data service is retried."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ SERVER = {"instance-id": "s"}
 
 
 class Line:
-    """A transport on which nobody answers until `up`."""
+    """A fake HTTP transport that fails until `up` is set."""
 
     def __init__(self) -> None:
         self.sent, self.up = 0, False

@@ -1,4 +1,4 @@
-"""What the audit of aggregates finds, and what it finds nothing wrong with."""
+"""The aggregate audit: configurations that it reports, and those that it accepts."""
 
 from __future__ import annotations
 

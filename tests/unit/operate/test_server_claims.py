@@ -1,4 +1,4 @@
-"""Consumers against servers: what is amiss, what is only on its way, and what a repair may touch."""
+"""The audit of allocations against servers: mismatches, operations in progress, and safe repairs."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class Scene:
         return consumer
 
     def suspects(self, age: float = 0.0) -> list[Mismatch]:
-        """What two looks leave."""
+        """Return the mismatches that remain after two audit passes."""
         cloud = self.cloud(age)
         return list(cloud.confirm(cloud.find_mismatches(allocations_by_host.iter_pages(self.database)).suspects))
 

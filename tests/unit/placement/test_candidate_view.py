@@ -1,4 +1,4 @@
-"""What is encoded all at once equals what is built answer by answer."""
+"""The bulk JSON encoding of allocation candidates equals encoding them one by one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A record names one process, and never a later one with the same id."""
+"""A process record never matches a later process that reuses the PID."""
 
 from __future__ import annotations
 

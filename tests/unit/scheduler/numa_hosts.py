@@ -1,4 +1,4 @@
-"""Numa hosts, for several test modules."""
+"""Builders of host states with NUMA cells and PCI pools, and of flavors that request them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Plugin packages, for several test modules."""
+"""A helper that makes a scheduler plug-in package appear installed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 def installed(directory: Path, name: str, entries: dict[str, dict[str, str]]) -> None:
-    """What an installer leaves of a package beside its code."""
+    """Write a package's metadata and entry points, as an installer does."""
     info = directory / f"{name}-1.0.dist-info"
     info.mkdir()
     (info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: 1.0\n")

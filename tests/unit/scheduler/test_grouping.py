@@ -1,4 +1,4 @@
-"""Verdicts in groups: counts, and numbers from least to most."""
+"""Filter verdicts grouped by reason, with host counts and value ranges."""
 
 from __future__ import annotations
 

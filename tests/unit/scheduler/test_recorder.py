@@ -1,4 +1,4 @@
-"""Decisions on their way to the database: the queue drops and counts, and nobody waits for it."""
+"""The recorder writes scheduling decisions in the background, and drops them rather than block."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What each request filter adds to the question."""
+"""The conditions that each request filter adds to the Placement query."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The names operators configure, and the settings they come from."""
+"""The registry of filters and weighers, and the options that enable them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The stages by name: targets, destinations, ignored and forced hosts, and the words of a failure."""
+"""Scheduling stages: requested, ignored and forced hosts, the filter chain, and failure messages."""
 
 from __future__ import annotations
 

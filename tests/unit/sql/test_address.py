@@ -1,4 +1,4 @@
-"""Addresses of databases: which are taken, with which driver, and what is said of the others."""
+"""Database URLs: accepted forms, default drivers, and errors for invalid ones."""
 
 from __future__ import annotations
 

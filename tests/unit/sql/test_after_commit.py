@@ -1,4 +1,4 @@
-"""Functions that a transaction leaves for the time after its commit."""
+"""Callbacks that run after a transaction commits."""
 
 from __future__ import annotations
 

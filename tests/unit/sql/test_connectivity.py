@@ -1,4 +1,4 @@
-"""Waiting for a database: it says why, goes on when the database is there, and gives up in time."""
+"""Waiting for a database: the wait is logged, ends when the database is reachable, and times out."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Services that read go on reading while others start, and while the tables are brought up to date."""
+"""Reads keep working while other services start and while the schema is migrated."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Processes go by the database's clock, whatever their hosts' clocks say, and say so when those are wrong."""
+"""Processes use the database's clock, and warn when their host's clock differs from it."""
 
 from __future__ import annotations
 

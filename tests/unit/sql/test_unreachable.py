@@ -1,4 +1,4 @@
-"""What of a database's errors means that it is not there, and what that it is and refuses."""
+"""Which database errors mean that the database is unreachable, and which are ordinary refusals."""
 
 from __future__ import annotations
 

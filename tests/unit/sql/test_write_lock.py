@@ -1,4 +1,4 @@
-"""A write to SQLite waits for its turn, but not long; SQLite's settings are those asked for."""
+"""SQLite writes wait a bounded time for the write lock, and the configured SQLite settings apply."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def database(tmp_path: Path) -> Iterator[Database]:
 
 
 def fails(database: Database) -> tuple[Exception, float]:
-    """What a write raises, and after how long."""
+    """Return the exception that a write raises, and the seconds until it does."""
     began = time.monotonic()
     with pytest.raises(sa.exc.SQLAlchemyError) as error, database.write():
         pass

@@ -1,4 +1,4 @@
-"""Guest specs, for several test modules."""
+"""A builder of guest specs for driver tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A guest's directory is deleted while a start still works in it."""
+"""Deleting a guest's directory while a concurrent start still writes to it."""
 
 import errno
 import os

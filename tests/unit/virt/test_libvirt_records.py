@@ -1,4 +1,4 @@
-"""What the libvirt driver writes down and tells about guests. These tests need no libvirt."""
+"""The libvirt driver's guest records and error messages. These tests need no libvirt."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ VIF = Vif("port-1", "fa:16:3e:00:00:01", fixed_ips=(FixedIp("10.0.0.7"),))
 
 
 class Images(dict[str, bytes]):
-    """The sources of a driver, in memory."""
+    """An in-memory source of images and config drives for a driver."""
 
     def image(self, image: str) -> ImageData:
         return ImageData("raw", "bare", len(self[image]), None, iter((self[image],)))

@@ -1,4 +1,4 @@
-"""Where metrics are served, and of whom."""
+"""Which metrics a process serves, and whether the documentation names only existing ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cloud in one process takes each database where the configuration has it."""
+"""An all-in-one cloud uses the configured databases, and reports start-up errors in one sentence."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A scheduler that starts: without Placement it warns and goes on, with credentials that are refused it ends."""
+"""At start-up, the scheduler warns if Placement is unreachable, and exits if its credentials are refused."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kilonova.wiring.placement_preflight import check_placement
 
 
 class Placement:
-    """Answers, or fails as it is told."""
+    """A fake Placement client that succeeds, or raises the given error."""
 
     def __init__(self, error: Exception | None = None) -> None:
         self._error = error

@@ -1,4 +1,4 @@
-"""A process starts only on databases whose tables are of its own version, and says what is to be done."""
+"""A process starts only on databases with its own schema version, and otherwise names the remedy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One conductor, a clock that jumps, a recorder that remembers, and step functions that say that they were called."""
+"""A harness for the workflow engine: one conductor, a manual clock, a recorder, and traced steps."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Seen = list[Any]
 
 
 class Recording:
-    """A recorder that remembers, with the number of the commit it belongs to."""
+    """A workflow recorder that stores each call with the number of the commit it belongs to."""
 
     def __init__(self, faults: Faults) -> None:
         self.faults, self.seen = faults, []  # type: ignore[var-annotated]
@@ -40,7 +40,7 @@ class Recording:
 
 
 class Lab:
-    """A conductor over one cell, and workflows made on the spot."""
+    """One conductor on one cell database, running workflows that the test defines."""
 
     def __init__(self, cell: Database, jumping: JumpingClock) -> None:
         self.faults = Faults()
@@ -85,7 +85,7 @@ class Lab:
 
 
 def said(seen: Seen, word: str, result: Any = None) -> Callable[[Any, Run], Any]:
-    """A step function that says a word and then answers or raises."""
+    """Return a step function that logs `word` in `seen`, and then returns or raises `result`."""
 
     def function(_world: Any, run: Run) -> Any:
         seen.append(word)
@@ -97,7 +97,7 @@ def said(seen: Seen, word: str, result: Any = None) -> Callable[[Any, Run], Any]
 
 
 def waiting(seen: Seen, *waits: tuple[str, str], seconds: float = 60) -> Callable[[Any, Run], Any]:
-    """A do that is done when all its events came."""
+    """Return a step function that finishes when all the given events have arrived."""
 
     def function(_world: Any, run: Run) -> Any:
         seen.append(("expired" if run.expired else "called", len(run.events)))
@@ -109,5 +109,5 @@ def waiting(seen: Seen, *waits: tuple[str, str], seconds: float = 60) -> Callabl
 
 
 def steps(seen: Seen, *names: str, **failures: Exception) -> tuple[Step, ...]:
-    """Steps that say their names, and undos that say `-name`; some raise."""
+    """Return steps that log their names, with undos that log `-name`. failures: exceptions to raise."""
     return tuple(Step(n, said(seen, n, failures.get(n)), undo=said(seen, f"-{n}")) for n in names)

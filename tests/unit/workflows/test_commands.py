@@ -1,4 +1,4 @@
-"""Commands: sent, sent again when they may be lost, answered once, bounded per agent."""
+"""Commands to agents: sending, resending after possible loss, reports, and the limit per agent."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.workflows.toy import CELL, SERVER, destroy, guest_of, spawn, untyped
 
 
 class Wire:
-    """A bus that remembers casts and may refuse them."""
+    """A fake bus that records casts and can be made to refuse them."""
 
     def __init__(self) -> None:
         self.sent: list[tuple[str, str]] = []
@@ -32,7 +32,7 @@ class Wire:
 
 
 class Desk:
-    """A desk over agents of one's making."""
+    """A command outbox with a fake bus and fake agents."""
 
     def __init__(self, jumping: JumpingClock, limit: int = 2) -> None:
         self.wire, self.pool, self.timers, self.clock = Wire(), ManualPool(), ManualTimers(jumping), jumping

@@ -29,7 +29,7 @@ from tests.workflows.toy import CELL, SERVER, begin, kept_events, make_world, ro
 
 
 class Two:
-    """Two conductors, a and b, each with a pool of its own; the bus has the world's."""
+    """Two conductors, a and b, each with its own pool; the bus has a separate one."""
 
     def __init__(self, cell: Database, jumping: JumpingClock) -> None:
         self.api, self.pool = make_world(cell, Faults())
@@ -51,7 +51,7 @@ class Two:
         self.engines[me].wake(CELL, id_)
 
     def run(self) -> None:
-        """Everything everywhere, to rest."""
+        """Run all pending work of both conductors and the bus until none is left."""
         while sum(pool.run() for pool in (self.pool, *self.pools.values())):
             pass
 

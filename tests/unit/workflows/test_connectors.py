@@ -1,4 +1,4 @@
-"""Workflows ask the agent of a host how the host reaches volumes."""
+"""Workflows request a host's volume connector from its agent."""
 
 from __future__ import annotations
 

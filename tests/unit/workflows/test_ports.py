@@ -1,4 +1,4 @@
-"""Ports with resources: which provider gives them is written into the port, and taken out when it is given back."""
+"""A port with a resource request records its provider on binding, and loses it on release."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OLD_FORM = {"resources": {"X": 1}, "required": []}
 
 
 class Network:
-    """One port of a user's."""
+    """A fake network client with one user-created port."""
 
     def __init__(self) -> None:
         self.port: dict[str, Any] = {
@@ -79,7 +79,7 @@ def test_the_suffixes_that_were_asked_for_are_those_that_are_looked_up() -> None
 
 
 class Crowded:
-    """A network on which a port names the server as its device before the server has one."""
+    """A fake network client in which a port already names the server as its device."""
 
     def __init__(self, profile: dict[str, Any]) -> None:
         self.ports = [self._port("there") | {"binding:profile": profile}]

@@ -1,4 +1,4 @@
-"""Applications for other servers: nothing is opened by the import, and each process has its own."""
+"""WSGI entry points open nothing at import, and each process builds its own application."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 class Built:
-    """Counts; what is an exception in `fails` is raised first."""
+    """An application factory that counts its calls, and first raises the exceptions in `fails`."""
 
     def __init__(self, *fails: Exception) -> None:
         self.fails, self.count = list(fails), 0

@@ -1,4 +1,4 @@
-"""The checks of the table of actions, and what a later action cancels."""
+"""Preconditions of server actions, and the workflows that a later action cancels."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A question for the agent of a server's host, while that agent is down."""
+"""Calling the agent of a server's host while that agent is down."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whose guest a request from a port's address is: the port, the server's row and the port's project must agree."""
+"""A port identifies a server only if the port, the server's row and the port's project agree."""
 
 from __future__ import annotations
 

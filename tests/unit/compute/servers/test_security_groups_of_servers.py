@@ -1,4 +1,4 @@
-"""What the network service says of a security group that it cannot give to a port reaches the user."""
+"""The user sees Neutron's reason for refusing to add a security group to a port."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`import`: what is brought, what goes, what is refused, and that nothing is half done."""
+"""`kilonova placement import`: copied and removed rows, refusals, and atomicity."""
 
 from __future__ import annotations
 

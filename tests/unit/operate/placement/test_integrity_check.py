@@ -1,4 +1,4 @@
-"""Every fault of the books is found, and put right as far as it can be; what is right is left."""
+"""The integrity check finds each inconsistency in Placement's database and repairs it where possible."""
 
 from __future__ import annotations
 

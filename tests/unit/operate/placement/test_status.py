@@ -1,4 +1,4 @@
-"""`status`: each check says what it sees, and the worst of them counts."""
+"""`kilonova placement status`: the result of each check, and the worst one as the overall result."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A database shaped as OpenStack's Placement shapes it, in an SQLite file; tests/deploy has the real one."""
+"""An SQLite database with the schema of OpenStack's Placement; tests/deploy uses the real service."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _COLUMNS: dict[str, dict[str, Any]] = {
 
 
 class There:
-    """The source of an import."""
+    """An OpenStack Placement database to import from, with helpers that insert and delete rows."""
 
     def __init__(self, path: Path) -> None:
         self.url = f"sqlite:///{path}"

@@ -1,4 +1,4 @@
-"""Candidates by trying everything: slow, obvious, written from the rules and not from the engine."""
+"""A brute-force search for allocation candidates, written from the API's rules as a test oracle."""
 
 from __future__ import annotations
 

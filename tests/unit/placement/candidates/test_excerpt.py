@@ -1,4 +1,4 @@
-"""A search among the trees of an excerpt gives what a search among all trees gives for them."""
+"""A search in a partial snapshot finds the same candidates for its trees as a search in the full one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Requests made to explode: each ends within the bounds of work and memory, is answered rightly, says it was cut."""
+"""Combinatorially explosive requests stay within work and memory limits, and report truncation."""
 
 from __future__ import annotations
 

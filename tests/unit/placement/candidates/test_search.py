@@ -1,4 +1,4 @@
-"""The engine gives exactly the candidates that trying everything gives."""
+"""The candidate search gives exactly the candidates of the brute-force reference."""
 
 from __future__ import annotations
 

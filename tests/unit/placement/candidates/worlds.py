@@ -1,4 +1,4 @@
-"""Random small worlds and requests, tuned so that a good part of the requests has answers."""
+"""Hypothesis strategies for small provider trees and queries, tuned so that many queries have candidates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Claims: exact under any number of writers, and each refusal for its own reason."""
+"""Allocation claims stay exact under concurrent writers, and each refusal has its own error."""
 
 from __future__ import annotations
 

@@ -137,7 +137,7 @@ class Before(NamedTuple):
 
 
 def _will_be(store: Store, work: Work) -> dict[str, list[tuple[Any, ...]]]:
-    """What is there after the write, which is taken back."""
+    """Return the database's contents after the write, which is then rolled back."""
     found: list[dict[str, list[tuple[Any, ...]]]] = []
 
     def look(connection: Connection, text: str) -> None:
@@ -201,7 +201,7 @@ def _die(connection: Connection) -> None:
 
 @contextmanager
 def dying_at_commit(store: Store, *, after: bool) -> Iterator[None]:
-    """The same at the commit: before the database has heard of it, or after it has done it."""
+    """Break the connection at COMMIT: before the database receives it, or after it has committed."""
     with observed(store, Dying(0, after)):
         yield
 

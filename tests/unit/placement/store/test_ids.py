@@ -1,4 +1,4 @@
-"""Ids are never given twice, and one that somebody remembers wrongly does no harm."""
+"""Row ids are never reused, and a stale cached id does no harm."""
 
 from __future__ import annotations
 

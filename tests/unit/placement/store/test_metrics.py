@@ -1,4 +1,4 @@
-"""What the two ends of the store count."""
+"""Metrics of the Placement store: write retries and snapshot refreshes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ REFRESHES = "kilonova_placement_snapshot_refresh_seconds_count"
 
 
 class Races:
-    """Work that meets somebody else so many times."""
+    """A transaction body that loses a race with a concurrent writer the given number of times."""
 
     def __init__(self, times: int) -> None:
         self.left = times

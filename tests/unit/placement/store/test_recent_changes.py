@@ -1,4 +1,4 @@
-"""Which trees changed since a position is known exactly, or the answer is that it is not known."""
+"""The trees that changed since a change log position are reported exactly, or as unknown."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What flavors, images, claims and options become in a domain. `tests/guests/test_hardware.py` asks libvirt."""
+"""Domain XML from flavors, images, claims and options; tests/guests/test_hardware.py uses real libvirt."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""NUMA nodes and PCI devices that the machines of the tests do not have."""
+"""Discovery of NUMA nodes and PCI devices, with sample hardware that the test machines lack."""
 
 from __future__ import annotations
 
