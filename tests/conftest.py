@@ -1,4 +1,4 @@
-"""What holds for every test."""
+"""Pytest plugins, hooks and fixtures that apply to every test."""
 
 from __future__ import annotations
 
@@ -67,13 +67,13 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.fixture(autouse=True)
 def no_request_under_way() -> None:
-    """oslo.context keeps the newest context of a thread; the one of an earlier test is not this one's."""
+    """Clear the request context that oslo.context keeps in this thread from an earlier test."""
     if oslo.get_current() is not None:
         del oslo._request_store.context
 
 
 @pytest.fixture(scope="session")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shared]:
-    """Databases that the tests of a process take in turns."""
+    """The databases that the tests of one process reuse."""
     with shared_databases(tmp_path_factory.mktemp("shared")) as made:
         yield made

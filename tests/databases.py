@@ -1,4 +1,4 @@
-"""Databases that the tests of one pytest process take in turns: made once for each kind, emptied for each test."""
+"""Databases that the tests of one pytest process reuse: created once per kind, emptied for each test."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _POOL: Final = "max_pool_size = 2\nmax_overflow = 6"  # a cloud has sixteen pool
 
 @dataclass
 class Places:
-    """Where the databases of a whole cloud are. config: what its kilonova.conf says of that, nothing for SQLite."""
+    """The databases of a complete cloud. config: their lines in kilonova.conf, empty for SQLite."""
 
     kind: str
     config: str
@@ -44,7 +44,7 @@ class Places:
 
     @contextmanager
     def held(self) -> Iterator[None]:
-        """Nobody else's meanwhile: two clouds on one set of databases would do each other's work."""
+        """Reserve the databases during the block; two clouds on them would run each other's workflows."""
         assert not self.taken or self.kind == "sqlite", "another cloud of this process has these databases"
         self.taken = True
         try:
@@ -54,7 +54,7 @@ class Places:
 
 
 class Shared:
-    """Empty databases by kind and name."""
+    """A pool of empty test databases, by kind and name."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         self._folder, self._stack = folder, stack
@@ -78,7 +78,7 @@ class Shared:
         return database
 
     def places(self, kind: str) -> Places:
-        """For one cloud at a time. They have no tables before its first start."""
+        """Return the databases for one cloud at a time. They have no tables before its first start."""
         if kind not in self._places:
             self._places[kind] = Places(kind, "", lambda: None) if kind == "sqlite" else self._cloud(kind)
         return self._places[kind]
@@ -121,7 +121,7 @@ def _making(metadata: sa.MetaData) -> Callable[[Database], None]:
 
 @contextmanager
 def shared(folder: Path) -> Iterator[Shared]:
-    """Them, gone at the end. folder: for SQLite's."""
+    """Yield the database pool, and drop its databases afterwards. folder: holds the SQLite files."""
     with ExitStack() as stack:
         yield Shared(folder, stack)
 

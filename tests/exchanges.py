@@ -1,4 +1,4 @@
-"""Records requests to the Compute API with their responses, for `tests/suites/interop/nova_schemas.py`.
+"""Records Compute API requests and responses, for `tests/suites/interop/nova_schemas.py`.
 
 Where KILONOVA_TEST_EXCHANGES names a folder, each process of the tests writes a file there, with a line of JSON for
 each exchange. `python -m tests.exchanges` is the `kilonova` command with this recording.

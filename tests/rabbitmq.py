@@ -1,4 +1,4 @@
-"""A virtual host of a test's own on the broker that KILONOVA_TEST_RABBITMQ names, or a broker that a test may kill."""
+"""Private virtual hosts on the broker in KILONOVA_TEST_RABBITMQ, and a broker that a test may kill."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class OwnBroker:
         self.url = f"rabbit://guest:guest@127.0.0.1:{self._port}/"
 
     def start(self) -> None:
-        """Come up, as far as taking connections."""
+        """Start the broker, and wait until it accepts connections."""
         environment = {
             "NODENAME": self._node,
             "NODE_IP_ADDRESS": "127.0.0.1",
@@ -93,7 +93,7 @@ class OwnBroker:
             time.sleep(0.05)
 
     def remove(self) -> None:
-        """Be gone, whatever the state."""
+        """Stop and remove the broker, whatever its state."""
         with suppress(OSError, ValueError):
             self.kill()
         shutil.rmtree(self._directory, ignore_errors=True)
@@ -104,7 +104,7 @@ class OwnBroker:
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports on loopback that nobody has."""
+    """Return unused ports of the loopback address."""
     sockets = [socket.socket() for _ in range(count)]
     try:
         for one in sockets:

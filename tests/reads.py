@@ -1,4 +1,4 @@
-"""Measures how much statements read, on each kind of database."""
+"""Measures how many rows SQL statements read, on each kind of database."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kilonova.sql.engine import Database
 
 
 def analyse(database: Database, *tables: str) -> None:
-    """Let the database look at the tables, as it does by itself from time to time."""
+    """Update the query planner's statistics for these tables."""
     word = "ANALYZE TABLE" if database.dialect in ("mysql", "mariadb") else "ANALYZE"
     with database.read() as connection:
         for table in tables:
@@ -55,7 +55,7 @@ def _taken(plan: dict[str, Any]) -> int:
 
 
 class Meter:
-    """Stands for a database and its connection, and adds up what statements read."""
+    """A stand-in for a database and its connection that adds up how much each statement reads."""
 
     def __init__(self, connection: sa.Connection) -> None:
         self._connection, self.dialect = connection, connection.dialect

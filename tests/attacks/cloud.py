@@ -1,4 +1,4 @@
-"""A cloud as `kilonova up` starts it, a user whose requests are timed, and what the process keeps on disk."""
+"""A `kilonova up` process for denial-of-service tests, and an ordinary user whose requests are timed."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def _token(host: str, port: int, password: str) -> str:
 
 
 class User:
-    """Somebody who looks at the flavors again and again, each time over a new connection."""
+    """An ordinary user who lists the flavors repeatedly, each time over a new connection."""
 
     def __init__(self, cloud: Cloud) -> None:
         self._cloud, self._stop = cloud, threading.Event()

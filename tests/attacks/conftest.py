@@ -1,4 +1,4 @@
-"""A whole cloud for those who mean it harm, and its accounts."""
+"""Fixtures for the security tests: a complete cloud and its accounts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Strangers and slow clients at the port of a cloud, while a normal user goes on with his work.
+"""Slow and unauthenticated clients do not keep an ordinary user from working.
 
 KILONOVA_TEST_ATTACK_SECONDS says how long each attack lasts (`make attacks` sets it).
 """

@@ -1,4 +1,4 @@
-"""Nobody makes images dear for all by what is written about one of them."""
+"""Size limits on image metadata keep one image from making image requests expensive for everybody."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""OSSN-0075: whoever takes the id of a deleted image gives its bytes to everybody who still boots by that id."""
+"""OSSN-0075: the id of a deleted image cannot be reused to serve other data to those who boot from it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a project may store is what the administrator says in the identity service."""
+"""A project's image storage is bounded by its unified limits in the identity service."""
 
 from __future__ import annotations
 

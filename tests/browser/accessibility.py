@@ -9,7 +9,7 @@ _RULES = {"light": ["color-contrast"], "dark": ["wcag2a", "wcag2aa", "wcag21a", 
 
 
 def assert_accessible(page: Page) -> None:
-    """What the page shows breaks no rule, dark or light, and fits the width of a small phone."""
+    """Assert that the page breaks no rule in dark or light mode, and fits the width of a small phone."""
     for scheme in ("light", "dark"):
         page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
         found = Axe().run(page, options={"runOnly": _RULES[scheme], "resultTypes": ["violations"], "iframes": False})

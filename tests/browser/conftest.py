@@ -1,4 +1,4 @@
-"""One browser and one cloud for all tests of the page (`make browser`)."""
+"""One browser and one cloud for all tests of the web UI (`make browser`)."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cloud]:
 
 @pytest.fixture
 def page(browser: Browser, cloud: Cloud) -> Iterator[Page]:
-    """The page of the administrator."""
+    """A web UI tab signed in as the administrator."""
     with open_tab(browser, cloud.page_url()) as tab:
         yield signed_in(tab)
 
 
 @pytest.fixture
 def user_page(browser: Browser, cloud: Cloud) -> Iterator[Page]:
-    """The page of the user demo."""
+    """A web UI tab signed in as the user demo."""
     with open_tab(browser, cloud.url) as tab:
         sign_in(tab, "demo", cloud.password("demo"))
         yield signed_in(tab)

@@ -1,4 +1,4 @@
-"""The page of `kilonova api` beside OpenStack's Keystone, which has no CORS settings."""
+"""The web UI of `kilonova api` with OpenStack's Keystone, which has no CORS settings."""
 
 from __future__ import annotations
 

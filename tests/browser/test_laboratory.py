@@ -1,4 +1,4 @@
-"""The view Laboratory, and the story of a server that meets its faults."""
+"""The web UI's lab view, and the timeline of a server that meets injected faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The view Requests."""
+"""The web UI's Requests view."""
 
 from __future__ import annotations
 

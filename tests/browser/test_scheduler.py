@@ -1,4 +1,4 @@
-"""The view Scheduler and the board, on a busy cloud of their own."""
+"""The web UI's Scheduler and eligibility views, on a separate busy cloud."""
 
 from __future__ import annotations
 

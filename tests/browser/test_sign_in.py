@@ -1,4 +1,4 @@
-"""Signing in to the page, and staying signed in."""
+"""Signing in to the web UI, and staying signed in."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""Kills processes at random moments while users give orders, then looks at what became of everything.
+"""Kills processes at random moments while users send requests, then checks the state of all resources.
 
     python -m tests.chaos --kills 500                       the cloud of `kilonova up`
     python -m tests.chaos --kills 100 --services            a process for each service, on PostgreSQL and RabbitMQ
-    python -m tests.chaos --kills 500 --seed 1234           the same orders and pauses again
+    python -m tests.chaos --kills 500 --seed 1234           the same requests and pauses again
 
 It exits with 1 when 60 seconds after the last kill something is left over, or a server is not in the state that its
-last accepted order says. SIGUSR1 ends the kills early.
+last accepted request implies. SIGUSR1 ends the kills early.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def _cloud(place: Path, *, services: bool) -> AbstractContextManager[Deployment]
 
 
 def run(people: People, kills: int, seed: int) -> list[str]:
-    """Have users work while processes are killed; what is wrong a minute later."""
+    """Let users work while processes are killed; return the problems that remain a minute later."""
     chance = random.Random(seed)
     users = [User(people.demo, people.admin, chance.randrange(10**9)) for _ in range(USERS)]
     over, broken = threading.Event(), []
@@ -112,7 +112,7 @@ def _kill(made: Deployment, chance: random.Random, kills: int) -> Counter[str]:
 
 
 def _settled(people: People, users: list[User]) -> list[str]:
-    """What is still wrong when the time is over; nothing as soon as all is well."""
+    """Return the problems that remain at the deadline, or an empty list as soon as there are none."""
     deadline = time.monotonic() + QUIET_WITHIN
     while True:
         volumes = people.demo.get("/volumes?limit=1000", service=VOLUME)["volumes"]
@@ -126,7 +126,7 @@ def _settled(people: People, users: list[User]) -> list[str]:
 
 
 def _disobeyed(people: People, users: list[User]) -> list[str]:
-    """Servers and volumes that are not as their last accepted order says, and usage that is counted wrong."""
+    """List servers and volumes that are not in their last requested state, and wrong usage counts."""
     rows = people.servers()
     servers = {row["id"]: row["status"] for row in rows}
     offloaded = [row for row in rows if row["status"] == OFFLOADED]
@@ -163,7 +163,7 @@ def _succeeded(made: Deployment) -> dict[str, str]:
 
 
 def _report(users: list[User], killed: Counter[str], succeeded: dict[str, str]) -> list[str]:
-    """Print what became of the orders to servers. Returns a line for each kind of which none ended as ordered."""
+    """Print the outcomes of server requests. Return a line for each kind of which none succeeded."""
     print(f"kills: {sum(killed.values())}  {dict(killed)}")
     totals: dict[str, Any] = {
         what: sum((getattr(user.tally, what) for user in users), Counter()) for what in ("accepted", "refused", "lost")

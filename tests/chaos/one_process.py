@@ -19,7 +19,7 @@ HOSTS = 4
 
 @dataclass
 class OneProcess(Deployment):
-    """See `Deployment`. Its port stays the same over restarts, so clients go on with their tokens."""
+    """An all-in-one cloud as a `Deployment`. It keeps its port across restarts, so clients keep working."""
 
     @property
     def guest_files(self) -> list[Path]:

@@ -1,7 +1,7 @@
-"""A user who gives random orders to servers of his own, and remembers what each server must be in the end.
+"""A user who sends random requests for their own servers, and tracks each server's expected final state.
 
-An order that was accepted decides the state, and an order that was refused changes nothing. One whose answer never
-came may have been accepted: then either state is right until the next accepted order.
+An accepted request decides the state, and a refused one changes nothing. A request without a response may have been
+accepted: then either state is valid until the next accepted request.
 """
 
 from __future__ import annotations
@@ -29,9 +29,10 @@ _LOST: Final = (500, 502, 503, 504)  # answers after which nobody knows whether 
 
 @dataclass(frozen=True)
 class Order:
-    """An action on a server. after: states in which the user gives it. to: the states that it may lead to.
+    """A server action that the user may request.
 
-    With an empty `to` the server keeps its state. admin: an administrator gives it.
+    after: the states in which it is requested. to: the states that it may lead to; if empty, the server keeps its
+    state. admin: an administrator requests it.
     """
 
     name: str
@@ -82,7 +83,7 @@ OWN_VOLUME: Final = "chaos"
 
 @dataclass
 class Owned:
-    """A server, or a volume with the server that it is to be attached to. may_be: states of which one is right."""
+    """A user's server, or a volume with the server that it should be attached to. may_be: its valid states."""
 
     id: str
     may_be: set[str]
@@ -90,7 +91,7 @@ class Owned:
 
 @dataclass
 class Tally:
-    """How often each order was accepted, refused, and left without an answer. requests: accepted orders by their id."""
+    """Counts of accepted, refused and unanswered requests per action. requests: the accepted ones by id."""
 
     accepted: Counter[str] = field(default_factory=Counter)
     refused: Counter[str] = field(default_factory=Counter)
@@ -108,7 +109,7 @@ def _tries(failure: str) -> Iterator[None]:
 
 
 class User:
-    """One user. most: servers that he keeps at once."""
+    """A user who sends random requests. most: the maximum number of the user's servers."""
 
     def __init__(self, client: ComputeClient, admin: ComputeClient, seed: int, most: int = 4) -> None:
         self._admin = admin.at("2.68")
@@ -119,7 +120,7 @@ class User:
         self.tally = Tally()
 
     def order(self) -> None:
-        """Give one order."""
+        """Send one random request."""
         there = [server for server in self.servers.values() if server.may_be != {GONE}]
         if not there or (len(there) < self._most and self._chance.random() < 0.3):
             self._create()
@@ -244,7 +245,7 @@ class User:
         return self.volumes[made]
 
     def _wait(self) -> None:
-        """Until the cloud answers again, so that most orders are given to one that is there."""
+        """Wait until the cloud responds again, so that most requests reach a running cloud."""
         deadline = time.monotonic() + _BACK_WITHIN
         while time.monotonic() < deadline:
             with suppress(TransportError):
@@ -253,7 +254,7 @@ class User:
             time.sleep(0.05)
 
     def _given(self, thing: Owned, to: str, answer: Response | None) -> None:
-        """Remember what an order to a thing means for its state."""
+        """Update a resource's valid states from the response to a request."""
         if answer is None:
             thing.may_be.update(to.split(" "))
         elif answer.status < 300 or (to == GONE and answer.status == 404):
@@ -262,7 +263,7 @@ class User:
     def _ask(
         self, order: str, method: str, path: str, body: Any = None, *, admin: bool = False, **more: Any
     ) -> Response | None:
-        """The answer, or None where nobody knows what became of the order."""
+        """Send a request; return its response, or None if the outcome is unknown."""
         try:
             answer = (self._admin if admin else self._client).request(method, path, body, **more)
         except TransportError:

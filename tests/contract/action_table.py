@@ -1,4 +1,4 @@
-"""The table `server_actions.txt`, and what it expects of an action on a server."""
+"""Parses `server_actions.txt`, the table of the states in which each server action is allowed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ TASKS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """A line of the table."""
+    """One line of the table: the conditions under which a server action is allowed."""
 
     name: str
     called: str

@@ -1,9 +1,9 @@
-"""Takes a server through its life, and describes the instance actions, events and versioned notifications.
+"""Runs a server through its lifecycle, and describes its instance actions, events and notifications.
 
-    python -m tests.contract.lifecycle OPENRC LOG… > tests/contract/lifecycle.json
+python -m tests.contract.lifecycle OPENRC LOG… > tests/contract/lifecycle.json
 
-records those of a running Nova whose services write notifications into their logs. Its fake driver leaves guests
-behind when they move, so another server is evacuated. The host of that one stays forced down.
+records those of a running Nova whose services write notifications into their logs. Its fake driver leaves guests behind
+when they move, so another server is evacuated. The host of that one stays forced down.
 """
 
 from __future__ import annotations

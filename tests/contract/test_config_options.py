@@ -1,4 +1,4 @@
-"""Declared options and policy rules are the release's own: name, type, default, bounds, choices, scopes."""
+"""Options and policy rules match Nova's release in name, type, default, bounds, choices and scopes."""
 
 from __future__ import annotations
 

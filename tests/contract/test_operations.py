@@ -1,4 +1,4 @@
-"""Every operation row equals its entry of the contract, and every entry has a row."""
+"""The declared Compute API operations match the contract taken from Nova, entry by entry."""
 
 from __future__ import annotations
 

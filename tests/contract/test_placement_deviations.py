@@ -1,4 +1,7 @@
-"""Where two things are wrong with a request and the release says the other one first (`placement_deviations.body`)."""
+"""Requests with two errors, where OpenStack's Placement reports the other one first.
+
+See `placement_deviations.body`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every row is behind a policy rule, and every rule is asked by a row; the exceptions stand here with their reason."""
+"""Every operation has a policy rule and every rule is used; exceptions are listed with their reasons."""
 
 from __future__ import annotations
 

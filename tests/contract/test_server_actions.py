@@ -94,7 +94,7 @@ def test_every_action_has_a_line() -> None:
 
 
 class Undo(Exception):
-    """Takes back what a transaction has written."""
+    """Raised to roll back a transaction."""
 
 
 @lines

@@ -12,13 +12,13 @@ import pytest
 
 
 class SmallDisk:
-    """`path` is its folder."""
+    """A small file system mounted at `path`, which a test can fill and free."""
 
     def __init__(self, path: Path) -> None:
         self.path, self._ballast = path, path / "ballast"
 
     def fill(self, spare: int = 0) -> None:
-        """Take all room but so many bytes."""
+        """Fill the disk, leaving `spare` bytes free."""
         with suppress(OSError), open(self._ballast, "ab", buffering=0) as file:
             while True:
                 file.write(bytes(4096))
@@ -26,7 +26,7 @@ class SmallDisk:
             file.truncate(max(0, self._ballast.stat().st_size - spare))
 
     def free(self) -> None:
-        """Give it back."""
+        """Release the space that `fill` took."""
         self._ballast.unlink(missing_ok=True)
 
 

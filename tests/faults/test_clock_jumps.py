@@ -1,4 +1,4 @@
-"""The clock jumps by a day, as when a laptop wakes up or NTP corrects it, or the process stands still: hosts are up."""
+"""Hosts stay up when the clock jumps by a day (laptop resume, NTP) or the process is suspended."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever keeps a cloud from starting is said in one sentence, with exit code 1, and nothing on disk is changed."""
+"""A failed start is reported in one sentence with exit code 1, and changes nothing on disk."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ def kilonova(*words: str, **more: object) -> subprocess.CompletedProcess[str]:
 
 @dataclass(frozen=True)
 class Damage:
-    """do: to the state directory; gets the one of another cloud too. said: words of the sentence."""
+    """A way to damage a state directory.
+
+    do: applies the damage; it also gets another cloud's directory. said: words expected in the error message.
+    """
 
     do: Callable[[Path, Path], object]
     said: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""A database server that keeps its connections and answers nothing takes no thread for long."""
+"""A database server that keeps its connections open but never responds blocks no thread for long."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The process has no file descriptors or no memory left: requests are told to come again, and later all works."""
+"""Without file descriptors or memory, requests get 503 with Retry-After, and the cloud recovers afterwards."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A whole cloud while something of its machine fails: eight threads keep asking, and afterwards everything has to work.
+"""Sends requests from eight threads during a machine fault, and checks that the cloud recovers afterwards.
 
 KILONOVA_TEST_FAULT_SECONDS says how long each fault lasts (default 3); `make attacks` has it long.
 """
@@ -54,7 +54,7 @@ def usual(here: Stage) -> dict[str, Ask]:
 
 
 class Asked(NamedTuple):
-    """A request of a kind, and what came of it."""
+    """The kind and the result of one request."""
 
     kind: str
     seconds: float
@@ -62,18 +62,18 @@ class Asked(NamedTuple):
 
 
 class Seen(list[Asked]):
-    """What was answered while a fault lasted."""
+    """The results of all requests sent during a fault."""
 
     def of(self, kind: str) -> list[Asked]:
         """The requests of one kind."""
         return [one for one in self if one.kind == kind]
 
     def refused(self, kind: str) -> int:
-        """How many of a kind were told to come again."""
+        """Return how many requests of a kind were refused with a request to retry."""
         return sum(one.answer.status == 503 for one in self.of(kind))
 
     def check(self) -> None:
-        """Nothing but success, and 503 with Retry-After in time."""
+        """Assert that every request succeeded, or got a timely 503 with Retry-After."""
         for kind, seconds, answer in self:
             assert 200 <= answer.status < 300 or answer.status == 503, (kind, answer)
             assert answer.status != 503 or "retry-after" in answer.headers, (kind, answer)
@@ -105,7 +105,10 @@ def ask_all_the_time(kinds: Mapping[str, Ask], seconds: float = SECONDS) -> Seen
 
 @contextmanager
 def survived(here: Stage) -> Iterator[None]:
-    """What happens inside ends no thread of ours, and ten seconds later all works; no server is lost, stuck, failed."""
+    """Assert that no product thread dies in the block, and that the cloud works again within ten seconds.
+
+    No server may be lost, stuck or failed.
+    """
     ours = [thread for thread in threading.enumerate() if not thread.name.startswith(("Thread-", "agent-tracker"))]
     yield
     end = time.monotonic() + SOUND_WITHIN

@@ -1,4 +1,4 @@
-"""Destinations, for several test modules."""
+"""Helpers that build a scheduler, call select_destinations and return the selected hosts."""
 
 from __future__ import annotations
 

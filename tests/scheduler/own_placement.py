@@ -1,4 +1,4 @@
-"""Placement itself, in this process, as tests of the scheduler ask it: no socket, every call an administrator's."""
+"""Kilonova's Placement in the test process, called without a socket and as an administrator."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def own_placement(directory: Path) -> Iterator[HttpPlacement]:
 
 
 def add_host(cloud: Cloud, client: HttpPlacement, name: str, **sizes: int) -> str:
-    """A host as its agent makes it: rows, and a provider with inventory and traits; the provider's uuid."""
+    """Add a host as its agent does (rows, and a provider with inventory and traits); return the provider's uuid."""
     cloud.add_hosts(name, **sizes)
     provider = cloud.provider(name)
     generation = client.ensure_provider(provider.uuid, f"{name}.example")

@@ -1,4 +1,4 @@
-"""What is said when there is no host: little to everybody, the whole to those who may know."""
+"""An assertion for NoValidHost: a generic public message, and a detailed one for administrators."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kilonova.core.scheduling.errors import NoValidHost
 
 @contextmanager
 def no_valid_host(explanation: str) -> Iterator[None]:
-    """The block ends in NoValidHost, which says no more than that, and whose short form matches the pattern."""
+    """Assert that the block raises NoValidHost with the generic message and a summary matching the pattern."""
     with pytest.raises(NoValidHost, match=r"^No valid host was found\. There are not enough hosts available\. ") as got:
         yield
     assert re.search(explanation, got.value.details["explanation"]), got.value.details

@@ -1,4 +1,4 @@
-"""Host states and requests for tests of single stages: defaults that pass, changed by name."""
+"""Builders of host states and requests for tests of single stages; the defaults pass every filter."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Requests, settings and answers that make no sense: each is refused in words, nothing stays claimed, and the log names
-the cause once.
-"""
+"""Invalid requests, settings and Placement responses: each is refused, leaves no claim and is logged once."""
 
 from __future__ import annotations
 
@@ -224,7 +222,7 @@ FULL = json.dumps({"errors": [{"status": 409, "code": "placement.undefined_code"
 
 
 class Wire:
-    """Placement's answers before they reach the client: some are replaced. broken: (method, path) to what comes."""
+    """A transport that replaces some of Placement's responses. broken: maps (method, path) to the replacement."""
 
     def __init__(self, inner: Any, broken: Callable[[str, str], Answer | Exception | None]) -> None:
         self._inner, self._broken = inner, broken

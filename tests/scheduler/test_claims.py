@@ -1,4 +1,4 @@
-"""How hosts are claimed: decisions made at the same moment, several servers by one request, servers that move."""
+"""Claiming hosts: concurrent decisions, multi-server requests and moves."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def several(number: int) -> tuple[str, ...]:
 
 
 def together(cloud: Cloud, number: int) -> None:
-    """Hold every answer of Placement until so many decisions have asked: none sees what another claims."""
+    """Hold Placement's responses until `number` decisions have queried it, so none sees another's claims."""
     barrier, answer = threading.Barrier(number), cloud.placement.get_allocation_candidates
 
     def held(query: str, version: str = "1.36") -> Any:

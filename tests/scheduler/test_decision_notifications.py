@@ -1,4 +1,4 @@
-"""What others are told of decisions: when, in which words, and never at the decision's cost."""
+"""Notifications of scheduling decisions: timing and payloads; a failure to send never affects a decision."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CONTEXT = Context(request_id="req-1", overwrite=False)
 
 
 class Heard:
-    """A sender that remembers."""
+    """A notification sender that records what it sends."""
 
     def __init__(self) -> None:
         self.seen: list[Notification] = []

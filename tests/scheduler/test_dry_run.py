@@ -1,4 +1,4 @@
-"""What would be decided and how much fits: nothing is written, and it is what then really happens."""
+"""Scheduling dry runs and capacity estimates write nothing, and match the real decisions that follow."""
 
 from __future__ import annotations
 

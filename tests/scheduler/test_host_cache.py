@@ -1,4 +1,4 @@
-"""The hosts in memory: what is read when, what is noticed, what is forgotten."""
+"""The scheduler's host cache: when it reads rows, which changes it detects, and what it evicts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.scheduler.world import CELL, SMALL, Cloud
 
 
 class Hands:
-    """A clock that moves when it is told."""
+    """A clock that only the test advances."""
 
     def __init__(self) -> None:
         self.seconds = 0.0

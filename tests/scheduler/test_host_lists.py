@@ -1,4 +1,4 @@
-"""Decisions that begin with the list of an earlier request choose what a look at all hosts would choose."""
+"""Decisions from a cached host list choose the same host as a scan of all hosts."""
 
 from __future__ import annotations
 
@@ -179,7 +179,7 @@ class Region:
         self.client.set_inventory(uuid, inventory, generation)
 
     def pause_agent(self, number: int) -> None:
-        """The agent of all hosts is silent, or is heard again."""
+        """Stop or resume the heartbeats of the agent of all hosts."""
         seen = clock.utcnow() - timedelta(seconds=number % 2 * 3600)
         with self.cloud.cell.write() as connection:
             connection.execute(cell_schema.agents.update().values(last_seen_up=seen))

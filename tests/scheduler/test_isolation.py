@@ -1,4 +1,4 @@
-"""Who is confined to whom: subject × aggregate × mechanism, the whole way through Placement's question and the filters.
+"""Host isolation for each mechanism, aggregate and request, through the Placement query and the filters.
 
 Host `a` is in the aggregate that carries the property, host `b` in none. Subjects: `match` has the property with the
 aggregate's value, `other` has it with another value, `none` has it not.
@@ -94,7 +94,7 @@ BOARD = (
 
 
 class Projects:
-    """The identity service's records: what restricts the projects of the board."""
+    """A fake identity client with the zone restrictions of the test's projects."""
 
     def get_project(self, project_id: str) -> dict[str, Any] | None:
         return {

@@ -1,4 +1,4 @@
-"""What is asked of others before a request is judged: segments of networks, versions of services, images of servers."""
+"""Data fetched before scheduling a request: network segments, service versions and servers' images."""
 
 from __future__ import annotations
 

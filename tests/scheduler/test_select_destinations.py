@@ -1,4 +1,4 @@
-"""Whole decisions against databases and a Placement that keeps its books: who wins, what is claimed, what is left."""
+"""select_destinations with databases and a fake Placement: selected hosts, claims and clean-up."""
 
 from __future__ import annotations
 

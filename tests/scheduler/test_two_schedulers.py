@@ -1,6 +1,4 @@
-"""Two schedulers and eight writers over hosts that are nearly full, with Placement's own store: nothing is oversold,
-and no claim is lost.
-"""
+"""Two schedulers and eight threads on nearly full hosts never over-allocate and lose no claim."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A scheduler's surroundings for tests: databases of one cell on SQLite, and a Placement that lives in memory.
+"""The environment of scheduler tests: the databases of one cell on SQLite, and an in-memory Placement.
 
 The fake implements Placement's rules for flat providers (capacity, member_of, required and forbidden traits, in_tree,
 limit, consumer generations), so that a test sees what a real one would answer.

@@ -1,8 +1,8 @@
-"""A whole cloud in threads that take turns.
+"""A complete cloud for deterministic simulation, in which only one thread runs at a time.
 
 Each process (API, scheduler, conductors, agent) has its own `ApiContext` and its own threads, started as in production.
-They share databases, the bus and the embedded services. The beginning and the end of each write transaction, each call
-and cast over the bus, each HTTP request and each command to the driver are points where others may go on.
+They share databases, the bus and the embedded services. Threads may switch at yield points: the start and end of each
+write transaction, bus call or cast, HTTP request and driver command.
 """
 
 from __future__ import annotations
@@ -72,8 +72,9 @@ _POLL_S: Final = 5.0
 
 @dataclass
 class Troubles:
-    """What goes wrong by chance, as a share of 1 of what could. late_casts, slow_commands: those that take some
-    seconds. away: services that do not answer.
+    """The probability of each random fault, from 0 to 1.
+
+    late_casts, slow_commands: delays of some seconds. away: services that are unreachable.
     """
 
     lost_casts: float = 0.0
@@ -86,7 +87,7 @@ class Troubles:
 
 
 class PacedDatabase:
-    """A database whose write transactions begin and end at points."""
+    """A database with yield points at the start and end of each write transaction."""
 
     def __init__(self, database: Database, name: str) -> None:
         self._database, self._name = database, name
@@ -111,7 +112,7 @@ class PacedDatabase:
 
 
 class Wire:
-    """The way to a service: points before the request and after the answer."""
+    """An HTTP transport with yield points before the request and after the response."""
 
     def __init__(self, app: Any, name: str, cloud: SimulatedCloud) -> None:
         self._inner, self._name, self._cloud = WsgiTransport(app), name, cloud
@@ -136,7 +137,7 @@ class Wire:
 
 
 class Executor:
-    """A thread for each function, of the process that submits it or, for casts, of none."""
+    """Runs each function in a new simulated thread of the submitting process, or of no process for casts."""
 
     def __init__(self, turns: Turns, name: str, process: Process | None = None) -> None:
         self._turns, self._name, self._process = turns, name, process
@@ -169,7 +170,7 @@ class Broker:
 
 
 class Bus(LocalBus):
-    """The bus between all processes: casts get lost or come twice, and who serves can be killed."""
+    """The bus between all processes; it can lose or duplicate casts, and its servers can be killed."""
 
     def __init__(self, cloud: SimulatedCloud) -> None:
         super().__init__(Broker(cloud))
@@ -197,7 +198,7 @@ class Bus(LocalBus):
         return withdraw
 
     def forget(self, process: Process) -> None:
-        """It was killed."""
+        """Remove the handlers of a killed process."""
         for server, withdraw in self._served:
             if server is process:
                 withdraw()
@@ -212,7 +213,7 @@ class Bus(LocalBus):
 
 @dataclass
 class SimulatedCloud(Cloud):
-    """See the module. To be made and used in a thread of `turns`, in the folder that `restored` answers."""
+    """The simulated cloud. Create and use it in a thread of `turns`, in the folder that `restored` returns."""
 
     turns: Turns = field(kw_only=True)
     troubles: Troubles = field(default_factory=Troubles)
@@ -254,7 +255,7 @@ class SimulatedCloud(Cloud):
         self.turns.start("start", begin.get(name) or partial(self._begin_conductor, name), process)
 
     def kill(self, name: str) -> None:  # type: ignore[override]
-        """Kill a process. What it has told others, written and made outside stays."""
+        """Kill a process. Its sent messages, committed writes and external effects remain."""
         process = self.processes[name]
         self.bus.forget(process)
         self.turns.kill(process)
@@ -327,13 +328,13 @@ class SimulatedCloud(Cloud):
         return RestClient(name, f"http://{name}{path.rstrip('/')}", way, own, service_tokens=own)
 
     def send(self, events: list[Any]) -> None:
-        """As the notifier of the network service: tell compute."""
+        """Send external events to the Compute API, as the network service's notifier."""
         told = [(one["name"], one["server_uuid"], one["status"], one["tag"]) for one in events]
         with self.turns.inside(self.processes["api"], lambda: TransportError("the API is down")):
             external_events.deliver(self.api, self.context, told)
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
-        """As the volume service's compute. Nobody in these stories migrates volumes."""
+        """The volume service's callback for a swap; no scenario migrates volumes."""
         raise AssertionError(f"volume {old} of server {server} migrates to {new}")
 
     def get_attachment_id(self, server: str, volume: str) -> str | None:
@@ -375,7 +376,7 @@ def restored() -> Path:
 
 @contextmanager
 def simulated_clock(turns: Turns) -> Iterator[None]:
-    """Time is that of a run."""
+    """Use the simulated time of a run during the block."""
     before = clock.install(SimulatedClock(turns))
     try:
         yield

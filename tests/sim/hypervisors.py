@@ -1,4 +1,4 @@
-"""Simulated hypervisors whose commands begin and end at points, and fail now and then."""
+"""Simulated hypervisors whose commands have yield points at their start and end, and fail at random."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class Hypervisors(TroubledDriver):
         return landed
 
     def disks(self, host: str, server: str) -> tuple[Disk, ...]:
-        """What a guest has."""
+        """Return the disks attached to a guest."""
         return self._get_guest(host, server).spec.disks
 
     def _before(self, command: str, host: str) -> None:

@@ -1,4 +1,4 @@
-"""Mistakes that the product does not have: each is put in for a while, to see that the simulation finds it."""
+"""Deliberate bugs that are patched into the product temporarily, to prove that the simulation finds them."""
 
 from __future__ import annotations
 
@@ -96,6 +96,6 @@ FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
 
 @contextmanager
 def put_back(name: str) -> Iterator[None]:
-    """The product has the mistake meanwhile."""
+    """Patch the named bug into the product during the block."""
     with FAULTS[name]():
         yield

@@ -1,6 +1,6 @@
-"""What the product takes from `threading` and `kilonova.core.concurrency.threads`, for threads that take turns.
+"""Simulated replacements for `threading` and `kilonova.core.concurrency.threads`.
 
-`install` puts it into every module of the product that is loaded, for good: a process that simulates does nothing else.
+`install` patches them permanently into every loaded product module, so a process that simulates can do nothing else.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.sim.turns import Worker, current
 
 
 class Lock:
-    """`threading.Lock`. Who waits for it is not run."""
+    """A simulated `threading.Lock`; a thread that waits for it is not scheduled."""
 
     def __init__(self) -> None:
         self._taken = False
@@ -128,7 +128,7 @@ def _start(name: str, run: Callable[[], object]) -> threading.Thread:
 
 
 def install() -> None:
-    """Have the product's threads take turns, and its SQLite databases tell the simulated time."""
+    """Put the product's threads under the simulation's scheduler, and SQLite on the simulated clock."""
     simulated = Threading()
     for name, module in list(sys.modules.items()):
         if name.startswith("kilonova.") and getattr(module, "threading", None) is threading:

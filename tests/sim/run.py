@@ -1,4 +1,4 @@
-"""One seed: its story, the rest after it, and whether everything is then as the surviving servers need it."""
+"""Runs one seed's scenario, lets the cloud settle, and checks the invariants."""
 
 from __future__ import annotations
 
@@ -43,8 +43,10 @@ _REACHED: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """journal: a fingerprint of everything that the databases say of workflows and actions. error: None when all is
-    well."""
+    """The result of one run.
+
+    journal: a fingerprint of all workflow and action records. error: None if the run passed.
+    """
 
     plan: Plan
     turns: Turns
@@ -134,7 +136,7 @@ def _wait_for_workflows(cloud: SimulatedCloud) -> None:
 
 
 def _left_reset(cloud: SimulatedCloud) -> list[str]:
-    """Servers whose state is what an administrator has said last: he restarts them, as one does after that."""
+    """Return the servers left in a state set by reset-state, which the administrator then restarts."""
     return [
         uuid
         for uuid, (name, server) in living(cloud).items()
@@ -143,7 +145,7 @@ def _left_reset(cloud: SimulatedCloud) -> list[str]:
 
 
 def _take_stock(cloud: SimulatedCloud) -> None:
-    """What is there is what the surviving servers need, without a reconciler's help; each is as its last order says."""
+    """Assert that, without reconcilers, resources match the surviving servers and their last requests."""
     alive = living(cloud)
     broken = frozenset(uuid for uuid, (_, one) in alive.items() if one.vm_state == "error" and one.launched_at)
     assert_stable(cloud, kept_volumes=own_volumes(cloud), broken=broken)
@@ -161,7 +163,7 @@ def _take_stock(cloud: SimulatedCloud) -> None:
 
 
 def _assert_obeyed(cloud: SimulatedCloud, name: str, server: Server) -> None:
-    """A server is as the order that was accepted last says, if that could be carried out."""
+    """Assert that a server is in the state of its last accepted request, if that request succeeded."""
     action, message = _last_action(cloud, name, server.uuid)
     if message is None and action != "resetState":  # a move that has switched hosts ends in spite of a reset
         assert server.vm_state in _REACHED[action].split(), f"{server.uuid} is {server.vm_state} after {action}"
@@ -183,7 +185,7 @@ def _assert_deleted_last(cloud: SimulatedCloud) -> None:
 
 
 def _last_action(cloud: SimulatedCloud, name: str, uuid: str) -> tuple[str, str | None]:
-    """The newest one that sets a server's state, and its message: None when it went well."""
+    """Return the newest action that sets the server's state, and its error message (None on success)."""
     a = cell_schema.instance_actions.c
     wanted = (*_REACHED, "resetState")
     newest = sa.select(a.action, a.message).where(a.instance_uuid == uuid, a.action.in_(wanted)).order_by(a.id.desc())

@@ -1,4 +1,4 @@
-"""What happens in a run: users who ask for things at the same time, and what breaks meanwhile. All by the seed."""
+"""The scenario of a run: concurrent user requests and injected faults, all derived from the seed."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class ApiDown(Unavailable):
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """The n-th point of a kind since the story began, and how many seconds a fault lasts that happens then."""
+    """The time of a fault, as the n-th yield point of a kind in the scenario, and its duration in seconds."""
 
     kind: str
     number: int
@@ -62,11 +62,10 @@ class Moment:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One seed's story.
+    """The scenario of one seed.
 
-    users: for each his requests, by name, and how long he waits before each. kills: when the process that is running
-    is killed, and how long it stays away. stalls: when it stands still. away: services, when they stop answering, and
-    for how long.
+    users: each user's requests by name, with the delay before each. kills: when the running process is killed, and how
+    long it stays down. stalls: when it is suspended. away: services that become unreachable, when, and for how long.
     """
 
     seed: int
@@ -99,10 +98,12 @@ _MOST: Final = {COMMIT: 120, EFFECT: 8}
 
 
 def plan_of(seed: int, lost_answers: float = 0.0) -> Plan:
-    """The story of a seed. A third of the seeds break nothing: what goes wrong there is the interleavings' doing.
+    """Return the scenario of a seed. A third of the seeds inject no faults and test only interleavings.
 
-    Each seed has a few kinds of requests only, so that they meet more often. lost_answers: see `Troubles`;
-    by default none, for a volume that is being detached then stays with a server whose guest has lost it.
+    Each seed uses only a few kinds of requests, so that they collide more often.
+
+    lost_answers: see `FaultRates`. Zero by default, because a volume that is being detached then stays attached to a
+    server whose guest has lost it.
     """
     chance = random.Random(f"plan {seed}")
     kinds = list(_KEPT) if seed >= KEEPING else chance.sample(_REQUESTS, chance.randint(2, 3))
@@ -143,7 +144,7 @@ def plan_of(seed: int, lost_answers: float = 0.0) -> Plan:
 
 
 class Users:
-    """They share their servers and volumes."""
+    """The simulated users, who share their servers and volumes."""
 
     def __init__(self, cloud: SimulatedCloud, seed: int) -> None:
         self._cloud, self._chance = cloud, random.Random(f"users {seed}")
@@ -260,7 +261,7 @@ def _reset(cloud: SimulatedCloud, server: str, state: str) -> None:
 
 
 def arrange(cloud: SimulatedCloud, plan: Plan) -> None:
-    """Have the plan's faults happen from now on."""
+    """Schedule the plan's faults."""
     cloud.troubles = plan.troubles
     for moments, fault in ((plan.kills, _kill), (plan.stalls, _stall)):
         for moment in moments:

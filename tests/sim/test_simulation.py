@@ -1,4 +1,4 @@
-"""Stories of a whole cloud, each another one, and proof that they would find mistakes.
+"""Seeded simulations of a complete cloud, and proof that they find injected bugs.
 
 They run in processes of their own: the simulation replaces what the product takes from `threading`.
 """

@@ -1,9 +1,10 @@
-"""Threads that take turns: one runs at a time, and a seed says who goes on at each point where others could come in.
+"""A deterministic thread scheduler: one thread runs at a time, and a seed picks the next at yield points.
 
-Time is simulated too: it moves a little at each of these points, and jumps to the next deadline when all threads wait.
-A thread works for the process on top of its stack: calls over the bus and over HTTP run in the caller's thread, and
-each enters the process that answers. When a process is killed, its threads end at once, by `Killed`, and may not write
-or call anything any more; whoever has called one of them gets an error.
+Time is simulated too: it advances a little at each yield point, and jumps to the next deadline when all threads wait.
+
+A thread works for the process on top of its stack: bus and HTTP calls run in the caller's thread, and each enters the
+process that serves it. When a process is killed, its threads end at once with `Killed` and can no longer write or call
+anything; their callers get an error.
 """
 
 from __future__ import annotations
@@ -32,11 +33,11 @@ class Killed(BaseException):
 
 
 class Stuck(Exception):
-    """Every thread waits for another one."""
+    """Raised when every thread waits for another thread."""
 
 
 class Point(NamedTuple):
-    """One line of the trace: when which thread was where."""
+    """One line of the trace: the time at which a thread reached a yield point."""
 
     seconds: float
     process: str
@@ -49,7 +50,7 @@ class Point(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class Process:
-    """What is killed, or stands still, as a whole. stalled_until: simulated seconds."""
+    """A simulated process, killed or suspended as a whole. stalled_until: simulated seconds."""
 
     name: str
     alive: bool = True
@@ -57,7 +58,7 @@ class Process:
 
 
 class Worker(threading.Thread):
-    """A thread that runs when it is its turn. open: write transactions that it has begun."""
+    """A thread that runs only when the scheduler picks it. open: its open write transactions."""
 
     def __init__(self, turns: Turns, name: str, run: Callable[[], object], processes: list[Process]) -> None:
         super().__init__(name=name, daemon=True)
@@ -100,10 +101,10 @@ class Worker(threading.Thread):
 
 @dataclass(eq=False)
 class Turns:
-    """The scheduler and the clock of one run. restless: how often, of 1, another thread goes on at a point.
+    """The thread scheduler and clock of one run.
 
-    errors: exceptions that nobody caught, with the names of their threads. at: functions to be called at the n-th point
-    of a kind.
+    restless: the probability of a thread switch at a yield point. errors: uncaught exceptions, with the names of their
+    threads. at: functions to call at the n-th yield point of a kind.
     """
 
     seed: int
@@ -154,7 +155,7 @@ class Turns:
         return worker
 
     def pause(self, what: str, kind: str = "") -> None:
-        """Here others may go on, and faults may happen."""
+        """Mark a yield point, at which other threads may run and faults may happen."""
         me = current()
         if me.doomed:
             raise Killed
@@ -172,7 +173,7 @@ class Turns:
             raise Killed
 
     def wait(self, line: list[Worker], seconds: float | None = None) -> bool:
-        """Wait in a line until `wake` is called for it; False when so many seconds are over."""
+        """Wait in the queue `line` until `wake` is called for it; return False after a timeout of `seconds`."""
         me = current()
         if me.doomed:
             raise Killed
@@ -187,16 +188,16 @@ class Turns:
         return not me.is_late
 
     def wake(self, line: list[Worker], most: int | None = None) -> None:
-        """Let those who wait in a line go on, or so many of them."""
+        """Wake the threads that wait in the queue `line`, at most `most` of them."""
         for worker in line[:most]:
             self._wake(worker)
 
     def sleep(self, seconds: float) -> None:
-        """Wait so long."""
+        """Sleep for this many simulated seconds."""
         self.wait([], seconds)
 
     def happens(self, share: float) -> bool:
-        """Whether something happens that does so often, of 1."""
+        """Return True with probability `share`."""
         return share > 0 and self.random.random() < share
 
     @contextmanager
@@ -239,7 +240,7 @@ class Turns:
         self._ready.append(worker)
 
     def over(self, worker: Worker) -> None:
-        """A thread has ended; the first one's end is everybody's."""
+        """Record that a thread has ended; the end of the first thread ends the run."""
         worker.is_over = True
         self._all.remove(worker)
         self.wake(worker.ended)
@@ -271,7 +272,7 @@ class Turns:
             me.gate.acquire()
 
     def _choose(self, me: Worker | None = None) -> Worker:
-        """Who goes on: those whose process was killed first, else `me` or another one by chance."""
+        """Pick the next thread: those of killed processes first, else `me` or a random other one."""
         while True:
             candidates = [worker for worker in self._ready if worker.doomed]
             candidates = candidates or [worker for worker in self._ready if self._can_go_on(worker)]
@@ -286,11 +287,11 @@ class Turns:
             self._jump()
 
     def _can_go_on(self, worker: Worker) -> bool:
-        """Not while its process stands still; but for one that has a database locked, which others wait for."""
+        """Return False while the thread's process is suspended, unless the thread holds a database lock."""
         return not worker.processes or worker.open > 0 or worker.processes[-1].stalled_until <= self.seconds
 
     def _jump(self) -> None:
-        """Nobody can go on: time goes to the next deadline."""
+        """Advance time to the next deadline, because no thread can run."""
         moments = [worker.processes[-1].stalled_until for worker in self._ready]
         if self._deadlines:
             moments.append(self._deadlines[0][0])
@@ -318,7 +319,7 @@ def current() -> Worker:
 
 
 class SimulatedClock:
-    """`core.clock.Clock` over the time of a run. No two looks at it are equal."""
+    """A `core.clock.Clock` on the simulated time of a run. No two readings are equal."""
 
     def __init__(self, turns: Turns) -> None:
         self._turns = turns

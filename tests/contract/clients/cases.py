@@ -1,4 +1,4 @@
-"""What the cases of the contract share."""
+"""Helpers shared by the contract tests of the service clients."""
 
 import pytest
 

@@ -15,7 +15,7 @@ from tests.scenario.stage import SECRETS, stage
 
 
 class Recording:
-    """A transport that keeps the status of each response."""
+    """A transport wrapper that records the status of each response."""
 
     def __init__(self, transport):
         self._transport, self.statuses = transport, []
@@ -43,7 +43,7 @@ class Login:
 
 
 class Neighbours:
-    """What a case works with. `real` may only choose the set-up of a case, never what it expects.
+    """The clients and users of a contract test. `real` may change a test's set-up, never its expectations.
 
     clients: as Kilonova has them: the service user, with a service token. without_service_token: the same without it.
     member, other: contexts with the tokens of members of two projects. admin: of an administrator.
@@ -93,7 +93,7 @@ class Neighbours:
 
 @contextmanager
 def neighbours(directory):
-    """The real services on the controller of tests/openstack, and otherwise the embedded ones."""
+    """Provide clients of the real services on the tests/openstack controller, else of the embedded ones."""
     if os.environ.get("KILONOVA_TEST_OPENSTACK"):
         transport = SocketTransport(cafile=os.environ.get("OS_CACERT"), timeout=120)
         password = os.environ["OS_PASSWORD"]

@@ -1,4 +1,4 @@
-"""The cloud whose operations are asked for, with an account for each role."""
+"""Fixtures for the role tests: a cloud with an account for each role."""
 
 from __future__ import annotations
 
@@ -25,5 +25,5 @@ def accounts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accounts]:
 
 @pytest.fixture(scope="module")
 def things(accounts: Accounts) -> Things:
-    """The means to ask for operations."""
+    """A runner that sends example requests and creates the resources that they need."""
     return Things(accounts)

@@ -1,9 +1,8 @@
-"""Requests that would succeed, one for each operation, written with the names of things in place of their ids.
+"""A valid example request for each API operation, with placeholders for resource ids.
 
-`<network>` in a path or body is the id of a network, which is made when it is first needed, and again after a request
-has deleted it. Some names mean the same for all services: `<project>` and `<user>` are the member's, `<own project>` is
-the asking account's, `<other project>` that of `other`; `<new>`, `<new number>` and `<new uuid>` are what nothing has
-yet.
+`<network>` in a path or body is the id of a network, which is created when first needed, and again after a request has
+deleted it. Some placeholders are the same for all services: `<project>` and `<user>` are the member's, `<own project>`
+is the caller's, and `<other project>` is that of `other`; `<new>`, `<new number>` and `<new uuid>` are unused values.
 """
 
 from __future__ import annotations
@@ -26,13 +25,17 @@ _NAME = re.compile(r"<([a-z 0-9]+)>")
 
 @dataclass(frozen=True)
 class Thing:
-    """How a thing is made, or found when method is GET.
+    """The request that creates the resource behind a placeholder, or finds it if the method is GET.
 
-    key: where its id is in the answer, such as `servers.0.id`; a header after a `@`; the id itself after a `=`.
-    by: the role that makes it; `asking` for things that each account has for itself.
-    ready: the thing's path from the root (`{}` is its id), where its status is there, and which one to wait for.
-    once: each request that names the thing gets a new one.
-    private: no answer to another project's member may name it.
+    key: where the id is in the response, such as `servers.0.id`; a header after `@`; the id itself after `=`.
+
+    by: the role that creates it; `asking` if each account has its own.
+
+    ready: the resource's path from the root (`{}` is its id), the key of its status, and the status to wait for.
+
+    once: each request that names the resource gets a new one.
+
+    private: its id must not appear in a response to another project's member.
     """
 
     path: str
@@ -49,14 +52,18 @@ class Thing:
 
 @dataclass(frozen=True)
 class Examples:
-    """The requests to one service, by operation as its table names them.
+    """The example requests of one service, keyed by the operation names of its role table.
 
-    paths: operations whose path is another than that of their row; or how paths of rows begin, and the same with
-    things in it, where the longest beginning counts.
-    bodies: an operation without one is sent none.
-    refusals: statuses with which an operation may refuse an allowed role too, for another reason than who asks.
-    ends: the thing that an operation removes, besides what the path of a DELETE names last.
-    ends_tokens: operations after which everybody needs a new token.
+    paths: paths that differ from the operation's declared path; or path prefixes and their replacements with
+    placeholders, where the longest prefix wins.
+
+    bodies: request bodies; an operation without an entry is sent none.
+
+    refusals: statuses that an allowed role may get too, for reasons other than authorization.
+
+    ends: the resource that an operation removes, besides the last one in the path of a DELETE.
+
+    ends_tokens: operations after which every account needs a new token.
     """
 
     prefix: str
@@ -94,7 +101,7 @@ def named(op: AnyOp) -> str:
 
 
 class Things:
-    """Asks for operations, and makes the things that they act on."""
+    """Sends example requests as each role, and creates the resources that they act on."""
 
     def __init__(self, accounts: Accounts) -> None:
         self.accounts = accounts
@@ -124,7 +131,7 @@ class Things:
         self._forget(examples, [name])
 
     def _follow(self, examples: Examples, op: AnyOp, operation: str) -> None:
-        """Take account of what an operation has ended."""
+        """Update the cached resources and tokens after an operation has removed or revoked some."""
         gone = _NAME.findall(examples.path(op, operation))[-1:] if op.method == "DELETE" else []
         self._forget(examples, [*gone, examples.ends.get(operation, "")])
         if operation in examples.ends_tokens:
@@ -188,7 +195,7 @@ class Things:
 
 
 def _at(answer: Response, key: str) -> str:
-    """What a thing's key means in the answer that made the thing."""
+    """Return the value that a resource's `key` selects in the response that created it."""
     if key.startswith("="):
         return key[1:]
     return answer.headers[key[1:]] if key.startswith("@") else str(_inside(answer.body, key))

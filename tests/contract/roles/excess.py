@@ -1,7 +1,8 @@
-"""Requests for more than a quota or bound allows, for the table of quotas.
+"""Requests that exceed a quota or limit, for the table of quotas.
 
-What administrators set is tried with a limit of nothing, so that the plain request is too much. Other bounds are tried
-with a list of just their length and one of one more; or by a request for one more of what is full already (`FULL`).
+Quotas that administrators set are tested with a limit of zero, so that the ordinary request exceeds it. Other limits
+are tested with a list of the maximum length and one that is one longer, or by adding an item to a resource that is
+already full (`FULL`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The operations of each service that are asked for, and the requests with which."""
+"""The operations of each service that the role tests call, with their example requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The tables of who may do what: one file a service, one line an operation, one column a role."""
+"""Parses the role tables: one file per service, one line per operation, one column per role."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ SERVICES = ("compute", "placement", "scheduler", "identity", "image", "network",
 
 @dataclass(frozen=True)
 class Line:
-    """What each role gets for an operation: `ok` when it is past the access check, or the status of the refusal.
+    """The expected result of an operation for each role: `ok` if authorized, else the error status.
 
     A word in parentheses after the operation names one of several ways to ask for it.
     """

@@ -1,4 +1,4 @@
-"""Everything that a member can make has a bound, which is what the table of quotas says, and is kept."""
+"""Every resource that a member can create has an enforced limit, as listed in the table of quotas."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.contract.roles.tables import rows, table
 
 @dataclass(frozen=True)
 class Bound:
-    """A line of the table: `most` things of this kind, and the status of the refusal of one more."""
+    """A line of the table of quotas: the limit `most`, and the status of a request that exceeds it."""
 
     service: str
     operation: str
@@ -39,7 +39,7 @@ BOUNDS = [_bound(row) for row in rows("quotas.txt")[1:]]
 
 @pytest.fixture(scope="module")
 def things(accounts: Accounts) -> Things:
-    """The means to ask, with things that may be filled to the brim."""
+    """A runner for example requests, with resources that can be filled up to their limits."""
     return Things(accounts)
 
 

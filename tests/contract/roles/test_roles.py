@@ -1,6 +1,6 @@
-"""Who may do what, by tables that were written from the policies of the services that Kilonova stands in for.
+"""Authorization of every operation for every role, with real tokens in a complete cloud.
 
-Each operation of each service is asked for by each role, with a real token, in one whole cloud.
+The expected results are tables written from the policies of the services that Kilonova replaces.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Each operation asks for the rules that its row names, and for no others."""
+"""Each operation checks exactly the policy rules that it declares."""
 
 from __future__ import annotations
 
