@@ -87,7 +87,7 @@ class OwnBroker:
             time.sleep(0.1)
 
     def kill(self) -> None:
-        """kill -9."""
+        """Kill the broker with SIGKILL."""
         os.kill(int((self._directory / "pid").read_text()), signal.SIGKILL)
         while self._listens():
             time.sleep(0.05)

@@ -28,7 +28,10 @@ PROJECTS = dict(zip(SUBJECTS, (MINE, THEIRS, NOBODYS), strict=True))
 
 @dataclass(frozen=True)
 class Mechanism:
-    """filters, options: what is enabled. metadata: of the aggregate of host a. trait: what its provider carries."""
+    """An isolation mechanism and its expected placements.
+
+    filters, options: the enabled filters and options. metadata: of host a's aggregate. trait: of its provider.
+    """
 
     name: str
     lands: str

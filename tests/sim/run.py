@@ -170,9 +170,9 @@ def _assert_obeyed(cloud: SimulatedCloud, name: str, server: Server) -> None:
 
 
 def _assert_deleted_last(cloud: SimulatedCloud) -> None:
-    """Whatever was being done to a server has ended when its delete does.
+    """Assert that every operation on a server has ended when its delete ends.
 
-    But for servers that were reset: they take new orders although they are being deleted.
+    Servers whose state was reset are exempt: they accept new requests while being deleted.
     """
     w, a, i = cell_schema.workflows.c, cell_schema.instance_actions.c, cell_schema.instances.c
     newest = sa.select(w.subject, w.name).order_by(w.updated_at)

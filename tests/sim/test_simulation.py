@@ -16,7 +16,7 @@ from tests.sim.scenario import IMAGING, KEEPING, LIVE, MOVING
 
 
 def run(*options: object) -> str:
-    """What `python -m tests.sim` prints; fails the test when a seed fails."""
+    """Return the output of `python -m tests.sim`; fail the test if a seed fails."""
     command = [sys.executable, "-m", "tests.sim", *map(str, options)]
     done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{done.stdout}\n{done.stderr}"

@@ -76,7 +76,7 @@ def test_one_more_than_the_table_says_is_refused(things: Things, bound: Bound) -
 
 
 def _send(things: Things, bound: Bound, number: int | None) -> str:
-    """What the member gets for the operation, with so many of what is bounded in its body."""
+    """Send the operation as the member, with `number` of the limited items in its body; return the result."""
     examples, op = SERVICES[bound.service][1], ROWS[bound.service][bound.operation]
     name = f"{bound.operation} ({bound.name})"
     body = BODIES.get(str(bound), examples.bodies.get(bound.operation))

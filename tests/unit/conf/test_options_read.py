@@ -74,7 +74,7 @@ def test_the_list_of_unread_options_has_no_entry_that_is_read() -> None:
 
 
 def _names(tree: ast.AST) -> Iterator[tuple[str, ast.AST]]:
-    """What is read as an attribute, or named by a text for `getattr` and the like."""
+    """Yield the names that are read as attributes, or given as strings to `getattr` and the like."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Load):
             yield node.attr, node

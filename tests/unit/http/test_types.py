@@ -83,7 +83,7 @@ def test_misspelt_attributes_and_rows_that_do_not_fit_are_refused(tmp_path: Path
 
 
 def test_a_handler_that_reads_a_target_has_a_row_that_finds_one() -> None:
-    """mypy cannot see this: a row may leave `target` out."""
+    """An operation may omit `target`, so mypy cannot check this."""
     assert [f"{op.method} {op.path}" for op in OPS if op.target is None and _wants_target(op.handler)] == []
 
 

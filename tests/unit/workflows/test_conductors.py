@@ -80,7 +80,7 @@ def two(cell: Database) -> Iterator[Two]:
 
 
 def test_a_conductor_stalled_beyond_its_lease_is_refused_and_stops(two: Two) -> None:
-    """a is stopped in the middle of a step; b adopts and finishes; a goes on, and may write nothing more."""
+    """Conductor a stalls in a step; b adopts and finishes the workflow; a resumes and may write nothing more."""
     seen: Seen = []
 
     def slow(_world: Any, run: Run) -> Any:

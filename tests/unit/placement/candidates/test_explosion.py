@@ -151,7 +151,7 @@ def steps() -> Iterator[list[int]]:
 
 @contextmanager
 def bounded_memory() -> Iterator[None]:
-    """What is done within takes no more than MEGABYTES at any time."""
+    """Assert that the block never uses more than MEGABYTES of memory."""
     tracemalloc.start(1)
     try:
         yield
