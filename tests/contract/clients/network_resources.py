@@ -19,7 +19,7 @@ def make_subnet(cloud, undo, ctx, network, cidr):
 
 @contextmanager
 def networks(cloud):
-    """own: the member's network. shared, external: an administrator's. foreign: the other member's."""
+    """Provide the test networks: own (the member's), shared and external (an admin's), foreign (another member's)."""
     with ExitStack() as stack:
         undo, made = stack.callback, SimpleNamespace()
         made.own = make(cloud, undo, cloud.member, "network", name="contract", mtu=1400)

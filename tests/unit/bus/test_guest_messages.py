@@ -30,7 +30,7 @@ DISK = Disk(device="/dev/vdb", volume_id="v", size=3, connection={"driver_volume
 
 
 class OldGuest(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What release 0.1.0 reads of a guest, as far as its shape has changed."""
+    """The guest fields whose shape has changed, as release 0.1.0 reads them."""
 
     uuid: str
     image: dict[str, Any] = {}

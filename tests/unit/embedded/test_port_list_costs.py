@@ -108,7 +108,7 @@ def least(cloud: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
 
 
 def seen_by(project: str) -> Conditions:
-    """What an ordinary user of the project sees."""
+    """Return the conditions that select the ports visible to an ordinary user of the project."""
     return PORT.visible & Conditions(values={"me": project})
 
 

@@ -38,7 +38,7 @@ def _version(directory: Path) -> int:
 
 
 def _remains(directory: Path, work: Callable[[], object]) -> list[Path]:
-    """What a kill before each rename or removal of the work would leave, after the next start has looked at it."""
+    """Return the directories that a kill before each rename or removal would leave, after start-up recovery."""
     copies: list[Path] = []
 
     def copying(function: Callable[..., None], *arguments: Any, **more: Any) -> None:

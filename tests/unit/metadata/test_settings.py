@@ -1,4 +1,4 @@
-"""What the metadata service takes from a configuration file, and what it refuses."""
+"""The metadata service's settings from a configuration file, and the values that it refuses."""
 
 from __future__ import annotations
 

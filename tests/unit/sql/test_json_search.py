@@ -1,4 +1,4 @@
-"""What JSON columns hold is found alike on every database, whatever characters it is made of."""
+"""Searches in JSON columns give the same results on every database, for any characters."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from tests.workflows.toy import untyped
 
 
 def step(seen: Seen, name: str, at_once: Any = None) -> Step:
-    """at_once: what that function answers or raises; None for a step without it."""
+    """Return a step whose `at_once` function returns or raises the given value; None omits that function."""
     quick = None if at_once is None else said(seen, f"{name} at once", None if at_once == "no" else at_once)
     return Step(name, said(seen, name), undo=said(seen, f"-{name}"), at_once=quick)
 

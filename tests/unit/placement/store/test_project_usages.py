@@ -1,4 +1,4 @@
-"""What projects use is kept in sums, which always agree with the allocations."""
+"""The stored usage totals of projects always agree with their allocations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the source of a live migration computes: the domain for the destination, the downtime, and the peer's URI."""
+"""Live migration parameters computed on the source: the destination's domain XML, downtime and peer URI."""
 
 from __future__ import annotations
 
