@@ -1,4 +1,4 @@
-"""Busy cloud, for several test modules."""
+"""A context manager that keeps a cloud busy creating and deleting servers and images."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.scenario.stage import IMAGE, create
 
 @contextmanager
 def at_work(demo: ComputeClient) -> Iterator[None]:
-    """Servers come and go, and so do images, in two threads."""
+    """Create and delete servers and images in two background threads for the duration of the context."""
     over, wrong = threading.Event(), []
 
     def servers() -> None:

@@ -1,4 +1,4 @@
-"""Cloud command, for several test modules."""
+"""Test helpers that run `kilonova up` as a subprocess and send HTTP requests to it."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Command:
         return lines
 
     def run(self, *words: str) -> str:
-        """Another command, to its end; what it printed."""
+        """Run another `kilonova` command to completion and return its standard output."""
         command = [sys.executable, "-m", "kilonova.cmd.main", *words]
         return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
 
@@ -65,12 +65,12 @@ class Command:
         return self.ended()
 
     def ended(self) -> int:
-        """Wait for its end; the exit code."""
+        """Wait for the process to exit and return its exit code."""
         assert self._running
         return self._running.wait(60)
 
     def said(self) -> str:
-        """What came on standard error so far."""
+        """Return the standard error output so far."""
         self._log.seek(0)
         return self._log.read()
 
@@ -92,7 +92,7 @@ class Command:
 def call(
     url: str, body: object = None, token: str = "", trusting: ssl.SSLContext | None = None
 ) -> tuple[dict[str, str], Any]:
-    """A request past every proxy: the answer's headers and document."""
+    """Send a request without any proxy; return the response headers and JSON document."""
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(url, data, {"Content-Type": "application/json", "X-Auth-Token": token})
     secure = urllib.request.HTTPSHandler(context=trusting)

@@ -1,4 +1,4 @@
-"""Stories whose cloud writes what they are about run on each kind of database that is at hand: they take `places`."""
+"""The `places` fixture, which runs a scenario test on every available database backend."""
 
 from __future__ import annotations
 
@@ -9,5 +9,5 @@ from tests.databases import KINDS, Places, Shared
 
 @pytest.fixture(scope="module", params=KINDS)
 def places(request: pytest.FixtureRequest, shared: Shared) -> Places:
-    """Where a cloud of this module may have its databases; one at a time."""
+    """The databases for this module's cloud, parametrized by backend."""
     return shared.places(str(request.param))

@@ -32,7 +32,7 @@ class _ToCloud(SocketTransport):
 
 @contextmanager
 def listening(directory: Path, config: str = "") -> Iterator[Stage]:
-    """A cloud with two hosts, whose users are clients from outside, and which commands find by its directory."""
+    """Run a two-host cloud on a real socket, with a state directory through which commands can find it."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     with state_dir.acquire(directory) as held:

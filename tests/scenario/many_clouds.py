@@ -1,4 +1,4 @@
-"""Clients of lab clouds, and short forms of the requests that tests of the laboratory send."""
+"""Test helpers for lab clouds: clients, and shortcuts for reset, snapshot and restore requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the stories of servers that move have in common."""
+"""Helpers shared by the resize, shelve, migration and evacuation scenario tests."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def equipped(client: ComputeClient, **values: Any) -> tuple[str, str]:
 
 
 def done(client: ComputeClient, server: str, action: str, value: Any, status: str) -> dict[str, Any]:
-    """Ask for an action; the server once it has this status."""
+    """Request an action, wait until the server has the given status, and return the server."""
     client.ok("POST", f"/servers/{server}/action", {action: value})
     return becomes(client, server, status)
 
@@ -62,5 +62,5 @@ def service_of(here: Stage, host: str) -> str:
 
 
 def force_down(here: Stage, host: str, down: bool = True) -> None:
-    """Say that a host is off, or on again."""
+    """Set or clear the forced-down flag of a host's compute service."""
     here.admin.at("2.53").ok("PUT", service_of(here, host), {"forced_down": down})

@@ -1,4 +1,4 @@
-"""Password search, for several test modules."""
+"""A test helper that searches a state directory for a secret in plain text."""
 
 from __future__ import annotations
 

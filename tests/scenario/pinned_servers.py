@@ -1,4 +1,4 @@
-"""Pinned servers, for several test modules."""
+"""Configuration and helpers for tests of servers with pinned CPUs, huge pages and PCI devices."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def flavor(here: Stage, name: str, cpus: int, memory_mb: int = 512, **specs: str
 
 
 def left(here: Stage, host: str) -> tuple[HostTopology, dict[str, int]]:
-    """What a host says that it has left: cells, and free devices by product."""
+    """Return a host's reported NUMA topology and its free PCI devices by product ID."""
     (cell,) = (one for one in here.cloud._databases if (one.url.database or "").endswith(("cell1.db", "_cell")))
     with cell.read() as connection:
         statement = sa.text("SELECT numa_topology, pci_stats FROM compute_nodes WHERE host = :host")

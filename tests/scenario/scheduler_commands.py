@@ -1,4 +1,4 @@
-"""Scheduler commands, for several test modules."""
+"""Test helpers that run the scheduler commands against a test cloud and fetch scheduling decisions."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
 
 
 def decided(here: Stage, reference: str, query: str = "") -> dict[str, Any]:
-    """The decision about something, once it is written."""
+    """Wait until the scheduling decision for a reference is stored, and return it."""
     path = f"/decisions/{reference}{query}"
     wait_until(lambda: here.admin.status("GET", path, service=SERVICE) == 200)
     found: dict[str, Any] = here.admin.get(path, service=SERVICE)["decision"]

@@ -1,4 +1,4 @@
-"""Sent notifications, for several test modules."""
+"""Configuration that writes notifications to the log, and a test helper that reads them back."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A whole cloud in this process and the people who use it. A story opens its own and may break what it likes."""
+"""Starts an in-process all-in-one cloud with clients, and provides common requests for scenario tests.
+
+Each scenario starts its own cloud, so it is free to break it.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ def _flush_log() -> None:
 
 @dataclass(frozen=True)
 class Stage:
-    """A cloud that runs, its state directory, and its first users: `admin` and `demo`, a member."""
+    """A running test cloud, its state directory, and clients for the users `admin` and `demo` (a member)."""
 
     cloud: Cloud
     directory: Path
@@ -51,16 +54,16 @@ class Stage:
         return str(found[0]["uuid"])
 
     def placement(self, path: str) -> Any:
-        """What placement answers an administrator."""
+        """Send a GET to Placement as the administrator and return the response body."""
         return self.admin.get(path, service=PLACEMENT, OpenStack_API_Version="placement 1.36")
 
     def allocations(self, consumer: str) -> dict[str, Any]:
-        """What a server holds, by provider."""
+        """Return a consumer's allocations, by resource provider."""
         found: dict[str, Any] = self.placement(f"/allocations/{consumer}")["allocations"]
         return found
 
     def used(self) -> dict[str, int]:
-        """What is used of all hosts together, by resource class."""
+        """Return the total usage of all providers, by resource class."""
         sums: dict[str, int] = {}
         for provider in self.placement("/resource_providers")["resource_providers"]:
             for name, amount in self.placement(f"/resource_providers/{provider['uuid']}/usages")["usages"].items():
@@ -68,7 +71,7 @@ class Stage:
         return {name: amount for name, amount in sums.items() if amount}
 
     def left(self) -> dict[str, list[str]]:
-        """What servers may leave behind: ports of theirs, volumes, and usage in placement."""
+        """Return the resources that servers could leak: their ports, volumes, and usage in Placement."""
         ports = self.admin.get("/ports", service=NETWORK)["ports"]
         volumes = self.admin.get("/volumes/detail?all_tenants=1", service=VOLUME)["volumes"]
         return {
@@ -82,7 +85,7 @@ NOTHING: dict[str, list[str]] = {"ports": [], "volumes": [], "usage": []}
 
 
 def settings(directory: Path, *, hosts: int = 2, port: int = 8774, config: str = "") -> AllInOneSettings:
-    """What `kilonova up` would be asked for. config: lines of a kilonova.conf."""
+    """Return all-in-one settings like those of `kilonova up`. config: the text of a kilonova.conf."""
     directory.mkdir(exist_ok=True)
     files: tuple[Path, ...] = ()
     if config:
@@ -104,9 +107,10 @@ def settings(directory: Path, *, hosts: int = 2, port: int = 8774, config: str =
 def stage(
     directory: Path, places: Places | None = None, *, hosts: int = 2, port: int = 8774, config: str = ""
 ) -> Iterator[Stage]:
-    """A cloud without a socket. places: where its databases are; without, they are in the directory.
+    """Run a cloud without a socket for the duration of the context.
 
-    A directory that is not there yet is a new cloud's, whose databases are emptied.
+    places: its databases; by default SQLite files in the directory. If the directory does not exist yet, the cloud is
+    new and the databases are emptied.
     """
     with places.held() if places is not None else nullcontext():
         if places is not None and not directory.exists():
@@ -124,7 +128,7 @@ def stage(
 
 
 def outside(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTransport:
-    """Requests as they come from another machine, and not from this process itself."""
+    """Return a transport whose requests appear to come from another machine, not from this process."""
 
     def app(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         del environ[IN_PROCESS]
@@ -135,7 +139,7 @@ def outside(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTransport:
 
 
 def serving(cloud: Cloud, settings: ServerSettings | None = None) -> HttpServer:
-    """An HTTP server for it, not started; the cloud itself need not listen then."""
+    """Return an unstarted HTTP server for a cloud that does not listen itself."""
     assert cloud.app is not None
     host, port = cloud.base_url.removeprefix("http://").split(":")
     return HttpServer(cloud.app, host, int(port), settings or ServerSettings(), mounted=cloud.mounted)
@@ -165,7 +169,7 @@ def create(client: ComputeClient, **values: Any) -> str:
 
 
 def becomes(client: ComputeClient, server: str, status: str, seconds: float = TIMEOUT) -> dict[str, Any]:
-    """The server once it has this status and nothing is under way; AssertionError when it goes to ERROR instead."""
+    """Wait until the server has the given status and no task state. Raises AssertionError on an unexpected ERROR."""
 
     def found() -> dict[str, Any] | None:
         shown: dict[str, Any] = client.get(f"/servers/{server}")["server"]
@@ -183,12 +187,12 @@ def boot(client: ComputeClient, **values: Any) -> dict[str, Any]:
 
 
 def act(client: ComputeClient, server: str, action: str, value: Any = None) -> None:
-    """An action that is taken on."""
+    """Request a server action and assert that it is accepted."""
     client.ok("POST", f"/servers/{server}/action", {action: value}, status=202)
 
 
 def delete(client: ComputeClient, *servers: str) -> None:
-    """Delete servers and see them gone."""
+    """Delete servers and wait until they are gone."""
     for server in servers:
         client.ok("DELETE", f"/servers/{server}", status=204)
     for server in servers:
@@ -196,7 +200,7 @@ def delete(client: ComputeClient, *servers: str) -> None:
 
 
 def server_gone(client: ComputeClient, server_id: str, seconds: float = TIMEOUT) -> None:
-    """Wait until it does not exist."""
+    """Wait until the server no longer exists."""
     wait_until(lambda: client.status("GET", f"/servers/{server_id}") == 404, seconds)
 
 
@@ -208,7 +212,7 @@ def volume(client: ComputeClient, status: str = "available", **values: Any) -> s
 
 
 def volume_becomes(client: ComputeClient, volume_id: str, status: str) -> dict[str, Any]:
-    """The volume once it has this status."""
+    """Wait until the volume has the given status, and return it."""
 
     def found() -> dict[str, Any] | None:
         shown: dict[str, Any] = client.get(f"/volumes/{volume_id}", service=VOLUME)["volume"]
@@ -219,5 +223,5 @@ def volume_becomes(client: ComputeClient, volume_id: str, status: str) -> dict[s
 
 
 def volume_gone(client: ComputeClient, volume_id: str) -> None:
-    """Wait until it does not exist."""
+    """Wait until the volume no longer exists."""
     wait_until(lambda: client.status("GET", f"/volumes/{volume_id}", service=VOLUME) == 404)

@@ -1,4 +1,4 @@
-"""Servers with accelerators in a whole cloud: over the APIs, with an accelerator service of its own beside it."""
+"""Servers with accelerators, through the APIs of an all-in-one cloud with a fake Cyborg."""
 
 from __future__ import annotations
 

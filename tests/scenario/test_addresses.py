@@ -1,4 +1,4 @@
-"""What the network service changes about a server is seen in the server."""
+"""Floating IP changes at the network service show up in the server's addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The administrator's password of a new server is told once and is nowhere on the disk, whatever happens meanwhile."""
+"""The admin password of a new server is returned once and never written to disk in plain text."""
 
 from __future__ import annotations
 

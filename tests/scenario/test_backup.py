@@ -1,4 +1,4 @@
-"""`kilonova backup` of a cloud that is hard at work, and `kilonova restore`, as an operator calls them."""
+"""`kilonova backup` of a cloud under load, and `kilonova restore`, run as an operator would."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ NETWORKS = ("--private-cidr", "127.100.0.0/16", "--public-cidr", "127.101.0.0/24
 
 
 def command(*words: object) -> subprocess.CompletedProcess[str]:
-    """`kilonova` with these words, ended."""
+    """Run `kilonova` with these arguments and wait for it to exit."""
     line = [sys.executable, "-m", "kilonova.cmd.main", *map(str, words)]
     return subprocess.run(line, capture_output=True, text=True, timeout=60, check=False)
 
 
 @pytest.fixture(scope="module")
 def backups(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
-    """Two, of different moments of a busy cloud that is gone."""
+    """Two backups of a cloud under load, taken at different times. The cloud itself is deleted."""
     place = tmp_path_factory.mktemp("backup")
     made = [place / "first", place / "second"]
     with up(place / "state", signal.SIGKILL, *NETWORKS):
@@ -48,7 +48,7 @@ def backups(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
 
 
 def settled(demo: ComputeClient) -> list[str]:
-    """The servers, once nothing is done to any of them."""
+    """Wait until no server has a task in progress, and return the server IDs."""
 
     def found() -> list[str] | None:
         servers = demo.get("/servers/detail")["servers"]
@@ -106,7 +106,7 @@ def stopped(tmp_path: Path) -> Path:
 
 
 def refused(*words: object) -> str:
-    """What a command that refuses says, which is one sentence."""
+    """Run a command that must fail with a one-line error, and return that line."""
     done = command(*words)
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1), done
     return done.stderr

@@ -1,4 +1,4 @@
-"""The commands of docs/admin/backup.md for PostgreSQL and MariaDB, followed to the letter, with a cloud at work."""
+"""Runs the PostgreSQL and MariaDB commands of docs/admin/backup.md verbatim against a cloud under load."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def url(kind: str) -> Iterator[Callable[[str], str]]:
 
 @pytest.fixture
 def follow(kind: str, url: Callable[[str], str], tmp_path: Path) -> Callable[[str], None]:
-    """Runs a block of the page, as an operator who has the variables that it names."""
+    """A function that runs a named shell block of the manual page, with the variables that the page names."""
     blocks: dict[str, str] = dict(BLOCK.findall(PAGE.read_text()))
     server = sa.make_url(url("api"))
     (tmp_path / "bin").mkdir()
@@ -87,7 +87,7 @@ def configuration(url: Callable[[str], str]) -> str:
 
 
 def drop(kind: str, url: Callable[[str], str]) -> None:
-    """Lose every database."""
+    """Drop every database of the cloud."""
     server = sa.create_engine(os.environ[SERVERS[kind]], isolation_level="AUTOCOMMIT")
     force = " WITH (FORCE)" if kind == "postgresql" else ""
     with server.connect() as connection:
@@ -98,7 +98,7 @@ def drop(kind: str, url: Callable[[str], str]) -> None:
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Reconcilers repair at once what they find."""
+    """Make reconcilers repair their findings without a grace period."""
     for module in vars(reconcilers).values():
         if hasattr(module, "GRACE_S"):  # some define it, others import it from their neighbour
             monkeypatch.setattr(module, "GRACE_S", 0.0)

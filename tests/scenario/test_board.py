@@ -1,4 +1,4 @@
-"""The board "who may land where", and filters that are switched for one request."""
+"""The eligibility matrix of flavors, images and projects against aggregates, and per-request filter switches."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The real command with the real cloud: what a person or a script meets between `kilonova up` and `kilonova down`."""
+"""`kilonova up` and `kilonova down` as real processes: client files, TLS, signals, restarts and errors."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def command(tmp_path: Path) -> Iterator[Command]:
 
 
 def scoped(cloud: dict[str, Any]) -> dict[str, Any]:
-    """The same, without keys that only project scope has."""
+    """Return a clouds.yaml entry with empty defaults for the keys that only project scope has."""
     return {**cloud, "auth": {"project_name": "", "project_domain_id": "", **cloud["auth"]}}
 
 

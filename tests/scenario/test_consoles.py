@@ -54,7 +54,7 @@ def websocket(url: str, **more: Any) -> ClientConnection:
 
 
 def read(connection: ClientConnection, until: str) -> str:
-    """What comes until this text has come."""
+    """Read from the connection until the given text arrives, and return everything read."""
     text = ""
     while until not in text:
         data = connection.recv(timeout=60)

@@ -1,4 +1,4 @@
-"""A cloud that keeps deleted servers for some time: their users get them back, or delete them for good."""
+"""Soft delete: users can restore a deleted server within the reclaim interval, or delete it permanently."""
 
 from __future__ import annotations
 

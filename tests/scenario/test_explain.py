@@ -1,4 +1,4 @@
-"""Why a server is where it is: decisions that explain themselves, dry runs that write nothing, and who may see it."""
+"""Explanations of scheduling decisions, dry runs that write nothing, and who may see them."""
 
 from __future__ import annotations
 

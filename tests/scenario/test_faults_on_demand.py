@@ -1,4 +1,4 @@
-"""Faults on demand, through the laboratory's API and `kilonova fault`."""
+"""Fault injection through the lab API and `kilonova fault`."""
 
 from __future__ import annotations
 

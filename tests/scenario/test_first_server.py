@@ -1,4 +1,4 @@
-"""The thin story through every room: token, image, network, server, what is told of it, delete, nothing left."""
+"""One server through every service: token, image, network, boot, instance actions, and a leak-free delete."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def test_a_server_from_its_request_to_its_end(tmp_path: Path, places: Places) ->
 
 
 def assert_told(here: Stage, demo: ComputeClient, server: str) -> None:
-    """The action `create` and its events, whole for an administrator."""
+    """Assert that the instance action `create` and its events are recorded and visible to an administrator."""
     (action,) = demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]
     assert (action["action"], action["message"]) == ("create", None)
     shown = here.admin.at("2.96").get(f"/servers/{server}/os-instance-actions/{action['request_id']}")["instanceAction"]
@@ -82,7 +82,7 @@ def assert_told(here: Stage, demo: ComputeClient, server: str) -> None:
 
 
 def assert_placed(here: Stage, server: str) -> None:
-    """One provider holds exactly what the flavor asks for: the host that the server is on."""
+    """Assert that only the server's host has allocations, and that they match the flavor."""
     shown = here.admin.at("2.96").get(f"/servers/{server}")["server"]
     expected = {"VCPU": 1, "MEMORY_MB": 192, "DISK_GB": 1}
     provider = here.provider(shown["OS-EXT-SRV-ATTR:hypervisor_hostname"])
@@ -132,7 +132,7 @@ def test_one_http_thread_is_enough_for_the_whole_story_because_nothing_calls_its
 
 
 class Moved:
-    """A transport to the cloud at another port than the one that tests name."""
+    """A transport that redirects requests for port 8774 to another port."""
 
     def __init__(self, inner: SocketTransport, port: int) -> None:
         self._inner, self._port = inner, port
@@ -168,7 +168,7 @@ CHOSEN = "req-11111111-2222-4333-8444-555555555555"
 
 
 class _Named(ComputeClient):
-    """A client that names its requests."""
+    """A client that sends a fixed request ID with every request."""
 
     def request(self, method: str, path: str, body: Any = None, **more: Any) -> Any:
         return super().request(method, path, body, X_OpenStack_Request_ID=CHOSEN, **more)

@@ -1,4 +1,4 @@
-"""What a server group promises holds when builds fail, when a host is forced, and when servers come and go."""
+"""Anti-affinity holds when failed builds of group members are retried on alternate hosts."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def settled(here: Stage, servers: list[str]) -> dict[str, list[dict[str, Any]]]:
 
 
 def host_of(server: dict[str, Any]) -> str:
-    """Where it is."""
+    """Return the host of a server."""
     return str(server["OS-EXT-SRV-ATTR:host"])
 
 

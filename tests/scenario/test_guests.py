@@ -1,4 +1,4 @@
-"""Guests and their hypervisors: what happens to a guest shows on its server, and what a server has its guest gets."""
+"""Guest events on the hypervisor update the server, and server changes reach the guest."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def demo(here: Stage) -> Iterator[ComputeClient]:
 
 
 def happens(here: Stage, server: str, incident: str) -> int:
-    """The command as an operator gives it."""
+    """Run `kilonova guest SERVER INCIDENT` and return the exit code."""
     return main(["guest", server, incident, "--state-dir", str(here.directory)])
 
 

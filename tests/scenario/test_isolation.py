@@ -1,4 +1,4 @@
-"""Isolation of projects over a whole cloud: what the identity service says of a project decides where it may go."""
+"""Project isolation: a project's attributes in the identity service decide which hosts it may use."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def aggregate(here: Stage, name: str, host: str, **metadata: str) -> None:
 
 
 def project(here: Stage, **attributes: Any) -> None:
-    """Set attributes of the project demo, before anybody has asked about it."""
+    """Set attributes of the project demo, before the scheduler has cached them."""
     path = f"/projects/{here.demo.project}"
     here.admin.ok("PATCH", path, {"project": attributes}, service="/identity/v3", status=200)
 

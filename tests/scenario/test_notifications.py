@@ -1,4 +1,4 @@
-"""Notifications of a whole cloud: who listens hears of each request for hosts, and of what happens to servers."""
+"""Notifications that an all-in-one cloud sends for scheduling requests and server events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The files of a cloud that runs, looked into by another process: an operator's shell, or a tool that copies them."""
+"""Another process, such as a shell or backup tool, can open a running cloud's SQLite files without data loss."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Servers with host CPUs, huge pages and devices for themselves: until hosts are full, and gone without a trace."""
+"""Servers with pinned CPUs, huge pages and PCI devices: hosts fill up, and deletes free everything again."""
 
 from __future__ import annotations
 

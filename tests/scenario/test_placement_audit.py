@@ -1,4 +1,4 @@
-"""What servers hold goes wrong behind the cloud's back, and `kilonova placement` finds it and puts it right."""
+"""`kilonova placement` finds and repairs allocations that were changed directly in Placement."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def command(here: Stage, capsys: pytest.CaptureFixture[str]) -> Command:
 
 
 def put(here: Stage, consumer: str, allocations: dict[str, Any], generation: int | None) -> None:
-    """Write what a consumer holds, past the compute service."""
+    """Write a consumer's allocations directly to Placement, bypassing the compute service."""
     body = {
         "allocations": allocations,
         "consumer_generation": generation,

@@ -1,4 +1,4 @@
-"""A quota stops a user, says which one it is and what raises it; raised, it lets the user go on."""
+"""Quota errors name the quota and how to raise it, and limits hold under concurrent requests."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_quota_names_itself_and_what_raises_it(here: Stage, resource: str, lim
 
 
 def at_once(ask: Callable[[int], int]) -> dict[int, int]:
-    """How often each status was answered to eight requests at once."""
+    """Send eight concurrent requests and count the responses by status code."""
     with ThreadPoolExecutor(8) as pool:
         return dict(Counter(pool.map(ask, range(8))))
 

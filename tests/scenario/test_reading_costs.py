@@ -1,4 +1,4 @@
-"""How many SQL statements a request needs that only reads: as many for three servers as for one, on each database.
+"""The number of SQL statements of each read-only request, which must not grow with the number of servers.
 
 Requests that start a workflow are counted in tests/workflows/test_statement_counts.py.
 """
@@ -56,7 +56,7 @@ MOST: Final = {
 
 
 class _OfRequest(Statements):
-    """Leaves out what conductors and agents do meanwhile."""
+    """Records only the statements of the main thread, not those of conductors and agents."""
 
     def before(self, connection: Connection, text: str) -> None:
         if threading.current_thread() is threading.main_thread():

@@ -1,4 +1,4 @@
-"""A service user without the admin role costs no server a volume; the operator sees it, and applies real repairs."""
+"""Reconcilers detach no volume when the service user lacks the admin role; operators apply real repairs."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def here(tmp_path, monkeypatch, loops):
 
 
 def run_twice(loops, monkeypatch, name):
-    """Run a reconciler now, and again after the time of grace."""
+    """Run a reconciler now, and again after the grace period."""
     (loop,) = loops
     loop.run(name)
     monkeypatch.setattr(state, "clock", SimpleNamespace(monotonic=lambda: clock.monotonic() + 61))

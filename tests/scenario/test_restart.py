@@ -1,4 +1,4 @@
-"""A cloud that is stopped and started again is as it was, wherever it is then."""
+"""A cloud keeps its state across a restart, even on another port."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p
 
 
 def seen(here: Stage) -> dict[str, Any]:
-    """What a user and an administrator see of the cloud, without addresses of the cloud itself."""
+    """Return the resources that a user and an administrator see, without links to the cloud's own URL."""
     admin, demo = here.admin.at(VERSION), here.demo.at(VERSION)
     providers = here.placement("/resource_providers")["resource_providers"]
     found = {
@@ -68,7 +68,7 @@ def seen(here: Stage) -> dict[str, Any]:
 
 
 def without_links(value: Any) -> Any:
-    """The value without what names the address it was asked at."""
+    """Return the value without its `links` keys, which contain the cloud's URL."""
     if isinstance(value, dict):
         return {key: without_links(inner) for key, inner in value.items() if key != "links"}
     if isinstance(value, list):
@@ -78,7 +78,7 @@ def without_links(value: Any) -> Any:
 
 @pytest.fixture(scope="module")
 def lives(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[dict[str, Any]]:
-    """What was seen in a first life; the second, which goes on, at another port."""
+    """The state seen before a restart, and the restarted cloud, which runs on another port."""
     directory = tmp_path_factory.mktemp("restart") / "state"
     with stage(directory, places) as first:
         made = furnish(first)

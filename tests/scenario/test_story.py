@@ -1,4 +1,4 @@
-"""The story of a server and its allowed actions, for administrators and owners, by API and command."""
+"""A server's timeline and allowed actions, for administrators and owners, through the API and the command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What somebody without a token can do to a cloud of `kilonova up`."""
+"""A `kilonova up` cloud resists password guessing and forged Host headers."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ SERVICES: dict[str, tuple[AnyOp, ...]] = {
 @pytest.mark.usefixtures("server")
 @pytest.mark.parametrize("host", ["evil.test", "evil.test:80/x"])
 def test_no_answer_repeats_the_host_that_a_client_invents(cloud: Stage, host: str) -> None:
-    """Every list and document that there is, with a server, an image and the like in it; and what a 401 says."""
+    """Checks every list and document, with a server, an image and other resources present, and the 401 response."""
     asked = [
         (service, op.path)
         for service, ops in SERVICES.items()

@@ -1,4 +1,4 @@
-"""Nothing that belongs to one cloud is state of the process: two run in one, each with its own clock and seed."""
+"""Two clouds run in one process without shared state, each with its own clock and seed."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def cloud(folder: Path, days: int, seed: int) -> Iterator[tuple[ComputeClient, c
 
 @pytest.fixture(scope="module")
 def clouds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[tuple[ComputeClient, clock.Clock]]]:
-    """One that lives today, and one three days later."""
+    """Two clouds: one on today's date, and one whose clock is three days ahead."""
     folder = tmp_path_factory.mktemp("clouds")
     with ExitStack() as both:
         yield [both.enter_context(cloud(folder / str(days), days, seed=7)) for days in (0, 3)]

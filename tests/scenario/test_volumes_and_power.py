@@ -1,4 +1,4 @@
-"""What a user does with a server that runs: volumes it boots from and has, power, lock, labels."""
+"""Common operations on a running server: boot from volume, attach and detach, power, lock, metadata and tags."""
 
 from __future__ import annotations
 

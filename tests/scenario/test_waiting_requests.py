@@ -1,4 +1,4 @@
-"""In a cloud of `kilonova up`, one GET after an order is enough to see what came of it."""
+"""Long polling in a `kilonova up` cloud: the first GET after a request already shows its result."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _LONGEST = 30.0
 
 @dataclass(frozen=True)
 class ToPort:
-    """Sends requests through a socket to a cloud that listens elsewhere than its clients think."""
+    """A socket transport that redirects requests from the default base URL to the cloud's real URL."""
 
     base_url: str
     sockets: SocketTransport
@@ -50,7 +50,7 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[at.Stage]:
 
 
 def waited(here: at.Stage, key: str) -> list[float]:
-    """The seconds that requests for an object have waited. All were woken."""
+    """Return how many seconds each request for a resource waited, and assert that none timed out."""
     found = [re.search(r" time: \S+ waited: (\S+)$", line) for line in here.log(f"/{key}")]
     seconds = [float(one[1]) for one in found if one]
     assert max(seconds) < _LONGEST

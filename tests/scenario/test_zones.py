@@ -108,7 +108,7 @@ def test_a_server_that_no_host_can_take_is_an_error_with_the_reason_and_can_be_d
 
 
 def faulty(tmp_path: Path, faults: str) -> Any:
-    """A cloud whose hypervisors fail as ordered; on SQLite, because what hypervisors do is no matter of databases."""
+    """Return a cloud with the given hypervisor faults. It uses SQLite only, as the database is irrelevant here."""
     return stage(tmp_path / "state", hosts=4, config=f"[simulated]\nfaults = {faults}\n")
 
 
@@ -133,7 +133,7 @@ def test_when_every_host_fails_the_server_is_an_error_and_holds_nothing(tmp_path
 
 
 def boots_again(here: Stage) -> bool:
-    """Whether the next server comes up: what is left of the ordered faults is used up on the way."""
+    """Return whether one of the next four servers becomes ACTIVE, using up any remaining injected faults."""
     for _ in range(4):
         made = create(here.demo.at(VERSION))
         shown = settled(here.demo.at(VERSION), made)

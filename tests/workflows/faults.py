@@ -1,8 +1,9 @@
-"""The faults that `test_every_workflow.py` makes in each story: at each of its places, or in each step.
+"""The faults that `test_every_workflow.py` injects into each scenario, at every fault point or in every step.
 
-After every fault the cloud must have exactly what the surviving servers need (`census`). The functions here check the
-rest: where nothing failed, a request that was answered is carried out, and one that was not is carried out or has
-changed nothing. After a failure the server is in one of the states that its story names.
+After every fault the cloud must hold exactly the resources that the surviving servers need (`invariants.py`). The
+functions here check the rest: if no step failed, an acknowledged request is carried out, and an unacknowledged one is
+either carried out or has changed nothing. After a step failure the server is in one of the states that its scenario
+allows.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ from tests.workflows.walk import Places, Told, Walk, callers
 from tests.workflows.workflow_scenarios import BY_NAME, Story
 
 _ENOUGH = 5
-"""So many findings end a test."""
+"""The number of findings after which a test stops."""
 
 
 class Findings:
-    """What went wrong in a story, each with the fault that led to it."""
+    """Collects the errors of a scenario, each with the fault that caused it."""
 
     def __init__(self, story: Story) -> None:
         self._story = story
@@ -37,7 +38,7 @@ class Findings:
 
     @contextmanager
     def after(self, fault: str) -> Iterator[None]:
-        """Note an error of the block."""
+        """Record any exception raised in the block as a finding for the named fault."""
         try:
             yield
         except Exception as error:
@@ -46,12 +47,12 @@ class Findings:
                 self.report()
 
     def report(self) -> None:
-        """Raise AssertionError if there was anything."""
+        """Raise AssertionError if there are findings."""
         if self._found:
             raise AssertionError("\n\n".join(self._found))
 
 
-# -- how a story may end -----------------------------------------------------------------------------------------------
+# -- allowed end states ------------------------------------------------------------------------------------------------
 
 
 def _carried_out(told: Told, plain: Told) -> None:
@@ -77,16 +78,16 @@ def _failed(story: Story, told: Told) -> None:
     assert told.after.vm_state in allowed, f"{told.after.vm_state} is none of {allowed}"
 
 
-# -- faults at places --------------------------------------------------------------------------------------------------
+# -- faults at points --------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Disturbance:
-    """Something that happens while one thread of the story stands still.
+    """A concurrent event that happens while one thread of a scenario is paused.
 
-    act(cloud, server): lets it happen. end(told, undisturbed): checks the end. of_server: its user must know it.
-    before_effects: it also happens between a look at another service and the change there, and reconcilers may repair
-    the consequences.
+    act(cloud, server): triggers the event. end(result, undisturbed): checks the outcome. of_server: the user must
+    already know the server's ID. before_effects: also trigger it between a read from another service and the following
+    write; reconcilers may then repair the consequences.
     """
 
     name: str
@@ -122,20 +123,20 @@ def _override(action: str, cloud: Cloud, server: str) -> None:
 
 
 def _work(cloud: Cloud) -> None:
-    """Let everybody do what they can, unless the scheduler stands still: it decides for one request at a time."""
+    """Run all pending work, unless the scheduler is the paused thread: it handles one request at a time."""
     if not any(caller.startswith("scheduler/") for caller in callers()):
         cloud.work()
 
 
 TAKE_OVER: Final = Disturbance("taken over", _take_over, _carried_out, of_server=False, before_effects=True)
-"""Another conductor does all it can. Then the first one goes on with the step function in which it stood still, and
-ends. No service can refuse what it does there, as they do not know of conductors."""
+"""Another conductor takes over and runs until idle. Then the first resumes the step function in which it stalled, and
+exits. Other services cannot reject its late requests, because they do not know about conductors."""
 DELETE: Final = Disturbance("deleted", _delete, _gone)
-"""The owner deletes the server, and the deletion goes as far as it can before the story goes on."""
+"""The owner deletes the server, and the deletion goes as far as it can before the scenario resumes."""
 
 
 def overrides_of(story: Story) -> list[Disturbance]:
-    """The other actions that are accepted while that of the story is under way: they win."""
+    """Return a disturbance for each action that is allowed to override the scenario's running action."""
     task = ROWS[story.name].task_state if story.name in ROWS else None
     return [
         Disturbance(
@@ -147,14 +148,14 @@ def overrides_of(story: Story) -> list[Disturbance]:
 
 
 def spread(items: list[Any], most: int | None) -> list[Any]:
-    """Return at most so many of the items, at equal distances: the middle one of each of `most` equal parts."""
+    """Return at most `most` evenly spaced items: the middle item of each of `most` equal parts."""
     if most is None or len(items) <= most:
         return items
     return [items[(2 * index + 1) * len(items) // (2 * most)] for index in range(most)]
 
 
 def disturb(walk: Walk, story: Story, how: Disturbance, most: int | None = None) -> int:
-    """Disturb a story at each of its places in turn, or at `most` of them; how many those were."""
+    """Run a scenario with the disturbance at each fault point, or at `most` of them. Return the number of runs."""
     plain, findings = walk.plain(story), Findings(story)
     places = spread(_places(walk, story, plain, how), most)
     for number in places:
@@ -169,7 +170,7 @@ def disturb(walk: Walk, story: Story, how: Disturbance, most: int | None = None)
 
 
 def _places(walk: Walk, story: Story, plain: Told, how: Disturbance) -> list[int]:
-    """Numbers of the places that differ for a disturbance: of two with mere looks between them, the second."""
+    """Return the numbers of the fault points to test: of two with only reads between them, the second."""
     kinds = [place.startswith("before") for place in plain.places]
     if how.before_effects:
         return [number for number, looked in enumerate([*kinds[1:], False], 1) if not looked]
@@ -180,7 +181,10 @@ def _places(walk: Walk, story: Story, plain: Told, how: Disturbance) -> list[int
 
 
 def kill(walk: Walk, story: Story, failure: StepFailure | None = None, most: int | None = None) -> int:
-    """Kill the whole process at each place of a story, or at `most`; how many there are. failure: of a step."""
+    """Kill the process at each fault point of a scenario, or at `most` of them. Return the number of points.
+
+    failure: a step failure to inject as well.
+    """
     checkpoints: dict[int, Checkpoint] = {}
 
     def keep() -> None:
@@ -203,7 +207,7 @@ def kill(walk: Walk, story: Story, failure: StepFailure | None = None, most: int
 
 @dataclass(frozen=True, slots=True)
 class StepFailure:
-    """A failure of one step, instead of its work or after it. retriable: another host may be tried."""
+    """An injected failure of one step, instead of its work or after it. retriable: another host may be tried."""
 
     workflow: AnyWorkflow
     step: AnyStep
@@ -216,11 +220,11 @@ class StepFailure:
         return f"failed {when} the work of {self.workflow.name}/{self.step.name}{', retriably' * self.retriable}"
 
     def change(self, step: AnyStep) -> AnyStep:
-        """The step as it is, or failing."""
+        """Return a failing copy of the step if it is the chosen step, otherwise the step unchanged."""
         return dataclasses.replace(step, do=self._do, at_once=None) if step is self.step else step
 
     def twice(self, step: AnyStep) -> AnyStep:
-        """The same, and every do and undo is called twice."""
+        """Like `change`, but also call every do and undo twice."""
         return again(self.change(step))
 
     def _do(self, api: Any, run: Any) -> Any:
@@ -232,7 +236,7 @@ class StepFailure:
 
 
 def failures_of(walk: Walk, story: Story) -> list[StepFailure]:
-    """Every failure of every step of the workflows that a story runs."""
+    """Return every possible failure of every step of the workflows that a scenario runs."""
     found = []
     for workflow in WORKFLOWS:
         if workflow.name in walk.plain(story).runs:
@@ -244,13 +248,16 @@ def failures_of(walk: Walk, story: Story) -> list[StepFailure]:
 
 
 def fail(walk: Walk, story: Story, most: int | None = None) -> int:
-    """Let each step of a story fail, or make `most` of these failures; how many those were."""
+    """Run a scenario with each step failure, or with `most` of them. Return the number of runs."""
     failures = spread(failures_of(walk, story), most)
     return _fail(walk, story, [(str(failure), failure, failure.change) for failure in failures])
 
 
 def repeat(walk: Walk, story: Story, most: int | None = None) -> int:
-    """Do every step twice; then the same with a failure of each step that has an undo, or of `most` of them."""
+    """Run a scenario with every step done twice, then also with failures of the steps that have an undo.
+
+    most: the maximum number of failures. Returns the number of runs.
+    """
     findings = Findings(story)
     with findings.after("with every step done twice"):
         _carried_out(walk.tell(story, Places(), change=again), walk.plain(story))

@@ -1,4 +1,4 @@
-"""Folders for databases that a test closes, and so syncs, very often."""
+"""Temporary folders for test databases that are closed, and therefore synced, very often."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 
 def quick_folder() -> Path:
-    """A new folder, in memory where the machine has such: these files are closed, and so synced, very often."""
+    """Create a temporary folder, in /dev/shm if available, so that frequent fsyncs are cheap."""
     memory = Path("/dev/shm")
     folder = Path(tempfile.mkdtemp(prefix="kilonova-test-", dir=memory if memory.is_dir() else None))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)

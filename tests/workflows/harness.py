@@ -1,7 +1,7 @@
-"""A kit that kills workflows at every point and drives them to the end, for toys and for real ones.
+"""A harness that kills toy or real workflows at every possible point and then runs them to completion.
 
-Write a function `make(faults, folder) -> Stage`: a fresh world whose databases are `FaultyDatabase`, the workflows, a
-`begin` that inserts the journal row, and a `check` that raises when the end is not stable or something leaks. Then:
+Write a function `make(faults, folder) -> WorkflowSetup`: a fresh setup whose databases are `FaultyDatabase`, the
+workflows, a `begin` that inserts the journal row, and a `check` that raises on an unstable end state or a leak. Then:
 
     assert_survives_crashes(make, tmp_path)                      kill before and after each commit and each effect
     assert_survives_crashes(make, tmp_path, fail="spawn")        the same while step "spawn" fails: crashes in undo
@@ -9,7 +9,7 @@ Write a function `make(faults, folder) -> Stage`: a fresh world whose databases 
     assert_repeats_are_harmless(make, tmp_path)                  every do and every undo twice
 
 Everything runs in one thread under a clock that jumps to the next deadline. Fakes of outside services call
-`faults.effect("what")` after they have done something: it is a point to be killed at, between a remote success and our
+`faults.effect("what")` after each side effect. That is a crash point between a remote success and our own database
 write. Casts between conductor and agents go through a LocalBus over `stage.pool`; a crash loses those on their way.
 """
 
@@ -44,7 +44,7 @@ When = Literal["before", "after", "effect"]
 
 
 class Crash(BaseException):
-    """The process is killed here."""
+    """Raised to simulate a kill of the process."""
 
 
 @dataclass
@@ -71,14 +71,14 @@ class Faults:
             self.fire()
 
     def mishap(self, _kind: str, _what: str) -> str:
-        """What goes wrong with a request, a message, a command or a commit (see `mishaps.py`); empty for nothing."""
+        """Return the transport fault to inject here (see `transport_faults.py`), or an empty string for none."""
         return ""
 
     def before_effect(self, _what: str) -> None:
-        """Something outside is about to be done."""
+        """Hook called before an external side effect."""
 
     def effect(self, _what: str) -> None:
-        """Something outside has just been done."""
+        """Hook called after an external side effect; raises Crash if it is the chosen crash point."""
         self.effects += 1
         if self.when == "effect" and self.effects == self.at:
             self.fire()
@@ -90,7 +90,7 @@ class Faults:
 
 
 class FaultyDatabase:
-    """A Database whose n-th commit, counted over all of a stage's databases, is a point to be killed at."""
+    """A Database wrapper that makes each commit a possible crash point, counted across all databases."""
 
     def __init__(self, database: Database, faults: Faults) -> None:
         self._database, self._faults = database, faults
@@ -117,7 +117,7 @@ def _connection_lost() -> Exception:
 
 
 class ManualPool:
-    """An Executor that runs when told, in the order of submission."""
+    """An Executor that runs tasks only on demand, in the order of submission."""
 
     def __init__(self) -> None:
         self.tasks: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
@@ -137,7 +137,7 @@ class ManualPool:
         return True
 
     def run(self, most: int = 100_000) -> bool:
-        """Run until there is nothing; whether there was anything."""
+        """Run tasks until none is left; return whether any ran."""
         count = 0
         while self.run_one():
             count += 1
@@ -146,7 +146,7 @@ class ManualPool:
 
 
 class JumpingClock:
-    """Time moves only when told."""
+    """A fake clock that advances only when a test or `sleep` moves it."""
 
     def __init__(self) -> None:
         self.seconds = 0.0
@@ -175,7 +175,7 @@ class ManualTimers:
         pass
 
     def fire(self) -> None:
-        """Do what is due by now."""
+        """Run the timers that are due."""
         for function, arguments in self._heap.pop(self._clock.monotonic()):
             function(*arguments)
 
@@ -193,7 +193,10 @@ class ManualTimers:
 
 @dataclass
 class Stage:
-    """One world to be killed in. pump: let the outside world act once, when nothing else can go on; False if idle."""
+    """The setup of one crash test: API context, workflows, and callbacks that start and check the run.
+
+    pump: lets external services act once when nothing else can run; returns False if they are idle.
+    """
 
     api: Any
     workflows: Sequence[Workflow]
@@ -212,7 +215,7 @@ Change = Callable[[Step], Step]
 
 
 class Driver:
-    """Runs a stage's conductors one after another until nothing is left to do."""
+    """Runs the workflows of a setup to completion, starting a new conductor after each crash."""
 
     def __init__(self, stage: Stage, jumping: JumpingClock, change: Change | None = None) -> None:
         self.stage, self._clock, self._number = stage, jumping, 0
@@ -221,7 +224,7 @@ class Driver:
         self.start("conductor-0")
 
     def start(self, me: str) -> None:
-        """A new conductor process; the one before is dead, with all it had in memory and on its way."""
+        """Start a new conductor, discarding the previous one's memory and in-flight messages."""
         self._stop()
         self.stage.pool.tasks.clear()
         self.timers = ManualTimers(self._clock)
@@ -247,7 +250,7 @@ class Driver:
         self.stage.restarted()
 
     def run(self, *, same_id: bool = True, most: int = 5000) -> None:
-        """To the end, through one crash at most (a Faults fires once)."""
+        """Run all workflows to completion, through at most one crash (a Faults fires once)."""
         recovered = False
         for _ in range(most):
             try:
@@ -262,7 +265,7 @@ class Driver:
         raise AssertionError("the workflows do not come to an end")
 
     def _once(self) -> bool:
-        """One round; whether everything is over."""
+        """Run one round of pending work and return whether all workflows have finished."""
         if self.stage.pool.run() or self.engine.poll() or self.stage.pump(self.engine):
             return False
         if not self.engine.live and not live_rows(self.stage.api):
@@ -273,7 +276,7 @@ class Driver:
 
 
 class _Holder:
-    """What Conductor.handlers needs of a conductor."""
+    """A conductor stub with only the attributes that `Conductor.handlers` needs."""
 
     _told = None
 
@@ -285,7 +288,7 @@ class _Holder:
 
 
 def live_rows(api: Any) -> list[tuple[str, str]]:
-    """(id, state) of everything not over, held rows too."""
+    """Return (id, state) of every unfinished workflow, including held ones."""
     found = []
     for name in api.databases():
         database, tables = api.database(name)
@@ -299,14 +302,14 @@ def live_rows(api: Any) -> list[tuple[str, str]]:
 
 
 def expire_leases(database: Any, tables: journal_statements.JournalTables) -> None:
-    """As if so much time had passed that every conductor is thought dead. Not a point to be killed at."""
+    """Expire the leases of all conductors. This write is not a crash point."""
     real = getattr(database, "_database", database)
     with real.write() as connection:
         connection.execute(tables.conductors.update().values(lease_until=0))
 
 
 def end_holds(database: Any, tables: journal_statements.JournalTables) -> bool:
-    """As if so much time had passed that no request is waited for any more; whether there was one."""
+    """Expire the holds that API requests have on workflows; return whether there were any."""
     real = getattr(database, "_database", database)
     held = (tables.workflows.c.state == journal_statements.HELD) & tables.workflows.c.wake_at.is_not(None)
     with real.write() as connection:
@@ -325,7 +328,7 @@ def jumping_clock() -> Iterator[JumpingClock]:
 
 
 def drive(make: Make, folder: Path, faults: Faults, *, same_id: bool = True, change: Change | None = None) -> Stage:
-    """Make a stage, begin, run to the end through the fault, check."""
+    """Build a setup, start its workflow, run it to completion through the fault, and check the result."""
     folder.mkdir(parents=True)
     with jumping_clock() as jumping:
         stage = make(faults, folder)
@@ -343,7 +346,7 @@ def drive(make: Make, folder: Path, faults: Faults, *, same_id: bool = True, cha
 def assert_survives_crashes(
     make: Make, folder: Path, *, fail: str | None = None, same_id: Sequence[bool] = (True, False)
 ) -> int:
-    """Kill at every point in turn; answers how many points there were."""
+    """Run the workflow with a kill at each crash point in turn. Return the number of runs."""
     change = failing(fail, after=True) if fail else None
     plain = Faults()
     drive(make, folder / "plain", plain, change=change)
@@ -383,7 +386,7 @@ def assert_repeats_are_harmless(make: Make, folder: Path) -> None:
 
 
 def step_names(make: Make, folder: Path) -> list[str]:
-    """All steps of a stage's workflows."""
+    """Return the names of all steps of a setup's workflows."""
     folder.mkdir(parents=True)
     stage = make(Faults(), folder)
     return [step.name for workflow in stage.workflows for step in _flat(workflow)]
@@ -423,7 +426,7 @@ def twice(step: Step) -> Step:
 
 
 class Injected(Exception):
-    """A failure that the harness makes."""
+    """A step failure injected by the harness."""
 
     def __init__(self, text: str, *, retriable: bool) -> None:
         super().__init__(text)

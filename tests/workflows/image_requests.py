@@ -1,4 +1,4 @@
-"""Requests for images of servers, each in a request of its own. They return the server, as stories expect."""
+"""Test helpers that request a snapshot or backup of a server. They return the server ID, as scenarios expect."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What there is in a cloud, and whether it is exactly what the servers that survive need."""
+"""Lists the resources of a test cloud and asserts that they are exactly those the surviving servers need."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ STABLE: Final[dict[str, tuple[int, ...]]] = {
 
 
 def living(cloud: Cloud) -> dict[str, tuple[str, Server]]:
-    """uuid: (cell's file, server) of all that are not deleted."""
+    """Return the servers that are not deleted, as {uuid: (cell database name, server)}."""
     found = {}
     for name in ("cell0", "cell1"):
         with cloud.files[name].read() as c:
@@ -57,7 +57,7 @@ def _rows(cloud: Cloud, name: str, statement: Any) -> list[Any]:
 
 
 def allocations(cloud: Cloud) -> set[tuple[str, str, str, int]]:
-    """(consumer, provider, class, used)."""
+    """Return all allocations as (consumer, provider, resource class, used) tuples."""
     a, consumer, provider = placement.allocations.c, placement.consumers.c, placement.resource_providers.c
     kind = placement.resource_classes.c
     statement = sa.select(consumer.uuid, provider.uuid, kind.name, a.used).where(
@@ -67,26 +67,26 @@ def allocations(cloud: Cloud) -> set[tuple[str, str, str, int]]:
 
 
 def providers(cloud: Cloud) -> tuple[int, int]:
-    """How many resource providers Placement has, and in how many aggregates they are, all taken together."""
+    """Return the number of resource providers and the total number of their aggregate memberships."""
     every, joined = placement.resource_providers, placement.provider_aggregates
     return len(_rows(cloud, "placement", sa.select(every.c.id))), len(_rows(cloud, "placement", sa.select(joined)))
 
 
 def used_up(cloud: Cloud) -> bool:
-    """Whether Placement's own sums agree with its allocations."""
+    """Return whether Placement's usage counters agree with its allocations."""
     a, i = placement.allocations.c, placement.inventories.c
     total = sa.select(sa.func.coalesce(sa.func.sum(a.used), 0)).scalar_subquery()
     return bool(_rows(cloud, "placement", sa.select(sa.func.sum(i.used) == total))[0][0])
 
 
 def group_hosts(cloud: Cloud) -> set[tuple[str, str]]:
-    """(server, host) of what members of server groups hold."""
+    """Return the (server, host) reservations of all server group members."""
     held = api_schema.instance_group_host.c
     return {(row[0], row[1]) for row in _rows(cloud, "api", sa.select(held.instance_uuid, held.host))}
 
 
 def violated_groups(cloud: Cloud) -> dict[str, Counter[str]]:
-    """Groups whose members hold hosts that the policy forbids, with how many of them each host has."""
+    """Return the server groups whose policy is violated, with the number of members on each host."""
     group, policy, held = api_schema.instance_groups, api_schema.instance_group_policy, api_schema.instance_group_host
     joined = sa.select(group.c.uuid, policy.c.policy, policy.c.rules, held.c.host).join(policy).join(held)
     hosts: dict[tuple[str, str, int], Counter[str]] = {}
@@ -101,30 +101,30 @@ def violated_groups(cloud: Cloud) -> dict[str, Counter[str]]:
 
 
 def ports(cloud: Cloud) -> dict[str, tuple[str, str]]:
-    """id: (device, host) of the ports that are servers'."""
+    """Return the ports owned by servers, as {id: (device, host)}."""
     found = _rows(cloud, "network", sa.select(PORTS).where(PORTS.c.device_owner.like("compute:%")))
     return {row.id: (row.device_id, row.binding_host_id) for row in found}
 
 
 def attachments(cloud: Cloud) -> dict[str, tuple[str, str]]:
-    """id: (volume, server)."""
+    """Return all volume attachments, as {id: (volume, server)}."""
     return {row.id: (row.volume_id, row.instance_uuid) for row in _rows(cloud, "volumes", sa.select(ATTACHMENTS))}
 
 
 def volumes(cloud: Cloud) -> dict[str, tuple[str, str | None]]:
-    """id: (status, the device it was made for)."""
+    """Return all volumes, as {id: (status, the block device it was created for)}."""
     found = _rows(cloud, "volumes", sa.select(VOLUMES))
     return {row.id: (row.status, row.metadata.get(DEVICE_METADATA_KEY)) for row in found}
 
 
 def snapshots(cloud: Cloud) -> dict[str, Any]:
-    """id: row of the images that were taken of servers."""
+    """Return the image rows of all server snapshots, by ID."""
     with cloud.files["images"].read() as c:
         return {row["id"]: row for row in IMAGES.find(c, {}) if "instance_uuid" in row["properties"]}
 
 
 def guests(cloud: Cloud) -> set[tuple[str, str]]:
-    """(server, host)."""
+    """Return all guests as (server, host) pairs."""
     return {(guest.server, host) for host in cloud.driver.hosts() for guest in cloud.guests_on(host)}
 
 
@@ -136,11 +136,11 @@ def assert_stable(
     failed: frozenset[str] = frozenset(),
     broken: frozenset[str] = frozenset(),
 ) -> dict[str, Server]:
-    """Every server is in a stable state and its guest too; everything outside is what those need, no more.
+    """Assert that all servers and guests are in a stable state, and that no resource is leaked or missing.
 
-    kept_volumes: those that may exist without a server: a user's own. guestless: servers that have lost their guest and
-    have kept everything else. failed: servers of which an action has failed, so that their guest may have changed.
-    broken: servers in ERROR, which may have lost their guest.
+    kept_volumes: the user's own volumes, which may exist without a server. guestless: servers that have lost their
+    guest but kept everything else. failed: servers with a failed action, whose guest may have changed. broken: servers
+    in ERROR, which may have lost their guest.
     """
     alive = living(cloud)
     assert live_rows(cloud.api) == []
@@ -183,7 +183,10 @@ def assert_stable(
 
 
 def _originals(cloud: Cloud, alive: dict[str, tuple[str, Server]]) -> dict[str, Server]:
-    """The servers with an unconfirmed resize as they were before it, by migration. No other migration is under way."""
+    """Return the pre-resize state of each server with an unconfirmed resize, by migration ID.
+
+    Asserts that no other migration is in progress.
+    """
     assert running_twice(cloud) == []
     with cloud.files["cell1"].read() as connection:
         found = migrations.list_unfinished(connection)
@@ -270,7 +273,7 @@ def _snapshots_for_images(cloud: Cloud) -> list[Any]:
 
 
 def _assert_snapshots(cloud: Cloud, alive: list[Server]) -> None:
-    """No image is half made, no guest frozen; images of shelving and snapshots for images are those that are named."""
+    """Assert that no image is incomplete, no guest is frozen, and no shelve image or volume snapshot leaks."""
     found = snapshots(cloud)
     assert {row["status"] for row in found.values()} <= {"active"}, "an image without data"
     mappings = [json.loads(row["properties"].get("block_device_mapping", "[]")) for row in found.values()]
@@ -309,7 +312,7 @@ def _assert_volumes(cloud: Cloud, on_hosts: list[Server], kept: frozenset[str]) 
 
 
 def _assert_shares(cloud: Cloud, alive: Iterable[Server], failed: frozenset[str]) -> None:
-    """Who may mount a share, and for which guests it is mounted, is as the shares of the servers say.
+    """Assert that access rules and mounts match the shares attached to the servers.
 
     A share in "error" may have access or not, and the guest of a server of which an action has failed may run or not.
     """
@@ -337,7 +340,7 @@ def _assert_api(cloud: Cloud, alive: dict[str, tuple[str, Server]]) -> None:
 
 
 def _assert_usage(cloud: Cloud, alive: Iterable[Server]) -> None:
-    """What quotas compare with their limits is the sum of the servers, for each project and each user."""
+    """Assert that the quota usage of each project and user equals the sum over its servers."""
     sums: Counter[tuple[str, str, str]] = Counter()
     for server in alive:
         for user in (quota_usage.ALL_USERS, server.user_id):

@@ -1,4 +1,4 @@
-"""Lease takeover, for several test modules."""
+"""A test helper that simulates another conductor taking over the running workflows."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from tests.workflows.cloud import Cloud
 
 
 def rob(cloud: Cloud) -> None:
-    """Another conductor adopted what this one has in hand, and lets it go again."""
+    """Raise the epoch of all running workflows, as if another conductor had adopted and released them."""
     for database, tables in cloud.databases():
         with database.write() as connection:
             connection.execute(

@@ -1,4 +1,4 @@
-"""Requests for live migrations and drains, as stories and tests make them."""
+"""Test helpers that request live migrations and host drains."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ def steer(cloud: Cloud, server: str, how: Steering) -> None:
 
 
 def on_host(cloud: Cloud, count: int = 1, host: str = HOST, **values: Any) -> list[str]:
-    """ACTIVE servers on one host."""
+    """Create ACTIVE servers on the given host and return their IDs."""
     return booted(cloud, count, availability_zone=f"nova:{host}", may_force_host=True, **values)
 
 
 def set_enabled(cloud: Cloud, *, enabled: bool) -> None:
-    """Enable or disable HOST, and wait for the agent's thread that tells Placement: it takes no part in stories."""
+    """Enable or disable HOST, and wait for the agent thread that updates Placement, which scenarios ignore."""
     services.set_status(cloud.api, *services.get_by_host(cloud.api, HOST, COMPUTE), enabled=enabled)
     cloud.run()
     assert cloud.process.agent is not None
@@ -48,7 +48,7 @@ def set_enabled(cloud: Cloud, *, enabled: bool) -> None:
 
 
 def disabled_host(cloud: Cloud) -> str:
-    """HOST has a server and is disabled."""
+    """Create a server on HOST and disable the host."""
     on_host(cloud, networks="none")
     set_enabled(cloud, enabled=False)
     return ""

@@ -1,4 +1,4 @@
-"""Live migration settings, for several test modules."""
+"""Shared by the live migration tests: a destination host, a link that never converges, and a status helper."""
 
 from __future__ import annotations
 

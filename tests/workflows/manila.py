@@ -1,8 +1,8 @@
-"""A shared file system service in memory: shares with their access rules, which take effect when they are looked at.
+"""A fake in-memory Manila with shares and access rules. Pending rule changes take effect when they are read.
 
 It keeps to Manila's API at 2.82: a rule is "queued_to_apply" when it is created, and "queued_to_deny" until it is gone;
-there is one rule at most for each type and receiver; a locked rule is deleted only with `unrestrict`, and
-not with a service token if it was created without one.
+there is one rule at most for each type and receiver; a locked rule is deleted only with `unrestrict`, and not with a
+service token if it was created without one.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class Manila:
         return 200, {"share": found}
 
     def _settled(self, wanted: str) -> list[Doc]:
-        """The rules of a share as they are now; the next look finds them further."""
+        """Return the current access rules of a share, and complete pending changes for the next read."""
         shown = [dict(rule) for rule in self.rules.values() if rule["share"] == wanted]
         for rule in () if self.stuck else shown:
             if rule["state"] == "queued_to_apply":
@@ -93,5 +93,5 @@ class Manila:
         return 202, None
 
     def hosts(self, wanted: str) -> list[str]:
-        """Who may mount a share."""
+        """Return the hosts that have an access rule for a share."""
         return sorted(rule["access_to"] for rule in self.rules.values() if rule["share"] == wanted)

@@ -1,4 +1,4 @@
-"""Requests that move a server, and the servers for their stories."""
+"""Test helpers that request resizes, migrations, shelving and evacuation, and create servers for them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TINY = "1"
 
 
 def asking(use_case: Callable[..., object], *arguments: Any, **named: Any) -> Callable[[Cloud, str], str]:
-    """A request of its own for `use_case(api, ctx, found, …)`."""
+    """Return a function that calls `use_case(api, ctx, found, …)` for a server in a new request context."""
 
     def ask(cloud: Cloud, server: str) -> str:
         with preserved():
@@ -55,13 +55,13 @@ evacuate = asking(evacuating.evacuate, {}, forced=False, stopped=False)
 
 
 def migrate_to_an_alternate(cloud: Cloud, server: str) -> str:
-    """The guest does not start on the first host."""
+    """Cold migrate a server whose guest fails to start on the first destination."""
     cloud.failing_spawns = 1
     return migrate(cloud, server)
 
 
 def force_down(cloud: Cloud, host: str | None, down: bool = True) -> None:
-    """An administrator says that a host is off, or on again. Its agent goes on."""
+    """Set or clear a host's forced-down flag. Its agent keeps running."""
     rows = cell_schema.services
     with cloud.files["cell1"].write() as connection:
         connection.execute(rows.update().where(rows.c.host == host).values(forced_down=down))
@@ -110,7 +110,7 @@ def server_in_the_wrong_cell(cloud: Cloud) -> str:
 
 
 def change_cell(cloud: Cloud, server: str) -> str:
-    """Have the rows of a server follow it, unless they have."""
+    """Move a server's database rows to the cell of its host, unless they are there already."""
     if living(cloud)[server][0] == "cell1":
         return server
     return asking(start_action, "change-cell", ChangeCell(cloud.cell1))(cloud, server)

@@ -1,4 +1,4 @@
-"""Network changes, for several test modules."""
+"""A test helper that updates attributes of the private network."""
 
 
 def change_network(cloud, **values):

@@ -1,4 +1,4 @@
-"""What is outside a cloud's databases: services and hypervisors that note what they did, and fail when told to."""
+"""Wrappers of services, bus and hypervisor driver that record side effects and inject failures."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Effects:
-    """A way to a service that notes what succeeded there; a service in `away` does not answer."""
+    """A transport to a service that records successful calls. Services listed in `away` are unreachable."""
 
     def __init__(self, app: Any, name: str, cloud: Cloud) -> None:
         self._inner, self._name, self._cloud = WsgiTransport(app), name, cloud
@@ -61,7 +61,7 @@ class Effects:
 
 
 class LossyBus(LocalBus):
-    """A bus that loses a message or doubles it, when that is the mishap."""
+    """A bus that drops or duplicates a message when that fault is injected."""
 
     def __init__(self, pool: Executor, cloud: Cloud) -> None:
         super().__init__(pool)
@@ -73,7 +73,7 @@ class LossyBus(LocalBus):
 
 
 def mortal(cloud: Cloud, keep_result: Callable[[CommandReport], None]) -> Callable[..., None]:
-    """An agent's `keep_result`, before which the agent alone can be killed: its hypervisor has done the command."""
+    """Wrap the agent's `store_result`, so the agent can be killed after a command but before storing its result."""
 
     def restart() -> None:
         cloud.stop_agent()
@@ -89,7 +89,7 @@ def mortal(cloud: Cloud, keep_result: Callable[[CommandReport], None]) -> Callab
 
 
 class SlowNetwork(HttpNetwork):
-    """The network service of a slow backend: what it answers is DOWN until the port was plugged."""
+    """A network client for a slow backend: ports are reported as DOWN until they are plugged."""
 
     plugged: set[str]
 
@@ -120,7 +120,7 @@ class CloudSources(AgentSources):
 
 
 class TroubledDriver(SimulatedDriver):
-    """Hypervisors of which some fail; what they did is an effect."""
+    """A simulated driver that fails on chosen hosts and reports each side effect as a crash point."""
 
     cloud: Cloud
 
@@ -194,7 +194,7 @@ class TroubledDriver(SimulatedDriver):
 
 
 class ComputeForVolumes:
-    """Compute as the volume service sees it. `Cloud.pump` takes the events from the outbox, so none is sent here."""
+    """The volume service's client of compute. It sends no events: `Cloud.pump` reads them from the outbox."""
 
     def __init__(self, cloud: Cloud) -> None:
         self._cloud = cloud
@@ -207,7 +207,7 @@ class ComputeForVolumes:
         return next((device.attachment_id for device in devices if device.volume_id == volume), None)
 
     def swap_volume(self, server: str, old: str, new: str) -> None:
-        """The request of a migration."""
+        """Start the volume swap that the volume service requests for a volume migration."""
         ctx = self._cloud.context
         with preserved():
             ctx.update_store()

@@ -8,7 +8,7 @@ from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 
 
 def by_hand(cloud, name, **choices):
-    """The response to `kilonova reconcile NAME`, after the workflows that it starts have ended."""
+    """Run `kilonova reconcile NAME`, wait for the workflows that it starts, and return its response."""
     response = cloud.rounds.handlers()["reconcile"](cloud.context, Reconcile(name, **choices))
     cloud.run()
     return response
@@ -20,7 +20,7 @@ def pending(cloud, name):
 
 
 def run_twice(cloud, *names):
-    """Run reconcilers, all by default, before and after the time of grace. Returns the number of repairs."""
+    """Run reconcilers, all by default, before and after the grace period. Returns the number of repairs."""
     count = 0
     for seconds in (0, GRACE_S + 1):
         cloud.clock.seconds += seconds

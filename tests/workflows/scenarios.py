@@ -1,4 +1,4 @@
-"""What users do to a cloud in these tests, and how a story is told again with a kill at each of its points."""
+"""User requests for the workflow tests, and runners that repeat a scenario with a kill at each crash point."""
 
 from __future__ import annotations
 
@@ -39,11 +39,11 @@ PROFILE: Final = {
         {"resources:PGPU": "1", "trait:CUSTOM_FAST": "forbidden"},
     ],
 }
-"""The device profile of `equip`."""
+"""The device profile that `add_accelerators` creates."""
 
 
 def boot(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:
-    """Ask for servers; their uuids."""
+    """Request new servers and return their UUIDs."""
     with preserved():
         cloud.context.update_store()
         image = values.pop("image_ref", None)
@@ -89,7 +89,7 @@ def restore(cloud: Cloud, uuid: str) -> None:
 
 
 def order(cloud: Cloud, uuid: str, action: str) -> None:
-    """Ask for a power action, a row of the action table, in a request of its own."""
+    """Request a server action, given by its name in the action table, in a new request context."""
     with preserved():
         ctx = _request(cloud)
         start_action(cloud.api, ctx, find(cloud.api, ctx, uuid), action)
@@ -192,7 +192,7 @@ def _request(cloud: Cloud) -> Context:
 
 
 def booted(cloud: Cloud, count: int = 1, **values: Any) -> list[str]:
-    """Servers that are ACTIVE."""
+    """Create servers, run until they are ACTIVE, and return their UUIDs."""
     uuids = boot(cloud, count, **values)
     cloud.run()
     return uuids
@@ -235,7 +235,7 @@ def port(cloud: Cloud) -> str:
 
 
 def guaranteed_port(cloud: Cloud) -> str:
-    """The same, with a bandwidth that the host of its server must reserve."""
+    """Create a user's port with a minimum bandwidth that the server's host must reserve."""
     rest = cloud.network._rest
     policy = rest.call("POST", "/v2.0/qos/policies", json={"policy": {"shared": True}})["policy"]["id"]
     rule = {"minimum_bandwidth_rule": {"min_kbps": 1000}}
@@ -247,7 +247,7 @@ def guaranteed_port(cloud: Cloud) -> str:
 
 
 def from_volume(made: bool = True, *, flagged: bool = True, volume_id: str = "") -> list[dict[str, Any]]:
-    """A device list with an empty volume that is to be made beside the image, or with a user's volume."""
+    """Return block device mappings with a new blank volume beside the image, or with an existing volume."""
     if made:
         return [
             {
@@ -278,7 +278,7 @@ def tell(
     expect: Expect | None = None,
     kept: frozenset[str] = frozenset(),
 ) -> dict[str, Server]:
-    """One story to its end, through the kill; what survives is checked."""
+    """Run one scenario to completion through the injected kill, then check the cloud's invariants."""
     cloud.faults = faults or Faults()
     cloud.faults.armed = True
     try:
@@ -297,7 +297,7 @@ def tell(
 
 
 def tidy(cloud: Cloud) -> None:
-    """Delete every server; nothing may remain."""
+    """Delete every server and assert that nothing remains."""
     cloud.faults = Faults()
     for uuid in assert_stable(cloud, kept_volumes=own_volumes(cloud)):
         remove(cloud, uuid)
@@ -319,10 +319,10 @@ def tell_through_kills(
     whole: Sequence[bool] = (True, False),
     stride: int = 1,
 ) -> int:
-    """Tell a story once without a kill, then once for each point with a kill there; how many those were.
+    """Run a scenario once without a kill, then with a kill at each crash point. Return the number of kills.
 
-    before: what comes first, without kills. whole: kill the process, or the conductor alone. stride: every so many-th
-    point only.
+    before: setup that runs first, without kills. whole: kill the whole process, or only the conductor. stride: test
+    only every n-th point.
     """
 
     def one(faults: Faults, whole: bool) -> None:
@@ -353,7 +353,7 @@ def tell_through_kills(
 
 
 class _Adopted:
-    """A run as its step sees it when it is called again: at a higher epoch."""
+    """A workflow run as a repeated step sees it after a takeover: with a higher epoch."""
 
     def __init__(self, run: Any) -> None:
         self._run, self.epoch = run, run.epoch + 1
@@ -380,7 +380,7 @@ def again(step: Step) -> Step:
 
 
 class Interruption(Faults):
-    """At the chosen point something happens in the middle of what goes on, instead of a kill."""
+    """A Faults that runs a concurrent action at the chosen point instead of killing the process."""
 
     def __init__(self, at: int, when: When, action: Callable[[], object]) -> None:
         super().__init__(at, when)
@@ -400,9 +400,9 @@ def tell_with_interruptions(
     expect: Expect | None = None,
     before: Begin | None = None,
 ) -> int:
-    """Tell a story once for each commit and effect after its request, with `action` between that and the next thing.
+    """Run a scenario repeatedly, calling `action` after each commit and side effect that follows the request.
 
-    The points behind the end of a transaction and behind a remote success are those at which others can come in.
+    These are the points at which a concurrent request can interleave. Returns the number of interruptions.
     """
     told = 0
     for when in ("after", "effect"):

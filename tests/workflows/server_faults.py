@@ -1,4 +1,4 @@
-"""Server faults, for several test modules."""
+"""A test helper that reads the fault message of a server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stored passwords, for several test modules."""
+"""Test helpers that read stored workflow parameters, to check how admin passwords are stored."""
 
 from __future__ import annotations
 

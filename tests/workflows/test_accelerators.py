@@ -1,4 +1,4 @@
-"""Flavors with a device profile: devices are placed, bound, given back; killed anywhere, nothing of them is left."""
+"""Flavors with a device profile: devices are scheduled, bound and released, and no kill leaks them."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=Fa
 
 
 def statuses(cloud: Cloud) -> list[str]:
-    """That of the batch, then those of its servers."""
+    """Return the status of the move batch, followed by the statuses of its servers."""
     batch = move_batches.get_latest(cloud.api, HOST)
     return [batch.status, *(member.status for member in batch.servers)]
 

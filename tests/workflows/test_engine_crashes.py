@@ -1,4 +1,4 @@
-"""The promise, on the toy: killed anywhere, failing anywhere, everything ends stable and nothing is left over."""
+"""The workflow engine on a toy workflow: any kill or step failure ends in a stable state without leaks."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_the_hook_after_undo_is_told_what_failed(tmp_path: Path) -> None:
 
 
 def test_a_leak_is_seen_by_the_kit(tmp_path: Path) -> None:
-    """The kit itself: an undo that forgets its port must be caught."""
+    """A test of the harness: an undo that forgets its port must be caught."""
     make = toy_stage(ends=["undone"], bad=["host-1"])
 
     def leaking(faults: Faults, folder: Path) -> object:

@@ -39,7 +39,7 @@ RARELY = st.integers(0, 4).map(lambda n: n == 4)
 
 
 class Process:
-    """One conductor process: what a kill takes away."""
+    """The in-memory state of one conductor process, which a kill discards."""
 
     def __init__(self, api: Any, me: str, jumping: JumpingClock) -> None:
         self.me, self.pool, self.timers = me, ManualPool(), ManualTimers(jumping)
@@ -49,7 +49,7 @@ class Process:
 
 
 class Interleavings(RuleBasedStateMachine):
-    """Three servers, up to three conductors, a world that does its worst."""
+    """A Hypothesis state machine with three servers, up to three conductors and unreliable services."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -189,7 +189,7 @@ class Interleavings(RuleBasedStateMachine):
     @precondition(lambda self: self.processes)
     @rule(which=st.integers(0, 2), subject=st.sampled_from(sorted(SUBJECTS.values())), port=st.integers(0, 9))
     def the_network_says_plugged(self, which: int, subject: str, port: int) -> None:
-        """Of a port that there may not be yet, or that is another server's, or for the second time."""
+        """Deliver a plug event that may be early, a duplicate, or for another server's port."""
         self.deliver(self.some(which), subject, "network-vif-plugged", f"port-{port}")
 
     @precondition(lambda self: self.processes)

@@ -1,8 +1,8 @@
-"""Every workflow of the catalogue, with every fault at every place: nothing is left over, and nothing is missing.
+"""Runs every workflow of the catalogue with every fault at every fault point, and checks for leaks.
 
-Nobody has to write these tests for a new workflow, only a row of `workflow_stories.py` that runs it. The first tier
-kills each workflow once and lets one of its steps fail. The integration tier makes a fixed sample of each kind of
-fault, and the full tier makes them all.
+A new workflow needs no new tests here, only an entry in `workflow_scenarios.py`. The first tier kills each workflow
+once and lets one of its steps fail. The integration tier injects a fixed sample of each kind of fault, and the full
+tier injects them all.
 """
 
 import pytest
@@ -15,7 +15,7 @@ from tests.workflows.harness import _flat
 from tests.workflows.workflow_scenarios import STORIES, without_story
 
 SAMPLE = 2
-"""How many faults of each kind the integration tier makes in a story."""
+"""How many faults of each kind the integration tier injects into a scenario."""
 ONE_PER_WORKFLOW = list({story.runs: story for story in reversed(STORIES)}.values())
 
 

@@ -1,4 +1,4 @@
-"""Server groups while builds fail, servers go and conductors die: no policy is violated, and nobody's host is held."""
+"""Server group policies hold and no host reservation leaks during failed builds, deletes and kills."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def failed_builds(cloud: Cloud) -> dict[str, int]:
 
 
 def fail_first(cloud: Cloud, count: int) -> None:
-    """So many spawns fail, wherever they are."""
+    """Make the first `count` spawns fail, on whichever host they run."""
     spawn, left = cloud.driver.start, [count]
 
     def failing(host: str, guest: object, *, paused: bool = False) -> object:

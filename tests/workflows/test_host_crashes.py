@@ -1,4 +1,4 @@
-"""Changes of hosts that Placement has to know as well are finished, whenever the request is killed."""
+"""Aggregate changes and host deletions reach Placement, wherever the request is killed."""
 
 from __future__ import annotations
 

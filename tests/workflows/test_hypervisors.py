@@ -108,7 +108,7 @@ def test_a_hard_reboot_that_reaches_no_agent_leaves_the_server_as_it_is(cloud: C
 
 
 def changes_of(cloud: Cloud, uuid: str) -> PowerStateReporter:
-    """An agent's reports, with the news that a guest is off."""
+    """Return an agent's power state reporter with a pending report that the guest is shut down."""
     host, changes = str(server_of(cloud, uuid).host), PowerStateReporter(cloud.api.bus, cloud.driver, lambda: None)
     changes.on_change(host, GuestState(uuid, "", states.SHUTDOWN), "shut down by the guest")
     return changes

@@ -1,4 +1,4 @@
-"""The tests of `test_every_workflow.py` can fail: they find known mistakes that are put back here."""
+"""Reintroduces known bugs to show that the tests of `test_every_workflow.py` detect them."""
 
 from __future__ import annotations
 

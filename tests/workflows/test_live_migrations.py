@@ -1,4 +1,4 @@
-"""Live migrations that take time: steering, a cut network, hosts that go down or run full, actions that take over."""
+"""Long live migrations: abort, forced completion, network loss, failed or full hosts, and overriding actions."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.workflows.walk import Places, _reconcile
 
 
 def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:
-    """The status of the migration, and the server's host and vm_state, when nothing is left over."""
+    """Run to completion, check for leaks, and return (migration status, server host, vm_state)."""
     cloud.run()
     found = assert_stable(cloud)[server]
     return status(cloud, server), found.host, found.vm_state

@@ -1,4 +1,4 @@
-"""Rules of moves that the comparison of `census` cannot know, and the periodic work for them."""
+"""Rules for server moves that `invariants.py` cannot check, and the periodic tasks for moves."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ HOSTS = {f"sim-000{number}" for number in range(1, 5)}
 
 
 def after(cloud: Cloud, server: str, *requests: Callable[[Cloud, str], object]) -> Server:
-    """The server after these requests, each of which leaves nothing over."""
+    """Run each request, checking for leaks after it, and return the server."""
     for request in requests:
         request(cloud, server)
         cloud.run()

@@ -23,7 +23,7 @@ CLEAN_AT_ONCE = (
     "changePassword",
 )
 RECONCILED = ("resize", "restore")
-"""These count too much against quotas until a reconciler has run."""
+"""Actions that leave the quota usage too high until a reconciler has run."""
 
 
 def stall_next_request(monkeypatch, cloud, meanwhile):

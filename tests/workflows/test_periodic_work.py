@@ -1,4 +1,4 @@
-"""What conductors do at their time: delete for good, end what takes too long, and make guests follow their servers."""
+"""Periodic tasks: reclaim soft-deleted servers, time out long operations, and sync guest power states."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ def loop(cloud: Cloud, **settings: Any) -> ReconcilerLoop:
 
 
 def wait(cloud: Cloud, seconds: float) -> None:
-    """Time passes while everybody is alive."""
+    """Advance the clock while all services keep running."""
     cloud.clock.seconds += seconds
     cloud.work()
 
 
 def twice(cloud: Cloud, rounds: ReconcilerLoop, name: str) -> int:
-    """Run a reconciler until it repairs what lasts. Returns the number of repairs."""
+    """Run a reconciler before and after the grace period. Returns the number of repairs."""
     rounds.run(name)
     wait(cloud, GRACE_S + 1)
     found = rounds.run(name)

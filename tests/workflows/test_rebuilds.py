@@ -1,4 +1,4 @@
-"""Rebuilds that the comparison of `test_every_workflow.py` cannot judge."""
+"""Rebuild cases that the invariant checks of `test_every_workflow.py` do not cover."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Absence alone removes nothing; what Kilonova has recorded is completed automatically, and without a limit."""
+"""Reconcilers delete nothing only because a record is missing, but finish recorded operations without limit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What belongs to nobody at other services, and rows that disagree, are repaired; what is others' is left alone."""
+"""Reconcilers repair orphaned volumes, ports, guests and inconsistent rows, and ignore foreign resources."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NOBODY = "11111111-1111-4111-8111-111111111111"
 
 
 def repaired(cloud: Cloud, name: str) -> int:
-    """What a reconciler repairs: nothing at the first look, and all of it when that has been so for a while."""
+    """Assert that a reconciler repairs nothing at first; return its number of repairs after the grace period."""
     assert cloud.rounds.run(name) == 0
     cloud.clock.seconds += GRACE_S + 1
     cloud.work()

@@ -1,4 +1,4 @@
-"""What no workflow owns is found and repaired, what is not a leftover is left alone, and twice is as good as once."""
+"""Reconcilers repair leftovers that no workflow owns, leave other resources alone, and are idempotent."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LIST_EACH_S = ComputeSettings().sync_power_state_interval
 
 @pytest.fixture(autouse=True)
 def sound(cloud: Cloud) -> Any:
-    """Whatever a test repaired: afterwards there is nothing to repair any more."""
+    """Assert after each test that no reconciler finds anything more to repair."""
     yield
     cloud.run()
     for row in RECONCILERS:
@@ -39,7 +39,7 @@ def sound(cloud: Cloud) -> Any:
 
 
 def wait(cloud: Cloud, seconds: float) -> None:
-    """Time passes while everybody is alive."""
+    """Advance the clock while all services keep running."""
     cloud.clock.seconds += seconds
     cloud.work()
 

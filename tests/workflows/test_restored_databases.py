@@ -1,5 +1,6 @@
-"""Databases of different moments agree again, after a restore or a power failure, when an operator has applied the
-repairs that remove something.
+"""Databases restored to different points in time become consistent again.
+
+This applies after a restore or a power failure, once an operator has applied the destructive repairs.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from tests.workflows.scenarios import attach, boot, booted, detach, from_volume,
 
 
 def five_minutes(cloud: Cloud) -> None:
-    """As the conductor's own thread has it, at the longest intervals."""
+    """Run the reconcilers for five simulated minutes, at the longest intervals that the conductor uses."""
     begun = cloud.clock.seconds
     due = {row.name: begun + INITIAL_DELAY_S + number for number, row in enumerate(RECONCILERS)}
     while (first := min(due.values())) < begun + 300:
@@ -50,7 +51,7 @@ def repair_by_hand(cloud: Cloud) -> None:
 
 @pytest.fixture
 def history(cloud: Cloud) -> Callable[[], dict[str, str]]:
-    """A cloud with a moment `old`, after which much has happened; names of servers to their ids."""
+    """A function that backs up the cloud as `old`, makes many changes, and returns server IDs by name."""
 
     def make() -> dict[str, str]:
         disks = [volume(cloud) for _ in range(3)]
@@ -74,7 +75,7 @@ def history(cloud: Cloud) -> Callable[[], dict[str, str]]:
 
 
 def consistent(cloud: Cloud) -> dict[str, Server]:
-    """What there is, when everything agrees. A volume outlives whatever has used it, and a server its guest."""
+    """Assert that the cloud is consistent and return its servers. Unused volumes and lost guests are allowed."""
     cloud.own_volumes = frozenset(volumes(cloud))
     lost = frozenset(uuid for uuid, (_, server) in living(cloud).items() if server.vm_state == "error")
     return assert_stable(cloud, kept_volumes=cloud.own_volumes, guestless=lost)

@@ -1,4 +1,4 @@
-"""What goes wrong while servers are made or deleted: what the user sees, what is tried again, what is left behind."""
+"""Failures during server create and delete: the errors that users see, retries, and cleanup."""
 
 from __future__ import annotations
 

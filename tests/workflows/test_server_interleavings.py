@@ -1,4 +1,4 @@
-"""Users, agents, services and kills in any order: when the dust has settled, everything is as the servers need it."""
+"""Random interleavings of user requests, agent restarts, outages and kills end without leaked resources."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Interleavings(RuleBasedStateMachine):
         self.groups = [[server_group(self.cloud, policy, **rules)] for policy, rules in POLICIES]
 
     def _do(self, whole: bool, action: Any) -> None:
-        """Something that may run into the kill that is ordered."""
+        """Run an action, and restart the process if it hits the injected kill."""
         try:
             with preserved():
                 service_context()

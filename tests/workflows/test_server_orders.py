@@ -1,4 +1,4 @@
-"""The last accepted order wins: what it overrides ends, and is not done after it, whatever is killed or late."""
+"""The last accepted server action wins: an overridden action never takes effect later, despite kills or delays."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ def test_work_that_was_interrupted_for_a_night_is_finished_in_the_morning(cloud:
 
 
 class LateCommands:
-    """The first power command gets stuck on its way to the agent, and comes when everything is over."""
+    """Holds back the first power command to the agent until `deliver` is called."""
 
     def __init__(self, cloud: Cloud) -> None:
         self.held: list[Any] = []

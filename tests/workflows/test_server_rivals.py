@@ -1,4 +1,4 @@
-"""Two conductors at the same boot: one had stalled, lost the workflow to another, and wakes up in the middle of it."""
+"""Two conductors work on the same boot: one stalled, lost the workflow to the other, and then resumes."""
 
 from __future__ import annotations
 
@@ -222,7 +222,9 @@ def before_first(
 
 
 def unseen(monkeypatch: pytest.MonkeyPatch, client: Any, listing: str, module: Any, *names: str) -> None:
-    """In the next call of each of these functions, a service's list is empty: it was made before the late request.
+    """Make a service's listing return nothing during the next call of each named function.
+
+    This simulates a listing that was taken before the late request arrived.
 
     names: of functions in the module; a function that is named twice gets two empty lists.
     """

@@ -1,4 +1,4 @@
-"""What users may do while a snapshot is being taken."""
+"""Deleting images and servers while a snapshot or backup is in progress."""
 
 from __future__ import annotations
 

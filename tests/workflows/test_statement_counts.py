@@ -3,7 +3,7 @@
 The numbers may only fall, unless a new feature needs a statement of its own.
 
 They include the request, the workflows that it starts, and what the other embedded services do for these. They leave
-out what conductors do by the clock.
+out the conductors' periodic tasks.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ MOST: Final = {
     "mirror_aggregates": (35, 6),
     "forget_host": (29, 6),
 }
-"""(statements, commits) of each story. Write the new numbers here when they have fallen."""
+"""(statements, commits) of each scenario. Write the new numbers here when they have fallen."""
 
 
 @pytest.mark.parametrize("story", [PLAIN, *STORIES], ids=lambda story: story.name)

@@ -27,7 +27,7 @@ from tests.workflows.scenarios import (
 
 @pytest.fixture
 def disk(cloud: Cloud) -> str:
-    """A volume of the user's own, which outlives every story."""
+    """A volume that the user owns, which outlives every scenario."""
     made = volume(cloud)
     cloud.own_volumes = frozenset((made,))
     return made
@@ -115,7 +115,7 @@ def test_what_the_guest_has_done_is_not_taken_back_because_an_answer_is_lost(
 
 
 def answers_lost(call: Callable[..., Any], left: list[int]) -> Callable[..., Any]:
-    """The service does what it is asked, and the next answers do not come."""
+    """Wrap a volume service call so that it takes effect but its next `left[0]` responses are lost."""
 
     def lost(volumes: Any, *args: Any, **more: Any) -> Any:
         left[0] -= 1
@@ -128,7 +128,7 @@ def answers_lost(call: Callable[..., Any], left: list[int]) -> Callable[..., Any
 
 
 def answer_lost(call: Callable[..., Any], cloud: Cloud) -> Callable[..., Any]:
-    """The service does what it is asked, and its answer does not come."""
+    """Wrap a volume service call so that it takes effect and the service then becomes unreachable."""
 
     def lost(volumes: Any, *args: Any, **more: Any) -> Any:
         call(volumes, *args, **more)

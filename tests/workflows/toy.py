@@ -29,7 +29,7 @@ SERVER = "11111111-0000-4000-8000-000000000001"
 
 @dataclass
 class Outside:
-    """Services that survive every crash of ours. Each has a key by which its callers find their things again."""
+    """Fake external services, which survive a crash. Each resource has a key by which callers find it again."""
 
     faults: Faults
     allocations: dict[str, str] = field(default_factory=dict)  # server: host
@@ -66,7 +66,7 @@ class Outside:
 
 
 class Agent:
-    """An agent process: refuses old epochs, answers a repeated id from what it did; its memory survives restarts."""
+    """A fake agent that ignores old epochs and answers repeated commands from a cache that survives restarts."""
 
     def __init__(self, outside: Outside, bus: LocalBus, *, deaf: int = 0) -> None:
         self.outside, self.bus, self.deaf = outside, bus, deaf
@@ -238,7 +238,7 @@ def begin(api: World, hosts: Sequence[str], *, id_: str = "w1", name: str = "toy
 
 
 def plug(api: World) -> Callable[[Engine], bool]:
-    """The network service: says once for each port that it is plugged, when the guest is there."""
+    """Return a pump that sends one network-vif-plugged event for each port once its guest exists."""
 
     def pump(engine: Engine) -> bool:
         for port, (device, _host) in api.outside.ports.items():
@@ -266,7 +266,7 @@ def kept_events(api: World) -> int:
 def check_end(
     api: World, *, ends: Sequence[str] = ("done", "undone"), subjects: Mapping[str, str] | None = None
 ) -> None:
-    """Stable, and nothing left over. subjects: which server each workflow is about."""
+    """Assert that the workflows ended and leaked nothing. subjects: the server of each workflow."""
     outside, states = api.outside, rows(api)
     done: dict[str, str] = {}
     for id_, subject in (subjects or {"w1": SERVER}).items():
@@ -288,7 +288,10 @@ def toy_stage(
     written: list[Failure] | None = None,
     empty: Callable[[], Database] | None = None,
 ) -> Callable[[Faults, Path], Stage]:
-    """A stage factory: one server on the first host that is good. empty: makes an empty cell database."""
+    """Return a factory for setups that build one server on the first working host.
+
+    empty: creates an empty cell database.
+    """
 
     def make(faults: Faults, folder: Path) -> Stage:
         api, pool = make_world(folder if empty is None else empty(), faults, deaf=deaf)

@@ -1,7 +1,7 @@
-"""Faults that the conductor survives: of other services, of the bus, of the agent, and of the database's connection.
+"""Transient faults that the conductor must survive: in other services, the bus, the agent and the database.
 
-Each happens once, at one of the requests, messages, commands or commits of a story. The integration tier tries a
-sample, and the full tier tries each everywhere.
+Each is injected once, at one request, message, command or commit of a scenario. The integration tier tries a sample,
+and the full tier tries each fault everywhere.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ MISHAPS: Final = {
     "command": ("agent killed",),
     "commit": ("done, but not confirmed", "rolled back"),
 }
-"""Only those of requests may fail an action that was accepted."""
+"""The faults of each kind of operation. Only request faults may fail an accepted action."""
 
 _OF_STORIES: Final = (
     "compute/",
@@ -32,7 +32,7 @@ _BY_THE_CLOCK: Final = ("agent/periodic", "compute/servers/external_events")
 
 
 class Mishap(Places):
-    """Names the occasions that a story has, and lets `how` happen at the one with this kind and number."""
+    """Records a scenario's requests, messages, commands and commits, and injects fault `how` at the chosen one."""
 
     def __init__(self, kind: str = "", number: int = 0, how: str = "") -> None:
         super().__init__(repaired=kind in ("request", "commit"))
@@ -52,7 +52,7 @@ class Mishap(Places):
 
 
 def _tried(kind: str, occasions: int, everywhere: bool) -> list[tuple[int, str]]:
-    """Numbers of occasions, each with a mishap. The sample has each mishap once, spread over the story."""
+    """Return the (occasion number, fault) pairs to test. A sample has each fault once, spread over the scenario."""
     ways = MISHAPS[kind]
     if everywhere:
         return [(number, how) for number in range(1, occasions + 1) for how in ways]
@@ -60,7 +60,7 @@ def _tried(kind: str, occasions: int, everywhere: bool) -> list[tuple[int, str]]
 
 
 def suffer(walk: Walk, story: Story, *, everywhere: bool) -> int:
-    """Run a story again and again, with one mishap each time. Returns the number of mishaps."""
+    """Run a scenario repeatedly, with one transport fault each time. Returns the number of faults."""
     walk.plain(story)  # clients ask for some things only the first time
     counting, findings, made = Mishap(), Findings(story), 0
     plain = walk.tell(story, counting)

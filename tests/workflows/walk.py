@@ -1,8 +1,8 @@
-"""Runs the stories of `workflow_stories.py`, and lets something happen at one place of a story.
+"""Runs the scenarios of `workflow_scenarios.py` and injects an event at one fault point of a scenario.
 
-A place lies behind each commit and on both sides of each call that changes something at another service or on a
-hypervisor. Between two neighbouring places nothing changes that outlives the process. So a kill before a commit leaves
-the same as a kill at the place before it, and kills at all places are kills before and after each commit and effect.
+There is a fault point after each commit, and before and after each call that changes another service or a hypervisor.
+No persistent state changes between two adjacent points. So a kill before a commit is equivalent to a kill at the
+preceding point, and kills at all points cover both sides of each commit and side effect.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from tests.workflows.workflow_scenarios import BY_NAME, Story
 
 
 class Places(Faults):
-    """Names the places that a story passes, and calls `disturb` at the one with the number `at`, counted from 1.
+    """Records the fault points that a scenario passes, and calls `disturb` at point number `at` (from 1).
 
-    repaired: reconcilers may repair what the disturbance has led to. each: called at every place.
+    repaired: reconcilers may repair the consequences of the disturbance. each: called at every point.
     """
 
     def __init__(
@@ -69,13 +69,13 @@ class Places(Faults):
 
 
 def _origin() -> str:
-    """The function of the product that commits; nothing for the lease of a conductor, which belongs to no story."""
+    """Return the Kilonova function that is committing; empty for lease renewals, which belong to no scenario."""
     origin = next(callers(), "")
     return "" if origin.endswith(":_lease") else origin
 
 
 def callers() -> Iterator[str]:
-    """The functions of the product that this one was called from, the nearest first, as "path:name"."""
+    """Yield the Kilonova functions on the call stack as "path:name", innermost first."""
     frame = sys._getframe(1).f_back
     while frame is not None:
         _, inside, path = frame.f_code.co_filename.rpartition("/kilonova/")
@@ -85,7 +85,7 @@ def callers() -> Iterator[str]:
 
 
 class Seen(NamedTuple):
-    """What a story may change, as far as it is the same each time."""
+    """The deterministic part of the state that a scenario may change: a vm_state and resource counts."""
 
     vm_state: str | None
     attached: int
@@ -98,11 +98,11 @@ class Seen(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """How a story went.
+    """The result of one run of a scenario.
 
-    places: those that it passed, up to a disturbance. answered: how many of them before its request was answered; None
-    when the request failed. server: empty for stories without one. runs: names of the workflows that ran, in the order
-    in which they ended; those in the API database first. failed: those of them that did not do what they should.
+    places: the fault points passed, up to a disturbance. answered: how many of them came before the API response; None
+    if the request failed. server: empty for scenarios without a server. runs: names of the workflows that ran, in order
+    of completion, those in the API database first. failed: the workflows that did not succeed.
     """
 
     places: tuple[str, ...]
@@ -115,9 +115,9 @@ class Told:
 
 
 class Walk:
-    """A cloud in which stories are told, and the checkpoints at which they begin.
+    """Runs scenarios in one cloud, and caches the checkpoints from which they start.
 
-    server: the one of the present story, as soon as its user knows it.
+    server: the ID of the current scenario's server, once its user knows it.
     """
 
     def __init__(self, cloud: Cloud) -> None:
@@ -127,7 +127,7 @@ class Walk:
         self._plain: dict[str, Told] = {}
 
     def begin(self, story: Story) -> tuple[Checkpoint, str]:
-        """The state in which a story begins, with its server there. It is made once."""
+        """Return the starting checkpoint of a scenario and its server ID. Both are cached."""
         key = (story.prepare, *story.after)
         if key not in self._begins:
             if story.after:
@@ -146,15 +146,15 @@ class Walk:
         return self._begins[key]
 
     def plain(self, story: Story) -> Told:
-        """The story without a disturbance."""
+        """Return the cached result of the scenario without any disturbance."""
         if story.name not in self._plain:
             self._plain[story.name] = self.tell(story, Places())
         return self._plain[story.name]
 
     def tell(self, story: Story, faults: Places, *, change: Change | None = None, failed: bool = False) -> Told:
-        """Tell a story from its beginning to its end. Whatever there is then must be what the surviving servers need.
+        """Run a scenario from its checkpoint to the end, and assert that no resource is leaked or missing.
 
-        change: for the steps of all workflows. failed: one of them will fail.
+        change: a modification of the steps of all workflows. failed: a workflow is expected to fail.
         """
         cloud = self.cloud
         checkpoint, self.server = self.begin(story)
@@ -176,14 +176,14 @@ class Walk:
         return Told(tuple(faults.passed), answered, before, after, self.server, runs, not_done)
 
     def survive(self, story: Story, told: Told, number: int, killed: Checkpoint, change: Change | None = None) -> Told:
-        """Tell the rest of a story whose process was killed at the place with this number."""
+        """Run the rest of a scenario whose process was killed at the fault point with this number."""
         restore(self.cloud, killed, change)
         answered = told.answered if told.answered is not None and told.answered < number else None
         self._end(story, failed=change is not None)
         return replace(told, places=told.places[:number], answered=answered, after=_seen(self.cloud, told.server))
 
     def _request(self, story: Story, faults: Places) -> int | None:
-        """Make the request; how many places were passed when it was answered. None when it failed by a disturbance."""
+        """Send the request; return the number of fault points before its response, or None if a fault failed it."""
         try:
             self.server = story.request(self.cloud, self.server) or self.server
         except (KilonovaError, sa.exc.OperationalError):
@@ -193,7 +193,7 @@ class Walk:
         return len(faults.passed)
 
     def _end(self, story: Story, *, failed: bool, repaired: bool = False) -> None:
-        """Compare what there is with the servers' needs. repaired: after reconcilers have run, if they are needed."""
+        """Assert the cloud's invariants. repaired: run the reconcilers first if the invariants do not hold yet."""
         cloud = self.cloud
         if failed and story.again:
             cloud.change = None
@@ -213,7 +213,7 @@ class Walk:
 
 
 _STORY: Final = 1000
-"""The seed of every story, so that each time it passes the same places. Lower ones are for what comes before."""
+"""The seed of every scenario, so that each run passes the same fault points. Lower seeds are for the setup."""
 
 
 @contextmanager

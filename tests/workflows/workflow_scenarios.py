@@ -1,9 +1,9 @@
 """One row for each way in which users start a workflow. `test_every_workflow.py` runs each row with every fault.
 
-A new action needs a row in STORIES, at the end of this file, and mostly nothing else:
+A new action needs a row in SCENARIOS, at the end of this file, and mostly nothing else:
 
-    Story("rescue", states.RESCUED),
-    Story("unrescue", states.ACTIVE, after=("rescue",)),
+    Scenario("rescue", states.RESCUED),
+    Scenario("unrescue", states.ACTIVE, after=("rescue",)),
 """
 
 from __future__ import annotations
@@ -57,18 +57,15 @@ def active_server(cloud: Cloud) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Story:
-    """How users start a workflow, and how the server is afterwards.
+    """One way in which users start a workflow, and the expected state of the server afterwards.
 
     name: of the action's row in `kilonova/compute/servers/actions.py`, or of the workflow where no action starts it. A
-    further story of an action has a name of its own, and names its workflows.
-    ends: the server's vm_state afterwards; None when there is no server.
-    after: the stories that bring the server into the state in which the action is allowed, in their order.
-    start(cloud, server): makes the request, and returns the server if it is new. By default the action is begun without
-    parameters.
-    prepare(cloud): makes the server and returns it, or "".
-    fails: the vm_states that a failure may leave, besides that before the request.
-    again: a failure leaves the server half done, and the same request finishes it.
-    workflows: those that the request starts, where the action's row does not tell.
+    further scenario of an action has a name of its own, and names its workflows. ends: the server's vm_state
+    afterwards; None when there is no server. after: the scenarios that bring the server into the state in which the
+    action is allowed, in their order. start(cloud, server): makes the request, and returns the server if it is new. By
+    default the action is begun without parameters. prepare(cloud): makes the server and returns it, or "". fails: the
+    vm_states that a failure may leave, besides that before the request. again: a failure leaves the server half done,
+    and the same request finishes it. workflows: those that the request starts, where the action's row does not tell.
     """
 
     name: str
@@ -82,12 +79,12 @@ class Story:
 
     @property
     def runs(self) -> tuple[str, ...]:
-        """Names of the workflows that the story runs."""
+        """Names of the workflows that the scenario runs."""
         return self.workflows or (ROWS[self.name].workflow if self.name in ROWS else self.name,)
 
     @property
     def has_server(self) -> bool:
-        """Whether the story is about one server, which its user could delete meanwhile."""
+        """Whether the scenario concerns one server, which its user could delete concurrently."""
         return self.ends is not None or "delete" in self.runs
 
     def request(self, cloud: Cloud, server: str) -> str | None:
@@ -284,7 +281,7 @@ def _delete_unscheduled(cloud: Cloud, _server: str) -> None:
 
 
 def _join_aggregate(cloud: Cloud, _server: str) -> None:
-    """Placement does not answer the request."""
+    """Add a host to an aggregate while Placement is unreachable."""
     aggregate = aggregates.create(cloud.api, "some", None)
     cloud.away = {"placement"}
     aggregates.add_host(cloud.api, aggregate.id, "sim-0001")
@@ -292,14 +289,14 @@ def _join_aggregate(cloud: Cloud, _server: str) -> None:
 
 
 def _delete_host(cloud: Cloud, _server: str) -> None:
-    """The agent has been shut down for good, and Placement does not answer the request."""
+    """Delete a host whose agent is stopped, while Placement is unreachable."""
     cloud.stop_agent()
     cloud.away = {"placement"}
     services.delete(cloud.api, *services.get_by_host(cloud.api, f"sim-{HOSTS:04}", COMPUTE))
     cloud.away = set()
 
 
-# -- the stories -------------------------------------------------------------------------------------------------------
+# -- the scenarios -----------------------------------------------------------------------------------------------------
 
 _ERROR = (states.ERROR,)
 
@@ -388,7 +385,7 @@ BY_NAME: Final = {story.name: story for story in STORIES}
 
 
 def without_story(workflows: Iterable[AnyWorkflow], actions: Iterable[Action]) -> list[str]:
-    """For each workflow and each action that no story runs, a sentence that says what to write and where."""
+    """Return a hint on what to add, and where, for each workflow and action that no scenario runs."""
     started = [row for row in actions if row.workflow]
     known = {name for story in STORIES for name in story.runs} | {row.workflow for row in started}
     where = "to STORIES in tests/workflows/workflow_scenarios.py, so that the tests run it with every fault."

@@ -61,7 +61,7 @@ def nothing_left(crowd: ComputeClient, admin: ComputeClient) -> Iterator[None]:
 
 
 def usage(admin: ComputeClient, project: str) -> dict[str, int]:
-    """What placement counts for a project."""
+    """Return a project's non-zero resource usage in Placement."""
     answer = admin.get(f"/usages?project_id={project}", service="/placement", OpenStack_API_Version="placement 1.37")
     return {name: amount for name, amount in answer["usages"].items() if amount}
 
