@@ -16,7 +16,7 @@ SLOW = "[simulated]\nspawn_delay = 0.01\n"  # so that commands have threads of t
 
 @pytest.fixture
 def hold(monkeypatch):
-    """hold(owner, name) makes calls of a function wait. Returns the events "it was called" and "it may go on"."""
+    """A function that blocks calls of `owner.name` and returns the events "was called" and "may continue"."""
 
     def held(owner, name, when=lambda *args: True):
         real, called, go_on = getattr(owner, name), threading.Event(), threading.Event()

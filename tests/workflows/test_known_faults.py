@@ -75,6 +75,6 @@ def test_a_pause_that_ends_after_a_later_hard_reboot(walk: Walk, monkeypatch: py
 def test_a_workflow_or_an_action_without_a_story() -> None:
     new = Workflow("new", NoParams, NoState, (Step("work", NOTHING, NOTHING),))
     first, second = without_story((*WORKFLOWS, new), (*ACTIONS, Action("newer", "newer", workflow="power")))
-    assert first.startswith('No story runs the action newer: add Story("newer", ')
-    assert second.startswith('No story runs the workflow new: add Story("new", ')
+    assert first.startswith('No scenario runs the action newer: add Scenario("newer", ')
+    assert second.startswith('No scenario runs the workflow new: add Scenario("new", ')
     assert "tests/workflows/workflow_scenarios.py" in first

@@ -220,7 +220,7 @@ def open_cell(folder: Path, faults: Faults) -> FaultyDatabase:
 
 
 def make_world(place: Path | Database, faults: Faults, *, deaf: int = 0) -> tuple[World, ManualPool]:
-    """place: an empty cell database, or a folder for one."""
+    """Return a toy context and its task pool. place: an empty cell database, or a folder for one."""
     pool = ManualPool()
     bus = LocalBus(pool)
     outside = Outside(faults)

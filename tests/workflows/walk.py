@@ -248,7 +248,7 @@ def _seen(cloud: Cloud, uuid: str) -> Seen:
 
 
 def _workflows(cloud: Cloud) -> dict[str, tuple[str, str]]:
-    """id: (name, state) of all in the journals, by the time of their last change."""
+    """Return all journaled workflows as {id: (name, state)}, ordered by their last change."""
     found: dict[str, tuple[str, str]] = {}
     for database, tables in cloud.databases():
         with database.read() as connection:

@@ -388,13 +388,13 @@ def without_story(workflows: Iterable[AnyWorkflow], actions: Iterable[Action]) -
     """Return a hint on what to add, and where, for each workflow and action that no scenario runs."""
     started = [row for row in actions if row.workflow]
     known = {name for story in STORIES for name in story.runs} | {row.workflow for row in started}
-    where = "to STORIES in tests/workflows/workflow_scenarios.py, so that the tests run it with every fault."
+    where = "to SCENARIOS in tests/workflows/workflow_scenarios.py, so that the tests run it with every fault."
     return [
-        f'No story runs the action {row.name}: add Story("{row.name}", <the vm_state after it>) {where}'
+        f'No scenario runs the action {row.name}: add Scenario("{row.name}", <the vm_state after it>) {where}'
         for row in started
         if row.name not in BY_NAME
     ] + [
-        f'No story runs the workflow {one.name}: add Story("{one.name}", <the vm_state after it>, start=…) {where}'
+        f'No scenario runs the workflow {one.name}: add Scenario("{one.name}", <the vm_state after it>, start=…) {where}'
         for one in workflows
         if one.name not in known
     ]
