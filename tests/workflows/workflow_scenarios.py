@@ -394,7 +394,7 @@ def without_story(workflows: Iterable[AnyWorkflow], actions: Iterable[Action]) -
         for row in started
         if row.name not in BY_NAME
     ] + [
-        f'No scenario runs the workflow {one.name}: add Scenario("{one.name}", <the vm_state after it>, start=…) {where}'
+        f'No scenario runs the workflow {one.name}: add Scenario("{one.name}", <its final vm_state>, start=…) {where}'
         for one in workflows
         if one.name not in known
     ]
