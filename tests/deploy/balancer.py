@@ -1,7 +1,4 @@
-"""One address before several: each connection goes to the next backend that takes it, as a load balancer does.
-
-And what networks do: nothing comes through for a while, and connections may be forgotten meanwhile.
-"""
+"""A round-robin TCP load balancer that can also simulate network partitions and connection resets."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from typing import Any
 
 
 class Balancer:
-    """`backends` are ports of this machine. It listens from `start` to `stop`, in a thread of its own."""
+    """A TCP proxy to the local ports in `backends`. It runs in its own thread from `start` to `stop`."""
 
     def __init__(self, port: int, backends: list[int]) -> None:
         self.port, self._backends, self._turn = port, backends, 0
@@ -36,11 +33,11 @@ class Balancer:
         self._thread.join(60)
 
     def cut(self) -> None:
-        """From now on nothing comes through, and nobody is told."""
+        """Stall all traffic without closing connections."""
         self._loop.call_soon_threadsafe(self._flows.clear)
 
     def mend(self, *, forget: bool) -> None:
-        """Everything comes through again. forget: the connections of before are reset."""
+        """Resume traffic. forget: reset the existing connections."""
         self._do(self._mend(forget))
 
     async def _mend(self, forget: bool) -> None:

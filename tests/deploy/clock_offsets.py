@@ -1,4 +1,4 @@
-"""Clock offsets, for several test modules."""
+"""Environment variables that run a process with a shifted clock, using libfaketime."""
 
 from __future__ import annotations
 

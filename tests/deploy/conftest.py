@@ -1,4 +1,4 @@
-"""One deployment per kind of database for all tests of this folder. Workers of pytest take turns: see `alone`."""
+"""Fixtures that share one deployment per database backend. A file lock serializes pytest workers."""
 
 from __future__ import annotations
 

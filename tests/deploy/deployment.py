@@ -1,6 +1,6 @@
-"""A deployment: databases, a virtual host, a configuration file, two processes of each service, and a balancer each.
+"""Starts a multi-process deployment: databases, a RabbitMQ virtual host and two processes per service.
 
-The API and Placement stand behind one address each; agents have a configuration file of their own beside the common.
+The API and Placement each have a load balancer. Each agent has its own configuration file beside the shared file.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Ports:
 
     @classmethod
     def free(cls) -> Ports:
-        """Ports that nobody has."""
+        """Return a set of unused ports."""
         sockets = [socket.socket() for _ in range(8)]
         try:
             for one in sockets:
@@ -57,9 +57,9 @@ class Ports:
 
 @dataclass
 class Deployment:
-    """Processes by name (`api-1`, `api-2`, `agent-1` …), the first users, and where everything is.
+    """A deployment's processes by name (`api-1`, `agent-1` …), ports, configuration and databases.
 
-    peers: what runs in the place of ours, of `keystone` and `placement`.
+    peers: the upstream services (`keystone`, `placement`) that replace Kilonova's own.
     """
 
     directory: Path
@@ -117,7 +117,7 @@ class Deployment:
 
 
 class ByPrefix:
-    """A transport to a cloud whose services are at several addresses."""
+    """A transport that routes each request to a service's address by its path prefix."""
 
     def __init__(self, addresses: Mapping[str, str]) -> None:
         self._addresses, self._socket = addresses, SocketTransport(timeout=60.0)
@@ -144,7 +144,7 @@ project_domain_id = default
 
 
 def identity_port(ports: Ports, peers: frozenset[str]) -> int:
-    """Where tokens come from."""
+    """Return the port of the identity service in use."""
     return ports.keystone if "keystone" in peers else ports.embedded
 
 
@@ -202,7 +202,7 @@ service_password = service-secret
 
 
 def make_tables(config: Path, url: Any, cells: Mapping[str, str]) -> None:
-    """What an operator does once: the tables, and the cells in the registry. cells: transport URLs by name."""
+    """Create the database tables and register the cells. cells: transport URLs by cell name."""
     run = partial(_done, "--config-file", str(config))
     run("db", "sync", "--api")
     run("cell", "map_cell0", "--database_connection", url("cell0"))
@@ -223,7 +223,7 @@ _held: list[bool] = []
 
 @contextmanager
 def alone() -> Iterator[None]:
-    """No other process of pytest has a deployment meanwhile: two would take more connections than databases have."""
+    """Hold a lock so that only one pytest process has a deployment: two would exhaust database connections."""
     with (Path(tempfile.gettempdir()) / "kilonova-deployment.lock").open("w") as file:
         if not _held:
             fcntl.flock(file, fcntl.LOCK_EX)
@@ -289,7 +289,7 @@ def deployment(
 
 
 def _peers(made: Deployment) -> Iterator[Process]:
-    """What runs in the place of ours, started and filled."""
+    """Start and populate the upstream Keystone or Placement, and yield their processes."""
     at = "http://127.0.0.1:{}".format
     identity = f"{at(identity_port(made.ports, made.peers))}/identity"
     if "keystone" in made.peers:

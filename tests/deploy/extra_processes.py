@@ -1,4 +1,4 @@
-"""Extra processes, for several test modules."""
+"""A fixture that starts additional service processes for a single test."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Builds and deletes by several users at once, who try again when a request fails, as clients do."""
+"""A load generator: concurrent users create and delete servers, and retry failed requests."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _PASSING = (500, 502, 503, 504)
 
 
 class Load:
-    """`count` builds, begun by `start`; every second server is deleted again soon, whatever it is doing then.
+    """A load of `count` builds, begun by `start`. Every second server is deleted at once, in any state.
 
-    Every fifth has a volume made for it, which goes with it. pause: seconds between two builds of a user. refused:
-    answers that no second try mended.
+    Every fifth server boots from a new volume that is deleted with it. pause: seconds between two builds of a user.
+    refused: the requests that failed despite retries.
     """
 
     def __init__(self, people: People, count: int, pause: float = 0.0) -> None:
@@ -46,7 +46,7 @@ class Load:
         self._enough.set()
 
     def end(self) -> None:
-        """Wait until all was asked for. AssertionError for a request that failed at every try."""
+        """Wait until all requests were sent. Raises AssertionError if a request failed despite retries."""
         for thread in self._threads:
             thread.join(2 * _AGAIN_FOR)
             assert not thread.is_alive()
@@ -92,7 +92,7 @@ class Load:
 def patient(
     client: ComputeClient, method: str, path: str, body: Any, wanted: tuple[int, ...], refused: list[Any] | None = None
 ) -> Any:
-    """The document of the answer, after as many tries as it takes while services are away."""
+    """Send a request, retrying while services are unreachable, and return the response body or None."""
     end = time.monotonic() + _AGAIN_FOR
     said: list[Any] = []
     while True:

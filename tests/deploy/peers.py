@@ -149,7 +149,7 @@ def placement_alone(directory: Path, database: str, port: int) -> Process:
 
 
 def fill(identity: str, transport: Any, urls: Mapping[str, str]) -> None:
-    """`kilonova bootstrap`, twice, and what an operator makes besides: the project and the user `demo`."""
+    """Run `kilonova bootstrap` twice, then create the project and the user `demo`."""
     who = {
         "OS_AUTH_URL": identity,
         "OS_USERNAME": "admin",

@@ -1,4 +1,4 @@
-"""Users of a deployment, and how much it has of what servers need."""
+"""API clients of a deployment's users, and checks for leaked or missing resources of servers."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _PLACEMENT = {"service": PLACEMENT, "OpenStack_API_Version": "placement 1.36"}
 
 @dataclass(frozen=True)
 class Account(ComputeClient):
-    """Logs in again when its token has expired: a search for leaks can take hours."""
+    """A client that logs in again when its token has expired, because a leak test can take hours."""
 
     log_in: Callable[[], ComputeClient] | None = None
 
@@ -47,7 +47,7 @@ class Account(ComputeClient):
 
 @dataclass(frozen=True)
 class People:
-    """`admin`, and `demo`, a member without a quota, who uses the two flavors."""
+    """The clients `admin` and `demo` (a member with unlimited quota), and queries for existing resources."""
 
     made: Deployment
 
@@ -126,7 +126,7 @@ class People:
         return sorted(found)
 
     def unfinished(self) -> list[Any]:
-        """Workflows that somebody still has to do something about."""
+        """Return the workflows that are live or held."""
         found: list[Any] = []
         for name in (one for one in self.made.databases if one.startswith(("api", "cell"))):
             database = Database(self.made.url(name))
@@ -139,10 +139,10 @@ class People:
 
 
 def amiss(people: People, spare: Collection[str] = ()) -> dict[str, Any]:
-    """Where what there is differs from what the servers need; empty when nothing is amiss.
+    """Return the differences between the existing resources and the resources that the servers need.
 
-    A server in ERROR may keep what it had on its host until it is deleted, but nothing anywhere else. spare: volumes
-    that are there without a server.
+    A server in ERROR may keep its resources on its own host until it is deleted, but none elsewhere. spare: volumes
+    that may exist without a server.
     """
     servers = people.servers()
     unstable = [row["id"] for row in servers if not stable(row)]
@@ -170,7 +170,7 @@ def amiss(people: People, spare: Collection[str] = ()) -> dict[str, Any]:
 
 
 def _needs(people: People, servers: list[dict[str, Any]]) -> dict[str, Any]:
-    """What these servers need. One with an unconfirmed resize also has a guest and room on its old host."""
+    """Return the resources that servers need, including on the source host of an unconfirmed resize."""
     active = {row["id"]: row for row in servers if row["status"] in RUNNING}
     allocations, guests = {}, []
     for id_, row in active.items():
@@ -191,7 +191,7 @@ def _needs(people: People, servers: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def stable(server: dict[str, Any]) -> bool:
-    """Whether nothing is under way, and a failure is explained."""
+    """Return whether a server has no task in progress, and has a fault message if it is in ERROR."""
     if server["OS-EXT-STS:task_state"] is not None:
         return False
     status = server["status"]
@@ -199,7 +199,7 @@ def stable(server: dict[str, Any]) -> bool:
 
 
 def quiet(people: People, seconds: float = STABLE_WITHIN) -> float:
-    """Wait until nothing is amiss; how many seconds it took."""
+    """Wait until no resource is leaked or missing, and return the elapsed seconds."""
     began = time.monotonic()
     while found := amiss(people):
         assert time.monotonic() - began < seconds, found

@@ -1,4 +1,4 @@
-"""Processes of `kilonova`, each with the file that it writes to: started, awaited, stopped and killed by their id."""
+"""Starts, awaits, pauses and kills `kilonova` processes, and captures their output in files."""
 
 from __future__ import annotations
 
@@ -65,11 +65,11 @@ class Process:
 
     @property
     def ready(self) -> bool:
-        """Whether it has said so."""
+        """Whether the process has logged that it is ready."""
         return "ready: " in self.output
 
     def says(self, words: str, within: float = START_WITHIN) -> None:
-        """Wait until it has written this."""
+        """Wait until the output of the process contains `words`."""
         end = time.monotonic() + within
         while words not in self.output:
             assert self.code is None, f"{self.name} ended with {self.code}: {self.output[-2000:]}"
@@ -112,7 +112,7 @@ def assert_no_thread_crashed(directory: Path) -> None:
 
 
 def end(processes: Iterable[Process]) -> dict[str, int]:
-    """Stop all at once and see them end; the exit code of each. One that does not end is killed: -9."""
+    """Stop the processes together and return their exit codes. Kills those that outlast the timeout."""
     found = list(processes)
     for process in found:
         process.go_on()

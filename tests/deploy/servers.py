@@ -18,7 +18,7 @@ SERVERS = {"postgresql": "KILONOVA_TEST_POSTGRESQL", "mariadb": "KILONOVA_TEST_M
 
 @contextmanager
 def databases(kind: str, names: tuple[str, ...]) -> Iterator[Callable[[str], str]]:
-    """Makes a database per name; answers the function from name to URL. All are gone afterwards.
+    """Create a temporary database per name, and yield a function that maps a name to its URL.
 
     Skips the test, and says why, where there is no server.
     """

@@ -1,4 +1,4 @@
-"""What an operator gets wrong, or has not started yet: each process says what it is, and goes on when it is mended."""
+"""Services report a wrong configuration or a missing dependency, and continue once it is fixed."""
 
 from __future__ import annotations
 

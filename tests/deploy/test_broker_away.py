@@ -1,4 +1,4 @@
-"""A broker is killed, stays away, and comes back: casts wait and none is lost, calls fail soon and work again."""
+"""The message bus during a broker outage: no cast is lost, and calls fail fast and then recover."""
 
 from __future__ import annotations
 

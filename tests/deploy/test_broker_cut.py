@@ -1,4 +1,4 @@
-"""The broker is killed, or cut off from everybody, in the middle of builds and deletes: all end stable."""
+"""All servers reach a stable state if the broker is killed or partitioned during builds and deletes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ STABLE_WITHIN = 120.0
 
 
 class Line:
-    """A broker of the test's own, and the way of everybody to it."""
+    """A dedicated broker behind a proxy that can simulate a network partition."""
 
     def __init__(self) -> None:
         self.broker = OwnBroker()

@@ -1,4 +1,4 @@
-"""Hosts whose clocks are ten minutes off, each its way: the log says so, nobody is seen as down."""
+"""Clock skew of ten minutes in either direction is logged, and no service is reported as down."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Servers that are to be apart, asked for at once: two schedulers, two conductors of which one dies, failing builds."""
+"""Anti-affinity holds for concurrent builds with two schedulers, a killed conductor and build failures."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""kill -9 of each kind of process in the middle of fifty builds and deletes: every server ends stable, and what there
-is outside equals what the servers need."""
+"""SIGKILL of each kind of process during builds and deletes leaves stable servers and no leaked resources."""
 
 from __future__ import annotations
 

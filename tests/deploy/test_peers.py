@@ -1,4 +1,4 @@
-"""The story, and builds and deletes at once, with OpenStack's own Keystone or Placement in the place of ours."""
+"""The server lifecycle and concurrent builds and deletes, with OpenStack's own Keystone or Placement."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A real Placement is moved to ours: both answer the same, and again after more has happened at the source."""
+"""After an import from OpenStack's Placement both services respond alike, also after a repeated import."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class Api:
 
 @dataclass
 class Move:
-    """A real Placement, ours, and the configuration with which ours is filled."""
+    """OpenStack's Placement, Kilonova's Placement, and the configuration for the import."""
 
     theirs: Api
     ours: Api
@@ -101,7 +101,7 @@ class Move:
         assert main(["placement", "import", "--config-file", str(self.config), "--from", self.source]) == 0
 
     def same(self, consumers: list[str]) -> int:
-        """Ask both everything; how many questions."""
+        """Assert that both services respond alike to all queries, and return the number of queries."""
         rows = self.theirs.request("GET", "/resource_providers")[0]["resource_providers"]
         paths = ["/resource_providers", "/traits?associated=true", "/resource_classes"]
         paths.append("/usages?project_id=p1&consumer_type=all")  # without a type theirs breaks on PostgreSQL

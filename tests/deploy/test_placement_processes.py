@@ -1,5 +1,4 @@
-"""Two processes of Placement on one database: what is written through one is read through the other at once, nothing is
-taken twice, and a request made to be slow keeps nobody waiting."""
+"""Two Placement processes on one database: consistent reads, no double claims, no blocking by slow requests."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ HEADERS = {"X-Auth-Token": "admin", "OpenStack-API-Version": "placement 1.39", "
 
 @dataclass(frozen=True)
 class Side:
-    """One of the processes."""
+    """An HTTP client of one Placement process."""
 
     port: int
 

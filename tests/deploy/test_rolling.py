@@ -1,4 +1,4 @@
-"""A rolling restart under creates: clients that try again notice nothing, and no server is left in between."""
+"""A rolling restart during builds fails no client that retries, and leaves no server in a transient state."""
 
 from __future__ import annotations
 

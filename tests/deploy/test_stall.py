@@ -1,5 +1,4 @@
-"""SIGSTOP of each kind of process beyond every lease, in the middle of fifty builds and deletes, and then SIGCONT: what
-wakes up finds its work done by others, and does nothing twice."""
+"""A process that is paused (SIGSTOP) beyond its leases under load repeats no work when it resumes."""
 
 from __future__ import annotations
 

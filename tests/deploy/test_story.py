@@ -1,4 +1,4 @@
-"""The story of the first issue on separate processes, databases and a broker: token, server, ACTIVE, gone."""
+"""Login, server creation and deletion, and scheduler queries with separate processes, databases and a broker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the conformance suite tries the libvirt driver with, on the hosts "one" and "two"."""
+"""Builds the harness with which the conformance suite tests the libvirt driver on the hosts "one" and "two"."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NEED_LINUX = (Passwords, Quiescing)
 
 
 def bench_for(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
-    """Its guests are boot sectors, unless the rule needs an agent in the guest."""
+    """Return the harness for a rule. Its guests are boot sectors, unless the rule needs a guest agent."""
 
     def booted(server: str) -> None:
         wait_long(lambda: "state='connected'" in domains.get(driver.hypervisor("one"), server).XMLDesc())

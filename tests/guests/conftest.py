@@ -31,7 +31,7 @@ def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuestClou
 
 @pytest.fixture(scope="module")
 def cloud(shared_cloud: GuestCloud) -> Iterator[GuestCloud]:
-    """The cloud of all stories, with two hosts. The guests of a module are deleted at its end."""
+    """The cloud shared by all scenarios, with two hosts. The guests of a module are deleted at its end."""
     yield shared_cloud
     while shared_cloud.guests:
         shared_cloud.guests.pop().delete()

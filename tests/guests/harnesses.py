@@ -1,4 +1,4 @@
-"""The libvirt driver without a cloud around it: hosts in a yard, and images, volumes and ports to try it with."""
+"""Hosts in a rootless namespace, with images, volumes and ports, to test the libvirt driver without a cloud."""
 
 from __future__ import annotations
 

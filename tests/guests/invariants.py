@@ -1,4 +1,4 @@
-"""Compares what is in the yard and on the hosts with the servers of a cloud. It does not ask the driver."""
+"""Compares the rootless namespace and the hosts with a cloud's servers, independently of the driver."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.scenario.stage import NETWORK
 
 
 def differences(cloud: GuestCloud, hosts: int) -> list[str]:
-    """Servers that are not at rest, what no server owns, and what a server lacks."""
+    """Return a line for each server in a transient state and each leaked or missing resource."""
     servers = cloud.admin.get("/servers/detail?all_tenants=1")["servers"]
     ports = cloud.admin.get("/ports", service=NETWORK)["ports"]
     found, allowed = [*_in_yard(cloud), *(thing for n in range(hosts) for thing in _on_host(cloud, n + 1))], set()
@@ -36,7 +36,7 @@ def differences(cloud: GuestCloud, hosts: int) -> list[str]:
 
 
 def processes(cloud: GuestCloud, program: str) -> Iterator[tuple[int, str]]:
-    """(id, command line) of the yard's processes of a program."""
+    """Yield the PID and command line of each process of a program in the rootless namespace."""
     for member in cloud.yard.layout.list_members():
         with suppress(OSError):
             argv = Path(f"/proc/{member.pid}/cmdline").read_text().split("\0")
@@ -45,7 +45,7 @@ def processes(cloud: GuestCloud, program: str) -> Iterator[tuple[int, str]]:
 
 
 def _of_server(server: dict[str, Any], ports: list[dict[str, Any]]) -> tuple[set[Any], set[Any]]:
-    """What a server always has, and what it has while it runs."""
+    """Return the resources that a server always has, and the resources that it has only while running."""
     uuid, host = server["id"], int((server["OS-EXT-SRV-ATTR:host"] or "qemu-0").removeprefix("qemu-"))
     devices = [volume["id"] for volume in server["os-extended-volumes:volumes_attached"]]
     devices += [port["mac_address"] for port in ports]

@@ -1,4 +1,4 @@
-"""Fixtures: an empty yard for each test module, and libvirt daemons in it."""
+"""Fixtures: an empty rootless namespace for each test module, and libvirt daemons in it."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ def long(*values: object) -> Any:
 
 
 def answered(call: Callable[[], Any]) -> Any:
-    """The result of a call, which is repeated while the hypervisor is silent, as an agent does."""
+    """Return the result of a call, retrying like an agent while the hypervisor is unreachable."""
 
     def once() -> list[Any]:
         try:

@@ -1,4 +1,4 @@
-"""The network service with its wires in a yard, and network namespaces that stand in for guests."""
+"""The network service with its data plane in a rootless namespace, and network namespaces as fake guests."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def _who_asks(environ: Doc, start_response: Callable[..., Any]) -> list[bytes]:
 
 @dataclass
 class StandIn:
-    """A namespace; None is the outer one."""
+    """A network namespace that acts as a guest. If `netns` is None, it is the rootless namespace itself."""
 
     yard: RootlessNamespace
     netns: str | None
@@ -99,7 +99,7 @@ class StandIn:
 
 
 class Site:
-    """Changes go through the API."""
+    """The network service and its data plane, with helpers that change resources through the API."""
 
     def __init__(self, yard: RootlessNamespace) -> None:
         self.yard, self.events, self.outer = yard, Remembered(), StandIn(yard, None, {})
@@ -184,7 +184,7 @@ class Site:
         return self.api.make("port", **usual | values)
 
     def plug(self, port: Doc, prefix: str = "t001") -> StandIn:
-        """Do what the driver does."""
+        """Connect a new fake guest to the port's bridge, as the driver would."""
         tap, bridge = prefix + port["id"][:11], port["binding:vif_details"]["bridge_name"]
         self.outer.sh(f"""ip netns add {tap}
             ip link add {tap} master {bridge} up type veth peer name eth0 address {port["mac_address"]} netns {tap}""")
@@ -193,7 +193,7 @@ class Site:
         return guest
 
     def guest(self, subnet: Doc | None = None, group: Doc | None = None, **values: Any) -> StandIn:
-        """A stand-in that has its address from DHCP."""
+        """Create a fake guest that has its address from DHCP."""
         port = self.port(subnet, group, **values)
         self.settle()
         guest = self.plug(port)

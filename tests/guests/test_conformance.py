@@ -1,4 +1,4 @@
-"""The libvirt driver keeps the rules of all drivers, on two hosts in a yard."""
+"""The driver conformance suite on the libvirt driver, with two hosts in a rootless namespace."""
 
 from __future__ import annotations
 

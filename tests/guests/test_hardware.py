@@ -1,4 +1,4 @@
-"""libvirt accepts what each extra spec and image property becomes, and QEMU runs it."""
+"""libvirt accepts, and QEMU runs, the domain XML generated for each extra spec and image property."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Each process is killed, and all together, at each command of a build, attachment, resize, migration and deletion.
 
-The laboratory holds the command. The kill comes while it is held, or at a moment while it runs. Afterwards the server
+The lab holds the command. The kill comes while it is held, or at a moment while it runs. Afterwards the server
 is ACTIVE, SHUTOFF or in ERROR with a reason, it has what it should have, and nothing else is there.
 """
 

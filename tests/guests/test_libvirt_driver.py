@@ -1,4 +1,4 @@
-"""The libvirt driver on bad days: daemons that die or hang, guests that do not obey, commands that fail half way."""
+"""The libvirt driver under faults: dead or hung daemons, unresponsive guests, and partly failed commands."""
 
 from __future__ import annotations
 

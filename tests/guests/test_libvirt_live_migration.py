@@ -1,4 +1,4 @@
-"""Live migrations of the libvirt driver, mostly on bad days. The guest always runs on exactly one host afterwards."""
+"""Live migrations of the libvirt driver, mostly under faults. The guest always runs on exactly one host afterwards."""
 
 from __future__ import annotations
 

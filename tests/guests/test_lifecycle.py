@@ -1,4 +1,4 @@
-"""One guest through all its states, and through the death of each process. Its boots and files tell what happened."""
+"""One guest goes through all states and outlives each process. Its boot count and files are checked."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The yard survives the death of its processes, keeps to itself, and ends without a trace."""
+"""The rootless namespace survives the death of its processes, is isolated, and leaves nothing behind."""
 
 from __future__ import annotations
 

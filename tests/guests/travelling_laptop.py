@@ -1,4 +1,4 @@
-"""A program for empty namespaces, which stand for a laptop: it opens a yard off line, and then joins two networks."""
+"""Simulates a laptop in empty namespaces: opens a rootless namespace offline, then joins two networks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compares what the services and hosts have with what the servers of a project need."""
+"""Finds leaked and missing resources by comparing the services and hosts with a project's servers."""
 
 import re
 

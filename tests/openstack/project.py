@@ -22,7 +22,7 @@ def new_project(folder):
 
 
 class Project:
-    """volumes, ports, images: the ids of what the test has asked for, and so is no leftover."""
+    """A test project. `volumes`, `ports` and `images` hold the ids that the test created, which are not leaks."""
 
     def __init__(self, folder, undo):
         self._undo, self.key = undo, folder / "key"

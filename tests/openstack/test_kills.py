@@ -122,7 +122,7 @@ class Lives:
 
 
 def patiently(function):
-    """Return the result of a function, which is called again while the API is away."""
+    """Return the result of a function, which is called again while the API is unreachable."""
 
     def attempt():
         with suppress(Unreachable):

@@ -1,4 +1,4 @@
-"""The shortest life of a guest that needs each of the real services."""
+"""A smoke test: one guest whose boot uses each of the real OpenStack services."""
 
 from base64 import b64encode
 

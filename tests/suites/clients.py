@@ -27,7 +27,7 @@ def cloud(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Command]:
 
 
 def output(cloud: Command, *command: str | Path, given: str = "", seconds: int = 600) -> str:
-    """What a program prints that finds the cloud in clouds.yaml, and must succeed. given: its standard input."""
+    """Run a client that finds the cloud in clouds.yaml, assert success and return its output. given: stdin."""
     folder = cloud.state_dir.parent
     environment = guarded(OS_CLIENT_CONFIG_FILE=cloud.state_dir / "clouds.yaml", ANSIBLE_HOME=folder, LC_ALL="C.UTF-8")
     done = subprocess.run(

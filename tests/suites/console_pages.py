@@ -1,4 +1,4 @@
-"""Console pages, for several test modules."""
+"""Helpers that read the console pages in a browser."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Openstack client, for several test modules."""
+"""Locates the `openstack` command-line client."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ _FIXTURES = "placement.tests.functional.fixtures"
 
 
 class Emptied:
-    """An empty service for each test, which is asked to forget everything."""
+    """A fixture that resets the service's data for each test."""
 
     endpoint, token = "", "admin"
 
@@ -32,7 +32,7 @@ class Emptied:
 
 
 class Quiet(Emptied):
-    """In the place of what collects the service's own log, which is elsewhere."""
+    """A replacement for the fixture that captures the service's log, since the service is another process."""
 
     def setUp(self) -> None: ...
 

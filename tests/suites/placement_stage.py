@@ -1,4 +1,4 @@
-"""Where the fixtures of OpenStack's Placement set the scene for its own tests: our service, through its API.
+"""Runs the test fixtures of OpenStack's Placement against Kilonova's Placement, through its API.
 
 The fixtures' source is run as it is installed. What it imports of that service is exchanged for what stands here, so
 that a setting goes into our configuration file, and a provider or an allocation is made by a request.
@@ -109,7 +109,7 @@ class _Named:
 
 
 class _Making:
-    """The functions by which the fixtures make what is in the database."""
+    """The functions with which the upstream fixtures create database records."""
 
     def __init__(self, stage: Stage, uuids: _Sentinels) -> None:
         self._stage, self._uuids = stage, uuids

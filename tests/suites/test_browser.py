@@ -1,4 +1,4 @@
-"""Consoles in a real browser: typed into, answered, and refused with a wrong or an old address."""
+"""Consoles in a real browser respond to typing, and reject a wrong or expired URL."""
 
 from __future__ import annotations
 

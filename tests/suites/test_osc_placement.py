@@ -26,7 +26,7 @@ PACKAGE = next(iter(ENVIRONMENT.glob("lib/python3*/site-packages/osc_placement/t
 
 
 class Emptied:
-    """The service; a POST to `/empty` makes it forget everything."""
+    """The Placement service, with a `POST /empty` route that deletes all its data."""
 
     def __init__(self, shared: Shared) -> None:
         self._shared = shared

@@ -1,4 +1,4 @@
-"""The libvirt driver keeps the rules of all drivers with the system's libvirtd, whose QEMU is not root."""
+"""The driver conformance suite on the libvirt driver with a system libvirtd and an unprivileged QEMU."""
 
 from __future__ import annotations
 
