@@ -52,7 +52,7 @@ class Process:
 
     @property
     def output(self) -> str:
-        """What it has written since it was started last."""
+        """The output of the process since its last start."""
         with self._path.open("rb") as file:
             file.seek(self._from)
             return file.read().decode()
@@ -86,7 +86,7 @@ class Process:
         self._signal(signal.SIGTERM)
 
     def kill(self) -> None:
-        """kill -9, and gone."""
+        """Send SIGKILL and wait for the process to exit."""
         self._signal(signal.SIGKILL)
         self.ends()
 

@@ -35,7 +35,7 @@ wait_long = partial(wait_until, seconds=PATIENCE, backoff=1)
 
 
 def output(command: Sequence[str | Path]) -> str:
-    """What a command prints, which must succeed."""
+    """Run a command, assert that it succeeds, and return its output."""
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE)
     assert done.returncode == 0, f"{command} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
     return done.stdout.strip()
@@ -77,7 +77,7 @@ class GuestCloud:
         return ["env", f"KILONOVA_STATE_DIR={self.directory}", *KILONOVA, *words]
 
     def kilonova(self, *words: str | Path) -> str:
-        """What `kilonova` prints, which must succeed."""
+        """Run `kilonova`, assert that it succeeds, and return its output."""
         return output(self.command(*words))
 
     @property
@@ -176,7 +176,7 @@ class Guest:
         return self.becomes(then)
 
     def console(self) -> str:
-        """What the guest has written to its serial port; empty while the server has no console."""
+        """Return the guest's serial console output; empty while the server has no console."""
         answer = self.cloud.demo.request("POST", f"/servers/{self.id}/action", {"os-getConsoleOutput": {}})
         return str(answer.body["output"]) if answer.status == 200 else ""
 
@@ -199,7 +199,7 @@ class Guest:
         return ["ssh", "-F/dev/null", *options, f"-i{key}", f"-p{port}", f"root@{self.floating_ip}", command]
 
     def run(self, command: str) -> str:
-        """What a shell command prints in the guest, where it must succeed."""
+        """Run a shell command in the guest, assert that it succeeds, and return its output."""
         return output(self.ssh(command))
 
     def qemu(self) -> list[int]:

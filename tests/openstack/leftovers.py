@@ -110,7 +110,10 @@ def _in_placement(project):
 
 
 def _on_host(project, host):
-    """What belongs to the project's servers, also to deleted ones, and taps that no other project or network owns."""
+    """Yield a host's resources of the project's servers, including deleted servers.
+
+    Also yields taps that no other project or network owns.
+    """
     lines = control("on", host, "sh", "-c", INVENTORY).splitlines()
     query = f"/servers?all_tenants=1&project_id={project.id}&changes-since=2000-01-01T00:00:00Z"
     servers = {server["id"] for server in project.admin.compute.get(query)["servers"]}

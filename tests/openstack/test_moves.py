@@ -1,4 +1,4 @@
-"""What an administrator does with a member's servers: live migration and evacuation."""
+"""Live migration and evacuation of a member's servers by an administrator."""
 
 import re
 import subprocess

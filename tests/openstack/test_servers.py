@@ -1,4 +1,4 @@
-"""What a plain member does with servers. The fixture `project` looks for leftovers after each test."""
+"""Server operations of an ordinary member. The fixture `project` checks for leaks after each test."""
 
 import gzip
 import hashlib

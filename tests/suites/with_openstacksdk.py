@@ -1,4 +1,4 @@
-"""What Terraform does to a server as its description changes, with openstacksdk. For the Python that has the client.
+"""Updates a server with openstacksdk as Terraform would. Runs in the Python environment of the client.
 
 Like Terraform, it waits for a status and nothing else, and then goes on at once.
 """

@@ -19,7 +19,7 @@ from tests.guests.system.machines import QEMU_USER, Machine, two_machines
 
 
 class SystemHosts(Hosts):
-    """shared: both hosts have the same directory of guests. options: of `[libvirt]`."""
+    """Two system hosts. shared: both use the same instances directory. options: of `[libvirt]`."""
 
     def __init__(self, machines: Sequence[Machine], *, shared: bool, **options: Any) -> None:
         self.machines, self.directory, self.images = machines, machines[0].root.parent, Images()

@@ -27,7 +27,10 @@ _NAMESPACES = ("--net", "--mount", "--uts")
 
 @dataclass(frozen=True)
 class Machine:
-    """root: where others find its /run and /var. pid: a process in its namespaces."""
+    """A compute host made of namespaces.
+
+    root: the directory that holds its /run and /var. pid: a process in its namespaces.
+    """
 
     name: str
     address: str

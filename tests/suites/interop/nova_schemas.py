@@ -34,7 +34,7 @@ KNOWN: Final = [
 
 @dataclass(frozen=True)
 class Operation:
-    """function: Nova's handler, whose attributes are the declarations."""
+    """An operation of Nova's API. function: Nova's handler, whose attributes hold the schema declarations."""
 
     method: str
     path: str

@@ -44,7 +44,7 @@ SHORT: Final = (
 
 @dataclass(frozen=True)
 class Result:
-    """status: success, fail or skip. why: the traceback, or the reason of a skipped test."""
+    """A test's result. status: success, fail or skip. why: the traceback, or the reason for skipping."""
 
     status: str
     why: str
