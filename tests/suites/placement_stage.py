@@ -56,7 +56,7 @@ class Stage:
         self.configure("oslo_policy", policy_file=file)
 
     def request(self, method: str, path: str, body: Any = None) -> Any:
-        """Send a request to the service and return the response body."""
+        """Send a request as an administrator, assert that it succeeds, and return the response body."""
         headers = {"X-Auth-Token": "admin", "OpenStack-API-Version": f"placement {_UNTYPED}"}
         if body is not None:
             headers["Content-Type"] = "application/json"
