@@ -6,6 +6,8 @@ strict: true
 theme:
   name: readthedocs
   highlightjs: false # it would be loaded from another site
+markdown_extensions:
+  - pymdownx.superfences
 hooks:
   - tools/site_hooks.py
 validation:

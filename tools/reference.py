@@ -200,7 +200,7 @@ def _format_action(row: Action) -> Row:
         "not locked": row.lock,
         "on a host": row.host,
         "host is up": row.host_up,
-        **{f"no {feature.name}": True for feature in row.refuses},
+        **{f"not with {feature.name}": True for feature in row.refuses},
     }
     words = {ANY: "any", NONE: "none"}
     before = words[row.tasks] if isinstance(row.tasks, str) else ", ".join(("none", *row.tasks))

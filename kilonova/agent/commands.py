@@ -327,7 +327,7 @@ def check_complete(rows: Iterable[str], commands: Iterable[Command]) -> None:
     if missing:
         raise TypeError(
             f"No agent can carry out {', '.join(missing)}: write a function in kilonova/agent/commands.py and add "
-            f"Command(calls.<row>, <function>) to COMMANDS there."
+            f"Command(guest_commands.<row>, <function>) to COMMANDS there."
         )
 
 

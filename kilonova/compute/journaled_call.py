@@ -3,7 +3,7 @@
 A request that reserves a volume must report whether Cinder accepted. If the process died between Cinder's response
 and storing that response, the volume would stay reserved forever. So the request takes three steps:
 
-    call = begin_call(api, ctx, found, "attach-volume", params)      # 1. claim the server, journal the workflow on hold
+    call = begin_call(api, ctx, found, "attach-volume", build)       # 1. claim the server, journal the workflow on hold
     with call.guard():                                               # 2. call the other service
         response = api.volumes.create_attachment(…)
     call.proceed(params)                                             # 3. store the response, release the workflow

@@ -217,7 +217,7 @@ class Interleavings(RuleBasedStateMachine):
 
     @invariant()
     def an_end_is_an_end_and_epochs_only_rise(self) -> None:
-        if not hasattr(self, "world"):
+        if not hasattr(self, "api"):
             return
         database, tables = self.api.database(CELL)
         with database.read() as connection:
@@ -233,13 +233,13 @@ class Interleavings(RuleBasedStateMachine):
 
     def teardown(self) -> None:
         try:
-            if hasattr(self, "world"):
+            if hasattr(self, "api"):
                 self.to_the_end()
                 check_end(self.api, subjects=SUBJECTS)
                 assert self.api.agent.violations == []
         finally:
             clock.install(self.before)
-            if hasattr(self, "world"):
+            if hasattr(self, "api"):
                 self.api.database(CELL)[0].dispose()
             shutil.rmtree(self.folder)
 

@@ -22,11 +22,11 @@ MISHAPS: Final = {
 
 _OF_STORIES: Final = (
     "compute/",
-    "workflows/advance",
-    "workflows/journal",
-    "workflows/command",
+    "workflows/engine/step_runner",
+    "workflows/engine/journal",
+    "workflows/engine/command",
     "agent/dispatch",
-    "bus/answer",
+    "bus/dispatcher",
 )
 _BY_THE_CLOCK: Final = ("agent/periodic", "compute/servers/external_events")
 
