@@ -36,10 +36,6 @@ class SnapshotNotFound(NotFound):
     code, message = "snapshot_not_found", "Snapshot {snapshot} could not be found."
 
 
-class VolumeTypeNotFound(NotFound):
-    code, message = "volume_type_not_found", "Volume type {volume_type} could not be found."
-
-
 class VolumeQuotaExceeded(QuotaExceeded):
     code, message = "volume_over_quota", "A quota of the volume service is exceeded: {reason}"
 

@@ -19,9 +19,7 @@ def plan(req: SchedulerRequest) -> dict[str, Any]:
 
 def start(req: SchedulerRequest) -> dict[str, Any]:
     """Start draining a host, or moving its servers back (restore)."""
-    return {
-        "batch": msgspec.to_builtins(move_batches.start(req.api, req.ctx, req.path["host"], req.body["batch"]["order"]))
-    }
+    return {"batch": msgspec.to_builtins(move_batches.start(req.api, req.ctx, req.path["host"], **req.body["batch"]))}
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:

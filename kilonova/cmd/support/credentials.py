@@ -5,6 +5,7 @@ openstacksdk reads the latter. It takes half a second to import, so a state dire
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -92,6 +93,8 @@ def _load_client_config() -> Any:
 
     named = os.environ.get("OS_CLIENT_CONFIG_FILE")
     secure_files = [*([str(Path(named).with_name("secure.yaml"))] if named else []), *loader.SECURE_FILES]
+    log = logging.getLogger("openstack.config")
+    log.addFilter(_refuse_skipped_file)
     try:
         return loader.OpenStackConfig(secure_files=secure_files)
     except (yaml.YAMLError, UnicodeError) as error:
@@ -102,6 +105,15 @@ def _load_client_config() -> Any:
         raise CloudFileUnusable(path=named or "clouds.yaml", reason=str(error).rstrip(".")) from error
     except (AttributeError, TypeError) as error:
         raise CloudFileUnusable(path=named or "clouds.yaml", reason="it has no valid `clouds` section") from error
+    finally:
+        log.removeFilter(_refuse_skipped_file)
+
+
+def _refuse_skipped_file(record: logging.LogRecord) -> bool:
+    """Raise CloudFileUnusable where newer releases of openstacksdk only log that they skip an invalid file."""
+    if str(record.msg).startswith("Skipping config file") and isinstance(record.args, tuple):
+        raise CloudFileUnusable(path=str(record.args[0]), reason="it is not valid YAML")
+    return True
 
 
 def from_state_dir(path: Path, cloud: str | None) -> Login:

@@ -75,7 +75,7 @@ def test_the_service_sees_all_projects_and_a_member_its_own(cloud, service, memb
     found = [(client.project_exists(project), cloud.status) for client, project in asked]
     assert found == [(True, 200), (False, 404), (True, 200), (True, 403), (True, 403)]
     assert member.get_project(cloud.member.project_id)["name"] == "demo"
-    assert refusal(cloud, member.project, key) == (403, RemoteForbidden)
+    assert refusal(cloud, member.get_project, key) == (403, RemoteForbidden)
     assert refusal(cloud, member.list_projects) == (403, RemoteForbidden)
 
 

@@ -63,7 +63,7 @@ def test_a_snapshot_that_fails_a_request_is_rebuilt_and_the_request_is_answered(
     metered: PlacementClient, path: str
 ) -> None:
     assert metered("GET", path).status == 200
-    metered.app.service.api.snapshots.list_latest.snapshot.info.clear()
+    metered.app.service.api.snapshots.latest.snapshot.info.clear()
     assert metered("GET", path).status == 200
     assert metered("GET", path).status == 200
     assert _failures(metered) == {"answer": 1}
@@ -71,7 +71,7 @@ def test_a_snapshot_that_fails_a_request_is_rebuilt_and_the_request_is_answered(
 
 def test_a_claim_is_written_although_the_snapshot_fails(metered: PlacementClient) -> None:
     host = metered("GET", "/resource_providers").body["resource_providers"][0]["uuid"]
-    metered.app.service.api.snapshots.list_latest.snapshot.info.clear()
+    metered.app.service.api.snapshots.latest.snapshot.info.clear()
     assert metered.claim(ids.new_uuid(), {host: {"VCPU": 1}}).status == 204
     assert _failures(metered) == {"answer": 1}
 

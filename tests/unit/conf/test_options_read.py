@@ -27,7 +27,7 @@ READ_WHOLE = {"cors"}  # handed to oslo.middleware as a whole (kilonova.http.mid
 @cache
 def sources() -> tuple[str, ...]:
     """The package's files without the rows themselves."""
-    readers = ("load.py", "databases.py")
+    readers = ("load.py", "database_urls.py")
     paths = [path for path in PACKAGE.rglob("*.py") if path.parent.name != "conf" or path.name in readers]
     return tuple(path.read_text(encoding="utf-8") for path in paths)
 

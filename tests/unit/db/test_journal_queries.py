@@ -43,7 +43,7 @@ def _taken(journal: sql.Journal, connection: Connection) -> int:
 @pytest.mark.parametrize("tables", [sql.API, sql.CELL])
 @pytest.mark.parametrize("name", ["sqlite", "postgresql", "mysql"])
 def test_every_statement_compiles_on_every_database(name: str, tables: journal_statements.JournalTables) -> None:
-    statements, dialect = sql._get_statements(name, tables), sa.make_url(f"{name}://").get_dialect()()
+    statements, dialect = journal_statements.get_statements(name, tables), sa.make_url(f"{name}://").get_dialect()()
     for field in dataclasses.fields(statements):
         assert str(getattr(statements, field.name).compile(dialect=dialect))
     claim = str(statements.claim.compile(dialect=dialect))
