@@ -18,7 +18,7 @@ import threading
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.deploy.deployment import DATABASES, Deployment, Ports, configuration, make_tables
+from tests.deploy.deployment import DATABASES, Deployment, Ports, configuration, create_tables
 from tests.deploy.processes import Process, end
 from tests.deploy.servers import databases
 from tests.http.compute.cloud import PASSWORD
@@ -73,7 +73,7 @@ def main() -> None:
         url = stack.enter_context(databases("mariadb", DATABASES))
         ports = Ports.free()
         config = configuration(directory, ports, url, transport_url, pool="max_pool_size = 5\nmax_overflow = 5")
-        make_tables(config, url, {"cell1": transport_url})
+        create_tables(config, url, {"cell1": transport_url})
         deployment = Deployment(directory, ports, config, url, DATABASES)
         processes = start(deployment, args.threads)
         stack.callback(lambda: end(processes))

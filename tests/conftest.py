@@ -13,7 +13,7 @@ from oslo_context import context as oslo
 from xdist.scheduler import LoadScopeScheduling
 
 from tests import exchanges
-from tests.databases import Shared
+from tests.databases import DatabasePool
 from tests.databases import shared as shared_databases
 from tests.support.seeds import RANDOM
 
@@ -73,7 +73,7 @@ def no_request_under_way() -> None:
 
 
 @pytest.fixture(scope="session")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shared]:
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DatabasePool]:
     """The databases that the tests of one process reuse."""
     with shared_databases(tmp_path_factory.mktemp("shared")) as made:
         yield made

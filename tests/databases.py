@@ -34,7 +34,7 @@ _POOL: Final = "max_pool_size = 2\nmax_overflow = 6"  # a cloud has sixteen pool
 
 
 @dataclass
-class Places:
+class CloudDatabases:
     """The databases of a complete cloud. config: their lines in kilonova.conf, empty for SQLite."""
 
     kind: str
@@ -53,13 +53,13 @@ class Places:
             self.taken = False
 
 
-class Shared:
+class DatabasePool:
     """A pool of empty test databases, by kind and name."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         self._folder, self._stack = folder, stack
         self._made: dict[tuple[str, str], Database] = {}
-        self._places: dict[str, Places] = {}
+        self._places: dict[str, CloudDatabases] = {}
 
     def empty(
         self, kind: str, name: str, metadata: sa.MetaData, make: Callable[[Database], None] | None = None
@@ -77,13 +77,13 @@ class Shared:
         (make or _making(metadata))(database)
         return database
 
-    def places(self, kind: str) -> Places:
+    def places(self, kind: str) -> CloudDatabases:
         """Return the databases for one cloud at a time. They have no tables before its first start."""
         if kind not in self._places:
-            self._places[kind] = Places(kind, "", lambda: None) if kind == "sqlite" else self._cloud(kind)
+            self._places[kind] = CloudDatabases(kind, "", lambda: None) if kind == "sqlite" else self._cloud(kind)
         return self._places[kind]
 
-    def _cloud(self, kind: str) -> Places:
+    def _cloud(self, kind: str) -> CloudDatabases:
         url = self._on_server(kind, tuple(CLOUD))
         known = {name: self._opened(url(name)) for name in CLOUD}
         groups = {
@@ -100,7 +100,7 @@ class Shared:
                 _empty(database, CLOUD[name])
                 database.dispose()  # a server has few connections, and the cloud takes many
 
-        return Places(kind, config, empty)
+        return CloudDatabases(kind, config, empty)
 
     def _on_server(self, kind: str, names: tuple[str, ...]) -> Callable[[str], str]:
         return self._stack.enter_context(databases(kind, names))
@@ -120,10 +120,10 @@ def _making(metadata: sa.MetaData) -> Callable[[Database], None]:
 
 
 @contextmanager
-def shared(folder: Path) -> Iterator[Shared]:
+def shared(folder: Path) -> Iterator[DatabasePool]:
     """Yield the database pool, and drop its databases afterwards. folder: holds the SQLite files."""
     with ExitStack() as stack:
-        yield Shared(folder, stack)
+        yield DatabasePool(folder, stack)
 
 
 @cache

@@ -54,7 +54,7 @@ def remove_queues(url: str, names: Iterable[str]) -> None:
             channel.queue_delete(name)
 
 
-class OwnBroker:
+class KillableBroker:
     """A second broker with a node name, a port and a directory of its own. It keeps its messages over a `kill`."""
 
     def __init__(self) -> None:

@@ -54,7 +54,7 @@ def _taken(plan: dict[str, Any]) -> int:
     return own + sum(map(_taken, plan.get("Plans", ())))
 
 
-class Meter:
+class ReadMeter:
     """A stand-in for a database and its connection that adds up how much each statement reads."""
 
     def __init__(self, connection: sa.Connection) -> None:
@@ -62,7 +62,7 @@ class Meter:
         self.cost, self.texts = 0, list[str]()
 
     @contextmanager
-    def read(self) -> Iterator[Meter]:
+    def read(self) -> Iterator[ReadMeter]:
         yield self
 
     def execute(self, statement: sa.Select[Any], values: dict[str, Any] | None = None) -> Any:

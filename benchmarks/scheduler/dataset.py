@@ -22,7 +22,7 @@ from kilonova.placement.store import schema
 from kilonova.placement.store.db_sync import prepare
 from kilonova.scheduler.settings import DEFAULT_FILTERS
 from kilonova.sql.engine import Database
-from tests.scheduler.world import Cloud, Provider, spec_of
+from tests.scheduler.world import Cloud, Provider, build_request_spec
 
 ZONES = 10
 TRAIT = "HW_CPU_X86_AVX512F"
@@ -60,14 +60,15 @@ def build_request_kinds() -> dict[str, RequestKind]:
     flavors, zones = cycle(FLAVORS), cycle(range(ZONES))
     aggregates = (*DEFAULT_FILTERS, "AggregateInstanceExtraSpecsFilter", "NectarAggregateMultiTenancyIsolation")
     return {
-        "plain": RequestKind(lambda: spec_of(next(flavors))),
+        "plain": RequestKind(lambda: build_request_spec(next(flavors))),
         "aggregates": RequestKind(
-            lambda: spec_of(CONFINED, availability_zone=f"zone-{next(zones)}"), {"enabled_filters": aggregates}
+            lambda: build_request_spec(CONFINED, availability_zone=f"zone-{next(zones)}"),
+            {"enabled_filters": aggregates},
         ),
         "groups": RequestKind(
-            lambda: spec_of(next(flavors), group=GroupSpec(uuid=ids.new_uuid(), policy="anti-affinity"))
+            lambda: build_request_spec(next(flavors), group=GroupSpec(uuid=ids.new_uuid(), policy="anti-affinity"))
         ),
-        "traits": RequestKind(lambda: spec_of(WITH_TRAIT)),
+        "traits": RequestKind(lambda: build_request_spec(WITH_TRAIT)),
     }
 
 

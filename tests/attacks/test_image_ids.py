@@ -10,12 +10,12 @@ import pytest
 
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.tables import metadata
-from tests.databases import KINDS, Shared
+from tests.databases import KINDS, DatabasePool
 from tests.http.images.picture import ImageClient
 
 
 @pytest.fixture(params=KINDS)
-def app(request: pytest.FixtureRequest, shared: Shared, tmp_path: Path) -> Any:
+def app(request: pytest.FixtureRequest, shared: DatabasePool, tmp_path: Path) -> Any:
     return make_app(make_context(shared.empty(request.param, "images", metadata), tmp_path / "bytes"))
 
 

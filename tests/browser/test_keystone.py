@@ -16,7 +16,7 @@ from kilonova.wiring.compute_api import create_api_app
 from kilonova.wiring.region_connections import open_region
 from tests.browser.tabs import open_tab, sign_in
 from tests.deploy import peers
-from tests.deploy.deployment import Deployment, Ports, configuration, make_tables
+from tests.deploy.deployment import Deployment, Ports, configuration, create_tables
 from tests.deploy.processes import end
 from tests.http.compute.cloud import PASSWORD
 
@@ -33,7 +33,7 @@ def deployment(tmp_path: Path) -> Iterator[Deployment]:
     with ExitStack() as stack:
         stack.callback(end, [peers.keystone(tmp_path / "keystone", url("identity"), ports.keystone)])
         _add_service_user(made)
-        make_tables(config, url, {"cell1": NO_BROKER})
+        create_tables(config, url, {"cell1": NO_BROKER})
         conf = load([config])
         shared = open_region(conf, for_clients=True)
         stack.callback(shared.close)

@@ -26,7 +26,7 @@ def server_names(cloud: Cloud) -> list[str]:
     return [server["name"] for server in cloud.call("GET", "compute/v2.1/servers", user="demo")["servers"]]
 
 
-def test_a_broken_host_and_a_slow_image_show_in_the_story(page: Page, cloud: Cloud, screenshot: Screenshot) -> None:
+def test_a_broken_host_and_a_slow_image_show_in_the_timeline(page: Page, cloud: Cloud, screenshot: Screenshot) -> None:
     follow(page, "Laboratory")
     page.get_by_role("button", name="driver-error").click()
     submit_dialog(page, times="1")

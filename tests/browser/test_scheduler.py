@@ -75,7 +75,7 @@ def test_what_if_moves_the_funnel_and_creates_nothing(page: Page, cloud: Cloud, 
     assert cloud.call("GET", "compute/v2.1/servers?all_tenants=1")["servers"] == servers
 
 
-def test_the_board_answers_anew_when_a_filter_is_switched(page: Page, screenshot: Screenshot) -> None:
+def test_eligibility_is_recomputed_when_a_filter_is_switched(page: Page, screenshot: Screenshot) -> None:
     page.get_by_role("link", name="Who may land where").click()
     cells = page.get_by_role("row", name="g1.gpu").get_by_role("cell")
     expect(cells.last).to_contain_text("allowed")

@@ -31,7 +31,7 @@ from tests.chaos.one_process import HOSTS, one_process
 from tests.chaos.orders import BY_VOLUME_SERVICE, GONE, OWN_VOLUME, User
 from tests.deploy.deployment import HOSTS as HOSTS_OF_AGENT
 from tests.deploy.deployment import Deployment, deployment
-from tests.deploy.people import OFFLOADED, People, amiss
+from tests.deploy.people import OFFLOADED, DeploymentUsers, find_inconsistencies
 from tests.scenario.stage import VOLUME
 
 USERS: Final = 4
@@ -52,7 +52,7 @@ def main(words: Sequence[str] | None = None) -> int:
     repeat = f"python -m tests.chaos --kills {arguments.kills} --seed {arguments.seed}"
     print(repeat + (" --services" if arguments.services else ""), flush=True)
     with tempfile.TemporaryDirectory() as place, _cloud(Path(place), services=arguments.services) as made:
-        people = People(made)
+        people = DeploymentUsers(made)
         people.settle_in(2 * HOSTS_OF_AGENT if arguments.services else HOSTS)
         wrong = run(people, arguments.kills, arguments.seed)
     for line in wrong:
@@ -67,7 +67,7 @@ def _cloud(place: Path, *, services: bool) -> AbstractContextManager[Deployment]
     return deployment("postgresql", place, more=config) if services else one_process(place, config)
 
 
-def run(people: People, kills: int, seed: int) -> list[str]:
+def run(people: DeploymentUsers, kills: int, seed: int) -> list[str]:
     """Let users work while processes are killed; return the problems that remain a minute later."""
     chance = random.Random(seed)
     users = [User(people.demo, people.admin, chance.randrange(10**9)) for _ in range(USERS)]
@@ -111,13 +111,15 @@ def _kill(made: Deployment, chance: random.Random, kills: int) -> Counter[str]:
     return killed
 
 
-def _settled(people: People, users: list[User]) -> list[str]:
+def _settled(people: DeploymentUsers, users: list[User]) -> list[str]:
     """Return the problems that remain at the deadline, or an empty list as soon as there are none."""
     deadline = time.monotonic() + QUIET_WITHIN
     while True:
         volumes = people.demo.get("/volumes?limit=1000", service=VOLUME)["volumes"]
         spare = {volume["id"] for volume in volumes if volume["name"] == OWN_VOLUME}
-        wrong = [f"{name}: {found}" for name, found in amiss(people, spare).items()] + _disobeyed(people, users)
+        wrong = [f"{name}: {found}" for name, found in find_inconsistencies(people, spare).items()] + _find_mismatches(
+            people, users
+        )
         images = people.demo.get("/images?status=in:queued,saving", service="/image/v2")["images"]
         wrong += [f"images: {image['id']} is {image['status']}" for image in images]
         if not wrong or time.monotonic() > deadline:
@@ -125,7 +127,7 @@ def _settled(people: People, users: list[User]) -> list[str]:
         time.sleep(0.5)
 
 
-def _disobeyed(people: People, users: list[User]) -> list[str]:
+def _find_mismatches(people: DeploymentUsers, users: list[User]) -> list[str]:
     """List servers and volumes that are not in their last requested state, and wrong usage counts."""
     rows = people.servers()
     servers = {row["id"]: row["status"] for row in rows}

@@ -18,7 +18,7 @@ HOSTS = 4
 
 
 @dataclass
-class OneProcess(Deployment):
+class AllInOneDeployment(Deployment):
     """An all-in-one cloud as a `Deployment`. It keeps its port across restarts, so clients keep working."""
 
     @property
@@ -36,7 +36,7 @@ def one_process(directory: Path, config: str = "", hosts: int = HOSTS) -> Iterat
     """A new cloud, ready; gone afterwards. config: lines of its kilonova.conf."""
     state, file, ports = directory / "state", directory / "kilonova.conf", Ports.free()
     file.write_text(config)
-    made = OneProcess(
+    made = AllInOneDeployment(
         directory, ports, file, lambda name: f"sqlite:///{state}/databases/{name}.db", (*FILES.values(), CELL0_FILE)
     )
     words = ["up", "--state-dir", str(state), "--port", str(ports.compute), "--hosts", str(hosts)]

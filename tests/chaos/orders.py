@@ -28,7 +28,7 @@ _LOST: Final = (500, 502, 503, 504)  # answers after which nobody knows whether 
 
 
 @dataclass(frozen=True)
-class Order:
+class ServerAction:
     """A server action that the user may request.
 
     after: the states in which it is requested. to: the states that it may lead to; if empty, the server keeps its
@@ -44,34 +44,34 @@ class Order:
 
 _ALL: Final = ("ACTIVE", "SHUTOFF", "PAUSED", "SUSPENDED")
 ORDERS: Final = (
-    Order("stop", ("ACTIVE",), "SHUTOFF", {"os-stop": None}),
-    Order("start", ("SHUTOFF",), "ACTIVE", {"os-start": None}),
-    Order("pause", ("ACTIVE",), "PAUSED", {"pause": None}),
-    Order("unpause", ("PAUSED",), "ACTIVE", {"unpause": None}),
-    Order("suspend", ("ACTIVE",), "SUSPENDED", {"suspend": None}),
-    Order("resume", ("SUSPENDED",), "ACTIVE", {"resume": None}),
-    Order("rescue", ("ACTIVE", "SHUTOFF"), "RESCUE", {"rescue": None}),
-    Order("unrescue", ("RESCUE",), "ACTIVE", {"unrescue": None}),
-    Order("snapshot", _ALL, "", {"createImage": {"name": "snapshot"}}),
-    Order("backup", _ALL, "", {"createBackup": {"name": "backup", "backup_type": "daily", "rotation": 1}}),
-    Order("crash dump", ("ACTIVE", "PAUSED"), "", {"trigger_crash_dump": None}),
-    Order("password", ("ACTIVE",), "", {"changePassword": {"adminPass": "another"}}),
-    Order("rebuild", ("ACTIVE", "SHUTOFF"), "", {"rebuild": {"imageRef": "{image}"}}),
-    Order(
+    ServerAction("stop", ("ACTIVE",), "SHUTOFF", {"os-stop": None}),
+    ServerAction("start", ("SHUTOFF",), "ACTIVE", {"os-start": None}),
+    ServerAction("pause", ("ACTIVE",), "PAUSED", {"pause": None}),
+    ServerAction("unpause", ("PAUSED",), "ACTIVE", {"unpause": None}),
+    ServerAction("suspend", ("ACTIVE",), "SUSPENDED", {"suspend": None}),
+    ServerAction("resume", ("SUSPENDED",), "ACTIVE", {"resume": None}),
+    ServerAction("rescue", ("ACTIVE", "SHUTOFF"), "RESCUE", {"rescue": None}),
+    ServerAction("unrescue", ("RESCUE",), "ACTIVE", {"unrescue": None}),
+    ServerAction("snapshot", _ALL, "", {"createImage": {"name": "snapshot"}}),
+    ServerAction("backup", _ALL, "", {"createBackup": {"name": "backup", "backup_type": "daily", "rotation": 1}}),
+    ServerAction("crash dump", ("ACTIVE", "PAUSED"), "", {"trigger_crash_dump": None}),
+    ServerAction("password", ("ACTIVE",), "", {"changePassword": {"adminPass": "another"}}),
+    ServerAction("rebuild", ("ACTIVE", "SHUTOFF"), "", {"rebuild": {"imageRef": "{image}"}}),
+    ServerAction(
         "live migration",
         ("ACTIVE", "PAUSED"),
         "",
         {"os-migrateLive": {"host": None, "block_migration": "auto"}},
         admin=True,
     ),
-    Order("resize", ("ACTIVE", "SHUTOFF"), "VERIFY_RESIZE", {"resize": {"flavorRef": "{flavor}"}}),
-    Order("migrate", ("ACTIVE", "SHUTOFF"), "VERIFY_RESIZE", {"migrate": None}, admin=True),
-    Order("confirm", ("VERIFY_RESIZE",), "ACTIVE SHUTOFF", {"confirmResize": None}),
-    Order("revert", ("VERIFY_RESIZE",), "ACTIVE SHUTOFF", {"revertResize": None}),
-    Order("shelve", _ALL, "SHELVED_OFFLOADED", {"shelve": None}),
-    Order("unshelve", ("SHELVED_OFFLOADED",), "ACTIVE", {"unshelve": None}),
-    Order("soft reboot", ("ACTIVE",), "ACTIVE", {"reboot": {"type": "SOFT"}}),
-    Order("hard reboot", _ALL, "ACTIVE", {"reboot": {"type": "HARD"}}),
+    ServerAction("resize", ("ACTIVE", "SHUTOFF"), "VERIFY_RESIZE", {"resize": {"flavorRef": "{flavor}"}}),
+    ServerAction("migrate", ("ACTIVE", "SHUTOFF"), "VERIFY_RESIZE", {"migrate": None}, admin=True),
+    ServerAction("confirm", ("VERIFY_RESIZE",), "ACTIVE SHUTOFF", {"confirmResize": None}),
+    ServerAction("revert", ("VERIFY_RESIZE",), "ACTIVE SHUTOFF", {"revertResize": None}),
+    ServerAction("shelve", _ALL, "SHELVED_OFFLOADED", {"shelve": None}),
+    ServerAction("unshelve", ("SHELVED_OFFLOADED",), "ACTIVE", {"unshelve": None}),
+    ServerAction("soft reboot", ("ACTIVE",), "ACTIVE", {"reboot": {"type": "SOFT"}}),
+    ServerAction("hard reboot", _ALL, "ACTIVE", {"reboot": {"type": "HARD"}}),
 )
 BY_VOLUME_SERVICE: Final = {"extend_volume": "extend volume", "swap_volume": "swap volume"}
 """Instance actions that the volume service starts, and the orders that make it do so."""
@@ -82,7 +82,7 @@ OWN_VOLUME: Final = "chaos"
 
 
 @dataclass
-class Owned:
+class TrackedResource:
     """A user's server, or a volume with the server that it should be attached to. may_be: its valid states."""
 
     id: str
@@ -115,8 +115,8 @@ class User:
         self._admin = admin.at("2.68")
         self._client, self._chance, self._most = client, random.Random(seed), most
         self._image, self._network = image(client), network(client)
-        self.servers: dict[str, Owned] = {}
-        self.volumes: dict[str, Owned] = {}
+        self.servers: dict[str, TrackedResource] = {}
+        self.volumes: dict[str, TrackedResource] = {}
         self.tally = Tally()
 
     def order(self) -> None:
@@ -138,16 +138,16 @@ class User:
         answer = self._ask("create", "POST", "/servers", {"server": server})
         if answer is not None and answer.status == 202:
             made = answer.body["server"]["id"]
-            self.servers[made] = Owned(made, {"ACTIVE"})
+            self.servers[made] = TrackedResource(made, {"ACTIVE"})
 
-    def _delete(self, server: Owned) -> None:
+    def _delete(self, server: TrackedResource) -> None:
         self._given(server, GONE, self._ask("delete", "POST", f"/servers/{server.id}/action", {"forceDelete": None}))
         if GONE in server.may_be:
             for volume in self.volumes.values():
                 if server.id in volume.may_be:
                     volume.may_be.add("")
 
-    def _act(self, server: Owned) -> None:
+    def _act(self, server: TrackedResource) -> None:
         fitting = [order for order in ORDERS if server.may_be & set(order.after)]
         order = self._chance.choice(fitting or ORDERS)
         text = json.dumps(order.body).replace("{image}", self._image)
@@ -156,7 +156,7 @@ class User:
         if order.to:
             self._given(server, order.to, answer)
 
-    def _delete_and_restore(self, server: Owned) -> None:
+    def _delete_and_restore(self, server: TrackedResource) -> None:
         if self._host_if_idle(server) is None:
             return
         self._cancel_volume_orders(server)
@@ -169,7 +169,7 @@ class User:
             if (answer is not None and answer.status == 202) or self._host_if_idle(server):
                 return
 
-    def _evacuate(self, server: Owned) -> None:
+    def _evacuate(self, server: TrackedResource) -> None:
         """An administrator forces the host down, evacuates this server, and brings the host back."""
         host = self._host_if_idle(server)
         if host is None or not _ONE_HOST_DOWN.acquire(blocking=False):
@@ -187,14 +187,14 @@ class User:
         finally:
             _ONE_HOST_DOWN.release()
 
-    def _cancel_volume_orders(self, server: Owned) -> None:
+    def _cancel_volume_orders(self, server: TrackedResource) -> None:
         """The next order may cancel an attachment or a detachment that is under way."""
         listed = self._insist("GET", f"/servers/{server.id}/os-volume_attachments").body["volumeAttachments"]
         for volume in self.volumes.values():
             if server.id in volume.may_be or any(one["volumeId"] == volume.id for one in listed):
                 volume.may_be |= {"", server.id}
 
-    def _host_if_idle(self, server: Owned) -> str | None:
+    def _host_if_idle(self, server: TrackedResource) -> str | None:
         """The host of a server that is ACTIVE and has no task."""
         shown = self._insist("GET", f"/servers/{server.id}").body.get("server", {})
         is_idle = shown.get("status") == "ACTIVE" and shown["OS-EXT-STS:task_state"] is None
@@ -208,7 +208,7 @@ class User:
                     break
         return answer
 
-    def _change_volume(self, volume: Owned) -> None:
+    def _change_volume(self, volume: TrackedResource) -> None:
         """Have the volume service extend an attached volume, or move it to another pool."""
         order, body = self._chance.choice((
             ("extend volume", {"os-extend": {"new_size": self._chance.randint(2, 20)}}),
@@ -217,7 +217,7 @@ class User:
         path = f"/volumes/{volume.id}/action"
         self._ask(order, "POST", path, body, admin=True, service=VOLUME, OpenStack_API_Version="volume 3.42")
 
-    def _volume(self, server: Owned) -> None:
+    def _volume(self, server: TrackedResource) -> None:
         """Attach a free volume, a new one if need be, or change or detach one."""
         attached = [volume for volume in self.volumes.values() if volume.may_be == {server.id}]
         if attached and self._chance.random() < 0.3:
@@ -234,14 +234,14 @@ class User:
             path = f"/servers/{server.id}/os-volume_attachments"
             self._given(volume, server.id, self._ask("attach volume", "POST", path, body))
 
-    def _new_volume(self) -> Owned | None:
+    def _new_volume(self) -> TrackedResource | None:
         answer = self._ask(
             "create volume", "POST", "/volumes", {"volume": {"size": 1, "name": OWN_VOLUME}}, service=VOLUME
         )
         if answer is None or answer.status >= 300:
             return None
         made = answer.body["volume"]["id"]
-        self.volumes[made] = Owned(made, {""})
+        self.volumes[made] = TrackedResource(made, {""})
         return self.volumes[made]
 
     def _wait(self) -> None:
@@ -253,7 +253,7 @@ class User:
                     return
             time.sleep(0.05)
 
-    def _given(self, thing: Owned, to: str, answer: Response | None) -> None:
+    def _given(self, thing: TrackedResource, to: str, answer: Response | None) -> None:
         """Update a resource's valid states from the response to a request."""
         if answer is None:
             thing.may_be.update(to.split(" "))

@@ -22,7 +22,7 @@ TASKS: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Expected:
+class ActionExpectation:
     """One line of the table: the conditions under which a server action is allowed."""
 
     name: str
@@ -44,12 +44,12 @@ class Expected:
         return None
 
 
-def _read() -> dict[str, Expected]:
+def _read() -> dict[str, ActionExpectation]:
     text = (Path(__file__).parent / "server_actions.txt").read_text()
     lines = [[cell.strip() for cell in line.split("|")] for line in text.splitlines() if not line.startswith("#")]
     found = {}
     for name, called, vm_states, tasks, launched, lock, host, refuses, sets in lines[1:]:
-        found[name] = Expected(
+        found[name] = ActionExpectation(
             name, called, tuple(vm_states.split()), tuple(tasks.split()), launched == "yes", lock == "yes", host,
             tuple(refuses.split()), sets or None,
         )  # fmt: skip

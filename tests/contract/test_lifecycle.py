@@ -8,7 +8,7 @@ from typing import Final
 
 from tests.contract.lifecycle import describe, live
 from tests.scenario.sent_notifications import CONFIG
-from tests.scenario.stage import image, network, stage
+from tests.scenario.stage import image, network, start_cloud
 
 DIFFERENCES: Final = (
     # Nova starts an evacuated guest and stops it again. Here it never runs.
@@ -26,7 +26,7 @@ def test_the_life_of_a_server_is_recorded_and_notified_as_by_nova(tmp_path: Path
     expected = json.loads(Path(__file__).with_name("lifecycle.json").read_text())
     for part, action, theirs, ours in DIFFERENCES:
         expected[part][action] = expected[part][action].replace(theirs, ours)
-    with stage(tmp_path / "state", config=CONFIG) as here:
+    with start_cloud(tmp_path / "state", config=CONFIG) as here:
         actions = live(here.admin.at("2.96").ok, image(here.admin), "42", network(here.admin))
     found = describe(actions, [tmp_path / "state/kilonova.log"])
     wrong = {

@@ -34,7 +34,7 @@ REQUESTS: dict[str, tuple[tuple[int, str | None, dict[str, Any] | None, str, dic
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row["n"])
-def test_what_is_kept_is_what_is_served(row: dict[str, str], client: PlacementClient) -> None:
+def test_each_documented_deviation_matches_the_response(row: dict[str, str], client: PlacementClient) -> None:
     for status, version, who, request, more in REQUESTS[row["n"]]:
         method, path = request.split()
         asking = PlacementClient(client.app, version, who)

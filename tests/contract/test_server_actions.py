@@ -24,7 +24,7 @@ from kilonova.db.cell_schema import instances, share_mapping
 from kilonova.db.queries import servers
 from kilonova.db.schema_sync import prepare_cell
 from kilonova.sql.engine import Database
-from tests.contract.action_table import ACTIONS, TASKS, VM_STATES, Expected
+from tests.contract.action_table import ACTIONS, TASKS, VM_STATES, ActionExpectation
 from tests.unit.db.rows import server
 
 API: Any = SimpleNamespace()
@@ -72,7 +72,7 @@ def its_host(states: tuple[Database, list[Server]], monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(hosts, "get_cell", lambda _api, _host: SimpleNamespace(database=states[0]))
 
 
-def refusal(line: Expected, found: Server, ctx: Context = MEMBER) -> tuple[int, str] | None:
+def refusal(line: ActionExpectation, found: Server, ctx: Context = MEMBER) -> tuple[int, str] | None:
     """The status and the message with which the action is refused."""
     try:
         check(API, ROWS[line.name], found, ctx)
@@ -81,7 +81,7 @@ def refusal(line: Expected, found: Server, ctx: Context = MEMBER) -> tuple[int, 
     return None
 
 
-def allowing(line: Expected, **changes: Any) -> Server:
+def allowing(line: ActionExpectation, **changes: Any) -> Server:
     """A server in a state that allows the action."""
     vm_state = "active" if line.vm_states == ("any",) else line.vm_states[0]
     return server(
@@ -93,12 +93,12 @@ def test_every_action_has_a_line() -> None:
     assert ROWS.keys() - ACTIONS.keys() <= OWN_WORK, "add lines to tests/contract/server_actions.txt"
 
 
-class Undo(Exception):
+class Rollback(Exception):
     """Raised to roll back a transaction."""
 
 
 @lines
-def test_each_state_allows_or_refuses_an_action(line: Expected, states: tuple[Database, list[Server]]) -> None:
+def test_each_state_allows_or_refuses_an_action(line: ActionExpectation, states: tuple[Database, list[Server]]) -> None:
     cell, every = states
     expected = {one.uuid: line.refusal(one.uuid, one.vm_state, one.task_state) for one in every}
     for one in every:
@@ -106,10 +106,10 @@ def test_each_state_allows_or_refuses_an_action(line: Expected, states: tuple[Da
         assert refusal(line, one) == (None if text is None else (409, text))
     # An action that is allowed during every task is claimed by the version of the row that was checked.
     tried = [one for one in every if line.tasks != ("any",) or expected[one.uuid] is None]
-    with suppress(Undo), cell.write() as connection:
+    with suppress(Rollback), cell.write() as connection:
         claimed = {one.uuid: actions.claim(connection, ROWS[line.name], one) for one in tried}
         rows = connection.execute(sa.select(instances.c.uuid, instances.c.vm_state, instances.c.task_state)).all()
-        raise Undo
+        raise Rollback
     assert claimed == {one.uuid: expected[one.uuid] is None for one in tried}
     after = {
         one.uuid: (one.vm_state, line.sets if line.sets and claimed.get(one.uuid) else one.task_state) for one in every
@@ -118,7 +118,7 @@ def test_each_state_allows_or_refuses_an_action(line: Expected, states: tuple[Da
 
 
 @lines
-def test_a_lock_a_missing_host_and_a_server_that_never_ran_refuse_an_action(line: Expected) -> None:
+def test_a_lock_a_missing_host_and_a_server_that_never_ran_refuse_an_action(line: ActionExpectation) -> None:
     locked = allowing(line, locked_by="owner")
     assert refusal(line, locked) == ((409, f"Instance {locked.uuid} is locked") if line.lock else None)
     assert refusal(line, locked, ADMIN) is None
@@ -131,7 +131,9 @@ def test_a_lock_a_missing_host_and_a_server_that_never_ran_refuse_an_action(line
 
 
 @lines
-def test_a_host_that_is_down_refuses_what_needs_its_agent(line: Expected, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_host_that_is_down_refuses_what_needs_its_agent(
+    line: ActionExpectation, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(actions, "_is_up", lambda _api, _host: False)
     found = allowing(line)
     text = f"The compute service on the host of instance {found.uuid} is down"
@@ -150,7 +152,7 @@ FEATURES: dict[str, dict[str, Any]] = {
 @lines
 @pytest.mark.parametrize("feature", FEATURES)
 def test_a_feature_refuses_the_actions_that_do_not_support_it(
-    line: Expected, feature: str, states: tuple[Database, list[Server]]
+    line: ActionExpectation, feature: str, states: tuple[Database, list[Server]]
 ) -> None:
     found = allowing(line, **FEATURES[feature])
     if feature == "shares":

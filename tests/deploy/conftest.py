@@ -9,16 +9,16 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.deployment import HOSTS, deployment
-from tests.deploy.people import People
+from tests.deploy.people import DeploymentUsers
 
 _running = ExitStack()
 
 
 @pytest.fixture(scope="session", params=["postgresql", pytest.param("mariadb", marks=pytest.mark.full)])
-def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[People]:
+def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
     """The users of a deployment of two processes each, on each kind of database there is; the same for all tests."""
     with _running:
-        found = People(_running.enter_context(deployment(request.param, tmp_path_factory.mktemp("deploy"))))
+        found = DeploymentUsers(_running.enter_context(deployment(request.param, tmp_path_factory.mktemp("deploy"))))
         found.settle_in(2 * HOSTS)
         yield found
 

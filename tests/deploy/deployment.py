@@ -101,11 +101,11 @@ class Deployment:
         """A client with a token of its own."""
         return login(self.transport(), user, project, PASSWORD)  # type: ignore[arg-type]
 
-    def transport(self) -> ByPrefix:
+    def transport(self) -> PrefixRoutingTransport:
         """To the services by the prefix that they would have in one process."""
         at = "http://127.0.0.1:{}".format
         embedded = at(self.ports.embedded)
-        return ByPrefix(
+        return PrefixRoutingTransport(
             {
                 "/compute": at(self.ports.compute),
                 "/scheduler": at(self.ports.compute),
@@ -116,7 +116,7 @@ class Deployment:
         )
 
 
-class ByPrefix:
+class PrefixRoutingTransport:
     """A transport that routes each request to a service's address by its path prefix."""
 
     def __init__(self, addresses: Mapping[str, str]) -> None:
@@ -201,9 +201,9 @@ service_password = service-secret
     return file
 
 
-def make_tables(config: Path, url: Any, cells: Mapping[str, str]) -> None:
+def create_tables(config: Path, url: Any, cells: Mapping[str, str]) -> None:
     """Create the database tables and register the cells. cells: transport URLs by cell name."""
-    run = partial(_done, "--config-file", str(config))
+    run = partial(_run_checked, "--config-file", str(config))
     run("db", "sync", "--api")
     run("cell", "map_cell0", "--database_connection", url("cell0"))
     for name, transport_url in cells.items():
@@ -213,7 +213,7 @@ def make_tables(config: Path, url: Any, cells: Mapping[str, str]) -> None:
     run("db", "sync", *(word for file in own[:1] if file.exists() for word in ("--config-file", str(file))))
 
 
-def _done(*words: str) -> None:
+def _run_checked(*words: str) -> None:
     done = command(*words[2:4], *words[:2], *words[4:])
     assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
 
@@ -222,7 +222,7 @@ _held: list[bool] = []
 
 
 @contextmanager
-def alone() -> Iterator[None]:
+def deployment_lock() -> Iterator[None]:
     """Hold a lock so that only one pytest process has a deployment: two would exhaust database connections."""
     with (Path(tempfile.gettempdir()) / "kilonova-deployment.lock").open("w") as file:
         if not _held:
@@ -252,7 +252,7 @@ def deployment(
     """
     with ExitStack() as stack:
         if kind in SERVERS:
-            stack.enter_context(alone())
+            stack.enter_context(deployment_lock())
         given = bool(transport_url)
         transport_url = transport_url or stack.enter_context(virtual_host())
         transports = {cell: stack.enter_context(virtual_host()) for cell in cells}
@@ -266,7 +266,7 @@ def deployment(
         for cell, transport in transports.items():
             own = f"[DEFAULT]\ntransport_url = {transport}\n[database]\nconnection = {url(cell)}\n"
             config.with_name(f"{cell}.conf").write_text(own)
-        make_tables(config, url, transports or {"cell1": transport_url})
+        create_tables(config, url, transports or {"cell1": transport_url})
         stack.callback(lambda: end(made.processes.values()))
         balanced = [(ports.compute, ports.apis)]
         balanced += [] if "placement" in peers else [(ports.placement, ports.placements)]
@@ -295,7 +295,7 @@ def _peers(made: Deployment) -> Iterator[Process]:
     if "keystone" in made.peers:
         yield peers_.keystone(made.directory / "keystone", made.url("identity"), made.ports.keystone)
         embedded = at(made.ports.embedded)
-        peers_.fill(
+        peers_.populate_keystone(
             f"{identity}/v3",
             made.transport(),
             {

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.people import People
+from tests.deploy.people import DeploymentUsers
 from tests.deploy.processes import Process, end
 
 
-class Extra:
+class ExtraProcesses:
     """Processes of one test beside the deployment's."""
 
-    def __init__(self, people: People, directory: Path) -> None:
+    def __init__(self, people: DeploymentUsers, directory: Path) -> None:
         self._people, self._directory = people, directory
         self.made: list[Process] = []
 
@@ -30,8 +30,8 @@ class Extra:
 
 
 @pytest.fixture
-def extra(people: People, tmp_path: Path) -> Iterator[Extra]:
-    found = Extra(people, tmp_path)
+def extra(people: DeploymentUsers, tmp_path: Path) -> Iterator[ExtraProcesses]:
+    found = ExtraProcesses(people, tmp_path)
     yield found
     end(found.made)
 

@@ -7,13 +7,13 @@ import time
 from typing import Any
 
 from kilonova.clients.rest import TransportError
-from tests.deploy.people import People
+from tests.deploy.people import DeploymentUsers
 from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import image, network
 
 USERS = 4
-_AGAIN_FOR = 60.0  # seconds
-_PASSING = (500, 502, 503, 504)
+_RETRY_SECONDS = 60.0  # seconds
+_TRANSIENT_STATUSES = (500, 502, 503, 504)
 
 
 class Load:
@@ -23,7 +23,7 @@ class Load:
     refused: the requests that failed despite retries.
     """
 
-    def __init__(self, people: People, count: int, pause: float = 0.0) -> None:
+    def __init__(self, people: DeploymentUsers, count: int, pause: float = 0.0) -> None:
         self._people, self._count, self._pause = people, count, pause
         self._enough = threading.Event()
         self._image, self._network = image(people.demo), network(people.demo)
@@ -48,7 +48,7 @@ class Load:
     def end(self) -> None:
         """Wait until all requests were sent. Raises AssertionError if a request failed despite retries."""
         for thread in self._threads:
-            thread.join(2 * _AGAIN_FOR)
+            thread.join(2 * _RETRY_SECONDS)
             assert not thread.is_alive()
         assert not self.refused
         assert not self.broken
@@ -86,14 +86,14 @@ class Load:
         return None if answer is None else str(answer["server"]["id"])
 
     def _ask(self, method: str, path: str, body: Any, wanted: tuple[int, ...]) -> Any:
-        return patient(self._people.demo, method, path, body, wanted, self.refused)
+        return request_with_retries(self._people.demo, method, path, body, wanted, self.refused)
 
 
-def patient(
+def request_with_retries(
     client: ComputeClient, method: str, path: str, body: Any, wanted: tuple[int, ...], refused: list[Any] | None = None
 ) -> Any:
     """Send a request, retrying while services are unreachable, and return the response body or None."""
-    end = time.monotonic() + _AGAIN_FOR
+    end = time.monotonic() + _RETRY_SECONDS
     said: list[Any] = []
     while True:
         try:
@@ -104,7 +104,7 @@ def patient(
             if answer.status in wanted:
                 return answer.body
             said.append((answer.status, answer.body))
-            if answer.status not in _PASSING:
+            if answer.status not in _TRANSIENT_STATUSES:
                 break
         if time.monotonic() > end:
             break

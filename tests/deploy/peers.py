@@ -80,7 +80,7 @@ def program(name: str) -> str:
     return str(found)
 
 
-def _served(name: str, module: str, directory: Path, port: int, environment: Mapping[str, str]) -> Process:
+def _start_wsgi_app(name: str, module: str, directory: Path, port: int, environment: Mapping[str, str]) -> Process:
     """A WSGI application below `/<name>`, started."""
     settings = directory / "gunicorn.py"
     settings.write_text(_GUNICORN.format(port=port, module=module))
@@ -123,7 +123,7 @@ def keystone(directory: Path, database: str, port: int) -> Process:
         "--bootstrap-admin-url",
         url,
     )
-    return _served("identity", "keystone.wsgi.api", directory, port, {"OS_KEYSTONE_CONFIG_FILES": str(file)})
+    return _start_wsgi_app("identity", "keystone.wsgi.api", directory, port, {"OS_KEYSTONE_CONFIG_FILES": str(file)})
 
 
 def placement(directory: Path, database: str, port: int, identity: str) -> Process:
@@ -132,10 +132,12 @@ def placement(directory: Path, database: str, port: int, identity: str) -> Proce
     file = directory / "placement.conf"
     file.write_text(_PLACEMENT.format(directory=directory, database=database, identity=identity))
     _manage(program("placement-manage"), "--config-file", str(file), "db", "sync")
-    return _served("placement", "placement.wsgi.api", directory, port, {"OS_PLACEMENT_CONFIG_DIR": str(directory)})
+    return _start_wsgi_app(
+        "placement", "placement.wsgi.api", directory, port, {"OS_PLACEMENT_CONFIG_DIR": str(directory)}
+    )
 
 
-def placement_alone(directory: Path, database: str, port: int) -> Process:
+def standalone_placement(directory: Path, database: str, port: int) -> Process:
     """OpenStack's Placement without an identity service: `X-Auth-Token: admin` is its administrator."""
     driver = [program("python"), "-c", "import psycopg2"]
     if database.startswith("postgresql") and subprocess.run(driver, capture_output=True).returncode:
@@ -145,10 +147,12 @@ def placement_alone(directory: Path, database: str, port: int) -> Process:
     address = database.replace("postgresql+psycopg:", "postgresql+psycopg2:")  # the only driver that it works with
     file.write_text(_ALONE.format(directory=directory, database=address))
     _manage(program("placement-manage"), "--config-file", str(file), "db", "sync")
-    return _served("placement", "placement.wsgi.api", directory, port, {"OS_PLACEMENT_CONFIG_DIR": str(directory)})
+    return _start_wsgi_app(
+        "placement", "placement.wsgi.api", directory, port, {"OS_PLACEMENT_CONFIG_DIR": str(directory)}
+    )
 
 
-def fill(identity: str, transport: Any, urls: Mapping[str, str]) -> None:
+def populate_keystone(identity: str, transport: Any, urls: Mapping[str, str]) -> None:
     """Run `kilonova bootstrap` twice, then create the project and the user `demo`."""
     who = {
         "OS_AUTH_URL": identity,

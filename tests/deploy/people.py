@@ -46,7 +46,7 @@ class Account(ComputeClient):
 
 
 @dataclass(frozen=True)
-class People:
+class DeploymentUsers:
     """The clients `admin` and `demo` (a member with unlimited quota), and queries for existing resources."""
 
     made: Deployment
@@ -138,16 +138,16 @@ class People:
         return found
 
 
-def amiss(people: People, spare: Collection[str] = ()) -> dict[str, Any]:
+def find_inconsistencies(people: DeploymentUsers, spare: Collection[str] = ()) -> dict[str, Any]:
     """Return the differences between the existing resources and the resources that the servers need.
 
     A server in ERROR may keep its resources on its own host until it is deleted, but none elsewhere. spare: volumes
     that may exist without a server.
     """
     servers = people.servers()
-    unstable = [row["id"] for row in servers if not stable(row)]
+    unstable = [row["id"] for row in servers if not is_stable(row)]
     failed = {row["id"]: row for row in servers if row["status"] == "ERROR"}
-    needs = _needs(people, servers)
+    needs = _expected_resources(people, servers)
     # Volumes of an offloaded server are reserved, or in use if they were attached after it left its host.
     offloaded = {(row["id"], one["id"]) for row in servers if row["status"] == OFFLOADED for one in _volumes(row)}
     there: dict[str, Any] = {
@@ -169,7 +169,7 @@ def amiss(people: People, spare: Collection[str] = ()) -> dict[str, Any]:
     return found
 
 
-def _needs(people: People, servers: list[dict[str, Any]]) -> dict[str, Any]:
+def _expected_resources(people: DeploymentUsers, servers: list[dict[str, Any]]) -> dict[str, Any]:
     """Return the resources that servers need, including on the source host of an unconfirmed resize."""
     active = {row["id"]: row for row in servers if row["status"] in RUNNING}
     allocations, guests = {}, []
@@ -190,7 +190,7 @@ def _needs(people: People, servers: list[dict[str, Any]]) -> dict[str, Any]:
     }
 
 
-def stable(server: dict[str, Any]) -> bool:
+def is_stable(server: dict[str, Any]) -> bool:
     """Return whether a server has no task in progress, and has a fault message if it is in ERROR."""
     if server["OS-EXT-STS:task_state"] is not None:
         return False
@@ -198,21 +198,21 @@ def stable(server: dict[str, Any]) -> bool:
     return status in (*RUNNING, OFFLOADED) or (status == "ERROR" and bool(server["fault"]["message"]))
 
 
-def quiet(people: People, seconds: float = STABLE_WITHIN) -> float:
+def wait_until_consistent(people: DeploymentUsers, seconds: float = STABLE_WITHIN) -> float:
     """Wait until no resource is leaked or missing, and return the elapsed seconds."""
     began = time.monotonic()
-    while found := amiss(people):
+    while found := find_inconsistencies(people):
         assert time.monotonic() - began < seconds, found
         time.sleep(0.5)
     return time.monotonic() - began
 
 
-def clear(people: People) -> None:
+def clear(people: DeploymentUsers) -> None:
     """Delete every server, and see that nothing is left."""
     for server in people.servers():
         assert people.demo.status("DELETE", f"/servers/{server['id']}") in (204, 404)
     wait_until(lambda: not people.servers(), STABLE_WITHIN)
-    quiet(people)
+    wait_until_consistent(people)
     assert people.allocated() == {}
     assert people.attached() == []
 
@@ -234,10 +234,10 @@ def _difference(needed: Any, there: Any) -> dict[str, Any]:
     if isinstance(needed, dict):
         missing = {key: value for key, value in needed.items() if there.get(key) != value}
         return {"missing": missing, "too much": {key: row for key, row in there.items() if needed.get(key) != row}}
-    return {"missing": [one for one in needed if one not in there], "too much": _beyond(needed, there)}
+    return {"missing": [one for one in needed if one not in there], "too much": _surplus(needed, there)}
 
 
-def _beyond(needed: list[Any], there: list[Any]) -> list[Any]:
+def _surplus(needed: list[Any], there: list[Any]) -> list[Any]:
     left = list(needed)
     more = []
     for one in there:

@@ -10,9 +10,9 @@ import pytest
 
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS
-from tests.deploy.extra_processes import Extra, extra, free_port
-from tests.deploy.people import People, clear
-from tests.scenario.stage import becomes, create
+from tests.deploy.extra_processes import ExtraProcesses, extra, free_port
+from tests.deploy.people import DeploymentUsers, clear
+from tests.scenario.stage import create, wait_for_status
 from tests.support.waiting import wait_until
 
 __all__ = ["extra"]  # fixtures
@@ -27,7 +27,7 @@ def at(url: str, port: int) -> str:
     return parts._replace(netloc=f"{parts.netloc.rpartition(':')[0] or parts.netloc}:{port}").geturl()
 
 
-def setting(people: People, name: str) -> str:
+def setting(people: DeploymentUsers, name: str) -> str:
     """A line of the deployment's configuration."""
     lines = people.made.config.read_text().splitlines()
     return next(line.split(" = ", 1)[1] for line in lines if line.startswith(f"{name} = "))
@@ -43,7 +43,9 @@ def setting(people: People, name: str) -> str:
     ids=lambda words: words[0],
 )
 @pytest.mark.full
-def test_a_service_waits_for_its_database_and_its_broker(people: People, extra: Extra, words: tuple[str, ...]) -> None:
+def test_a_service_waits_for_its_database_and_its_broker(
+    people: DeploymentUsers, extra: ExtraProcesses, words: tuple[str, ...]
+) -> None:
     url, transport = people.made.url("api"), setting(people, "transport_url")
     databases, brokers = free_port(), free_port()
     ways = [Balancer(databases, [urlsplit(url).port or 5432]), Balancer(brokers, [urlsplit(transport).port or 5672])]
@@ -62,7 +64,7 @@ def test_a_service_waits_for_its_database_and_its_broker(people: People, extra: 
         way.stop()
 
 
-def test_a_service_that_waits_ends_when_it_is_told_to(people: People, extra: Extra) -> None:
+def test_a_waiting_service_can_be_terminated(people: DeploymentUsers, extra: ExtraProcesses) -> None:
     nowhere = at(people.made.url("api"), free_port())
     process = extra.start("conductor", config=f"[api_database]\nconnection = {nowhere}\n")
     process.says("waits: The database", SAID_WITHIN)
@@ -72,7 +74,7 @@ def test_a_service_that_waits_ends_when_it_is_told_to(people: People, extra: Ext
 
 @pytest.mark.parametrize("words", [("conductor", "--instance", "9"), ("agent",), ("api", "--port", "1")])
 def test_a_broker_that_refuses_the_password_ends_a_service_with_one_sentence(
-    people: People, extra: Extra, tmp_path: Path, words: tuple[str, ...]
+    people: DeploymentUsers, extra: ExtraProcesses, tmp_path: Path, words: tuple[str, ...]
 ) -> None:
     parts = urlsplit(setting(people, "transport_url"))
     wrong = parts._replace(netloc=f"{parts.username}:wrong@{parts.hostname}:{parts.port or 5672}").geturl()
@@ -86,10 +88,10 @@ def test_a_broker_that_refuses_the_password_ends_a_service_with_one_sentence(
 
 @pytest.mark.full
 def test_a_second_agent_of_the_same_hosts_takes_nothing_from_the_first(
-    people: People, extra: Extra, tmp_path: Path
+    people: DeploymentUsers, extra: ExtraProcesses, tmp_path: Path
 ) -> None:
     server = create(people.demo)
-    becomes(people.demo, server, "ACTIVE")
+    wait_for_status(people.demo, server, "ACTIVE")
     before = hosts(people)
     second = extra.start(
         "agent",
@@ -102,12 +104,12 @@ def test_a_second_agent_of_the_same_hosts_takes_nothing_from_the_first(
     assert hosts(people) == before
     others = [create(people.demo) for _ in range(2 * HOSTS)]
     for other in others:
-        becomes(people.demo, other, "ACTIVE")
+        wait_for_status(people.demo, other, "ACTIVE")
     assert not sqlite3.connect(tmp_path / "guests.db").execute("SELECT * FROM guests").fetchall()
     clear(people)
 
 
-def hosts(people: People) -> list[tuple[str, str]]:
+def hosts(people: DeploymentUsers) -> list[tuple[str, str]]:
     """Host and node uuid."""
     rows = people.admin.get("/os-hypervisors/detail")["hypervisors"]
     return sorted((row["hypervisor_hostname"], row["id"]) for row in rows)

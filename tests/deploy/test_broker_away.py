@@ -13,7 +13,7 @@ from kilonova.bus import calls
 from kilonova.bus.interface import BrokerUnavailable
 from kilonova.conf.load import load
 from kilonova.core.errors import Unavailable
-from tests.rabbitmq import OwnBroker
+from tests.rabbitmq import KillableBroker
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -24,8 +24,8 @@ QUESTION = calls.GetConsoleOutput("h1", "s1")
 
 
 @pytest.fixture(scope="module")
-def broker() -> Iterator[OwnBroker]:
-    made = OwnBroker()
+def broker() -> Iterator[KillableBroker]:
+    made = KillableBroker()
     try:
         made.start()
         yield made
@@ -34,7 +34,7 @@ def broker() -> Iterator[OwnBroker]:
 
 
 @pytest.fixture
-def connect(broker: OwnBroker) -> Iterator[Callable[..., AmqpBus]]:
+def connect(broker: KillableBroker) -> Iterator[Callable[..., AmqpBus]]:
     """Makes buses, which are closed all at once."""
     from kilonova.bus.amqp import AmqpBus
 
@@ -53,7 +53,7 @@ def connect(broker: OwnBroker) -> Iterator[Callable[..., AmqpBus]]:
         thread.join()
 
 
-def answers(bus: AmqpBus) -> bool:
+def is_call_successful(bus: AmqpBus) -> bool:
     try:
         return bus.call(calls.console_output, QUESTION, to="a1").output == "text"
     except Unavailable:
@@ -83,14 +83,14 @@ class Sender:
 
 @pytest.mark.full
 def test_a_kill_under_load_loses_no_cast_and_a_clients_calls_fail_soon_and_then_work_again(
-    broker: OwnBroker, connect: Callable[..., AmqpBus]
+    broker: KillableBroker, connect: Callable[..., AmqpBus]
 ) -> None:
     seen: list[str] = []
     client, server, other = connect(for_clients=True), connect(), connect()
     client.connect()
     server.serve("agent", {"console_output": lambda ctx, r: calls.ConsoleText("text")}, address="a1")
     server.serve("conductor", {"wake_workflow": lambda ctx, r: seen.append(r.workflow)}, address="c1")
-    assert answers(client)
+    assert is_call_successful(client)
     sender = Sender(other)
     time.sleep(2)  # see below
     wait_until(lambda: len(sender.sent) > 50)
@@ -104,14 +104,14 @@ def test_a_kill_under_load_loses_no_cast_and_a_clients_calls_fail_soon_and_then_
     before = len(sender.sent)
     broker.start()
 
-    wait_until(lambda: answers(client))
+    wait_until(lambda: is_call_successful(client))
     wait_until(lambda: len(sender.sent) > before + 50)
     sender.stop()
     wait_until(lambda: set(sender.sent) <= set(seen))
 
 
 def test_what_waits_for_a_stopped_agent_survives_a_kill_and_a_server_waits_for_its_broker(
-    broker: OwnBroker, connect: Callable[..., AmqpBus]
+    broker: KillableBroker, connect: Callable[..., AmqpBus]
 ) -> None:
     seen: list[tuple[str, ...]] = []
     handlers = {"refresh_hosts": lambda ctx, r: seen.append(r.hosts)}
@@ -130,7 +130,7 @@ def test_what_waits_for_a_stopped_agent_survives_a_kill_and_a_server_waits_for_i
     wait_until(lambda: sorted(seen) == sorted((f"h{number}",) for number in range(20)))
 
 
-def test_a_bus_ends_although_its_broker_is_away(broker: OwnBroker, connect: Callable[..., AmqpBus]) -> None:
+def test_a_bus_closes_while_its_broker_is_unreachable(broker: KillableBroker, connect: Callable[..., AmqpBus]) -> None:
     bus = connect()
     bus.serve("conductor", {"wake_workflow": lambda ctx, r: None}, address="c3")
     bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))

@@ -11,9 +11,9 @@ import pytest
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import HOSTS, Ports, deployment
 from tests.deploy.load import Load
-from tests.deploy.people import People, clear, quiet
-from tests.rabbitmq import OwnBroker
-from tests.scenario.stage import becomes, create
+from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
+from tests.rabbitmq import KillableBroker
+from tests.scenario.stage import create, wait_for_status
 
 pytestmark = pytest.mark.full
 
@@ -22,11 +22,11 @@ AWAY = 12.0  # seconds
 STABLE_WITHIN = 120.0
 
 
-class Line:
+class ProxiedBroker:
     """A dedicated broker behind a proxy that can simulate a network partition."""
 
     def __init__(self) -> None:
-        self.broker = OwnBroker()
+        self.broker = KillableBroker()
         self.broker.start()
         self.way = Balancer(Ports.free().embedded, [urlsplit(self.broker.url).port or 0])
         self.way.start()
@@ -38,23 +38,25 @@ class Line:
 
 
 @pytest.fixture(scope="module")
-def line() -> Iterator[Line]:
-    made = Line()
+def line() -> Iterator[ProxiedBroker]:
+    made = ProxiedBroker()
     yield made
     made.close()
 
 
 @pytest.fixture(scope="module")
-def people(line: Line, tmp_path_factory: pytest.TempPathFactory) -> Iterator[People]:
+def people(line: ProxiedBroker, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
     with deployment("mariadb", tmp_path_factory.mktemp("broker"), transport_url=line.url) as made:
-        found = People(made)
+        found = DeploymentUsers(made)
         found.settle_in(2 * HOSTS)
         time.sleep(2)  # RabbitMQ 3.10 never again elects the leader of a queue that was made within a second of a kill
         yield found
 
 
 @pytest.mark.parametrize("how", ["killed", "cut off", "cut off and forgotten"])
-def test_a_broker_that_is_away_leaves_no_server_in_between(people: People, line: Line, how: str) -> None:
+def test_a_broker_outage_leaves_no_server_in_a_transient_state(
+    people: DeploymentUsers, line: ProxiedBroker, how: str
+) -> None:
     load = Load(people, BUILDS)
     load.start()
     load.reaches(BUILDS // 2)
@@ -68,7 +70,7 @@ def test_a_broker_that_is_away_leaves_no_server_in_between(people: People, line:
     else:
         line.way.mend(forget="forgotten" in how)
     load.end()
-    quiet(people, STABLE_WITHIN)
+    wait_until_consistent(people, STABLE_WITHIN)
     clear(people)
-    becomes(people.demo, create(people.demo), "ACTIVE")
+    wait_for_status(people.demo, create(people.demo), "ACTIVE")
     clear(people)

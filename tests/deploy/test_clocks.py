@@ -10,7 +10,7 @@ import pytest
 
 from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.deploy.load import Load
-from tests.deploy.people import People, clear, quiet
+from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
@@ -21,7 +21,7 @@ SAID_WITHIN = 60.0
 
 
 @pytest.fixture
-def skewed(people: People) -> Iterator[People]:
+def skewed(people: DeploymentUsers) -> Iterator[DeploymentUsers]:
     """The first process of each kind has a wrong clock; afterwards a right one."""
     if FAKETIME is None:
         pytest.skip("libfaketime is not installed")
@@ -43,14 +43,14 @@ def skewed(people: People) -> Iterator[People]:
     restart(wrong=False)
 
 
-def down(people: People) -> list[dict[str, Any]]:
+def down(people: DeploymentUsers) -> list[dict[str, Any]]:
     """Services that are not up; asked twice, so that either API process answers."""
     found = [row for _ in range(2) for row in people.admin.get("/os-services")["services"]]
     return [row for row in found if row["state"] != "up"]
 
 
 @pytest.mark.parametrize("people", ["mariadb"], indirect=True)
-def test_clocks_that_differ_are_said_and_harm_nobody(skewed: People) -> None:
+def test_clock_skew_is_logged_and_harmless(skewed: DeploymentUsers) -> None:
     wait_until(lambda: not down(skewed), SAID_WITHIN)
     for kind, seconds in OFF.items():
         log = skewed.made.directory / "log" / f"kilonova-{kind}.log"
@@ -65,5 +65,5 @@ def test_clocks_that_differ_are_said_and_harm_nobody(skewed: People) -> None:
         assert down(skewed) == []
         time.sleep(1)
     load.end()
-    quiet(skewed)
+    wait_until_consistent(skewed)
     clear(skewed)

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from websockets.sync.client import connect
 
-from tests.deploy.people import People
+from tests.deploy.people import DeploymentUsers
 from tests.http.compute.consoles import open_console, token_of
 from tests.ports import free_port
 from tests.scenario.stage import boot, delete
 
 
 @pytest.mark.full
-def test_a_console_is_reached_through_the_proxy(people: People) -> None:
+def test_a_console_is_reached_through_the_proxy(people: DeploymentUsers) -> None:
     port = free_port()
     proxy = people.made.add("consoleproxy", "consoleproxy", "--port", str(port))
     proxy.start()

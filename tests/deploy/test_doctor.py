@@ -9,31 +9,33 @@ import pytest
 from kilonova.db.queries import hosts
 from kilonova.sql.engine import Database
 from kilonova.wiring.embedded_process import WARNING
-from tests.deploy.people import People, quiet
+from tests.deploy.people import DeploymentUsers, wait_until_consistent
 from tests.rabbitmq import virtual_host
 from tests.support.doctor import assert_named, doctor, faults
 
 pytestmark = pytest.mark.full
 
 
-def test_only_the_embedded_services_get_a_warning_as_they_do_in_their_log(people: People, tmp_path: Path) -> None:
+def test_only_the_embedded_services_get_a_warning_as_they_do_in_their_log(
+    people: DeploymentUsers, tmp_path: Path
+) -> None:
     checks = doctor(tmp_path, [people.made.config], "", "--boot")
     assert faults(checks) == {"embedded services": "warning"}, checks
     assert checks["embedded services"]["details"] == WARNING
     assert any(WARNING in log.read_text() for log in people.made.directory.glob("log/*embedded*"))
     assert "boot: events of neutron" in checks
-    quiet(people)
+    wait_until_consistent(people)
     assert people.servers() == []
 
 
-def test_a_virtual_host_that_no_conductor_uses_is_named(people: People, tmp_path: Path) -> None:
+def test_a_virtual_host_that_no_conductor_uses_is_named(people: DeploymentUsers, tmp_path: Path) -> None:
     with virtual_host() as url:
         checks = doctor(tmp_path, [people.made.config], f"[DEFAULT]\ntransport_url = {url}")
     assert_named(checks, "conductor", "failure", "[DEFAULT] transport_url")
     assert checks["conductor of cell1"]["result"] == "success"
 
 
-def test_a_host_that_is_in_no_cell_is_named(people: People, tmp_path: Path) -> None:
+def test_a_host_that_is_in_no_cell_is_named(people: DeploymentUsers, tmp_path: Path) -> None:
     api = Database(people.made.url("api"))
     with api.write() as connection:
         host, cell = hosts.list_mappings(connection)[0]
@@ -45,7 +47,7 @@ def test_a_host_that_is_in_no_cell_is_named(people: People, tmp_path: Path) -> N
         api.dispose()
 
 
-def test_a_cell_whose_hosts_are_all_disabled_is_named(people: People, tmp_path: Path) -> None:
+def test_a_cell_whose_hosts_are_all_disabled_is_named(people: DeploymentUsers, tmp_path: Path) -> None:
     def set_status(status: str) -> None:
         for service in people.admin.get("/os-services?binary=nova-compute")["services"]:
             people.admin.ok("PUT", f"/os-services/{service['id']}", {"status": status})

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import HOSTS
-from tests.deploy.people import People, clear, quiet
+from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
 from tests.scenario.stage import image, network
 
 SERVERS = 2 * HOSTS + 2
@@ -19,7 +19,7 @@ SERVERS = 2 * HOSTS + 2
 
 
 @contextmanager
-def failing_builds(people: People) -> Iterator[None]:
+def failing_builds(people: DeploymentUsers) -> Iterator[None]:
     """The first two guests of each agent cannot be made."""
     agents = [people.made.processes[f"agent-{number}"] for number in (1, 2)]
     files = [people.made.directory / f"{agent.name}.conf" for agent in agents]
@@ -41,7 +41,7 @@ def failing_builds(people: People) -> Iterator[None]:
         configure(before)
 
 
-def recorded(people: People) -> set[tuple[str, str]]:
+def recorded(people: DeploymentUsers) -> set[tuple[str, str]]:
     """Servers of groups with the hosts that they hold."""
     database = Database(people.made.url("api"))
     with database.read() as connection:
@@ -54,7 +54,7 @@ def recorded(people: People) -> set[tuple[str, str]]:
 
 
 @pytest.mark.full
-def test_members_are_apart_whoever_places_them_and_whatever_fails(people: People) -> None:
+def test_anti_affinity_holds_despite_concurrency_and_failures(people: DeploymentUsers) -> None:
     demo = people.demo
     made = demo.ok("POST", "/os-server-groups", {"server_group": {"name": "apart", "policy": "anti-affinity"}})
     server = {"name": "s", "flavorRef": "42", "imageRef": image(demo), "networks": [{"uuid": network(demo)}]}
@@ -64,7 +64,7 @@ def test_members_are_apart_whoever_places_them_and_whatever_fails(people: People
             list(threads.map(lambda _: demo.ok("POST", "/servers", body, status=202), range(SERVERS)))
         people.made.first("conductor").kill()
         people.made.first("conductor").start()
-        quiet(people)
+        wait_until_consistent(people)
         found = {row["id"]: row["OS-EXT-SRV-ATTR:host"] for row in people.servers() if row["status"] == "ACTIVE"}
         assert len(set(found.values())) == len(found)
         assert len(found) >= 2 * HOSTS - 4  # each of the four that fail may find all its alternates taken

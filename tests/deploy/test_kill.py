@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.deploy.load import Load
-from tests.deploy.people import People, clear, quiet
+from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
 
 BUILDS = 50
 
@@ -19,7 +19,7 @@ ALONE = ("agent", "embedded")
     "kind", [pytest.param(kind, marks=() if kind == "conductor" else pytest.mark.full) for kind in KINDS]
 )
 @pytest.mark.parametrize("people", ["postgresql"], indirect=True)
-def test_a_killed_process_leaves_no_server_in_between(people: People, kind: str) -> None:
+def test_a_killed_process_leaves_no_server_in_a_transient_state(people: DeploymentUsers, kind: str) -> None:
     victim = people.made.first(kind)
     load = Load(people, BUILDS)
     load.start()
@@ -28,7 +28,7 @@ def test_a_killed_process_leaves_no_server_in_between(people: People, kind: str)
     if kind in ALONE:
         victim.start()
     load.end()
-    quiet(people)
+    wait_until_consistent(people)
     if kind not in ALONE:
         victim.start()
     victim.says("ready: ")
@@ -37,7 +37,7 @@ def test_a_killed_process_leaves_no_server_in_between(people: People, kind: str)
 
 @pytest.mark.full
 @pytest.mark.parametrize("people", ["mariadb"], indirect=True)
-def test_processes_killed_one_after_the_other_leave_no_server_in_between(people: People) -> None:
+def test_successive_kills_leave_no_server_in_a_transient_state(people: DeploymentUsers) -> None:
     load = Load(people, BUILDS)
     load.start()
     for number, kind in enumerate(KINDS, 1):
@@ -45,7 +45,7 @@ def test_processes_killed_one_after_the_other_leave_no_server_in_between(people:
         people.made.first(kind).kill()
         people.made.first(kind).start()
     load.end()
-    quiet(people)
+    wait_until_consistent(people)
     for kind in KINDS:
         people.made.first(kind).says("ready: ")
     clear(people)

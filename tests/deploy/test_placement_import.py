@@ -33,7 +33,7 @@ TIMELESS = re.compile(r"/usages|/allocation_candidates|/aggregates|^/resource_pr
 
 
 @dataclass(frozen=True)
-class Api:
+class PlacementClient:
     """One of the two services."""
 
     transport: Transport
@@ -88,11 +88,11 @@ class Api:
 
 
 @dataclass
-class Move:
+class PlacementImport:
     """OpenStack's Placement, Kilonova's Placement, and the configuration for the import."""
 
-    theirs: Api
-    ours: Api
+    theirs: PlacementClient
+    ours: PlacementClient
     source: str
     config: Path
 
@@ -134,7 +134,7 @@ def _sorted(document: Any) -> Any:
 
 
 @pytest.fixture(params=KINDS)
-def move(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Move]:
+def move(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[PlacementImport]:
     kind = str(request.param)
     with ExitStack() as stack, socket.create_server(("127.0.0.1", 0)) as free:
         url: Callable[[str], str] = lambda name: f"sqlite:///{tmp_path}/{name}.db"  # noqa: E731
@@ -143,7 +143,7 @@ def move(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Move]:
             url = stack.enter_context(databases(kind, ("theirs", "ours")))
         port = free.getsockname()[1]
         free.close()
-        process = peers.placement_alone(tmp_path / "theirs", url("theirs"), port)
+        process = peers.standalone_placement(tmp_path / "theirs", url("theirs"), port)
         stack.callback(lambda: end([process]))
         config = tmp_path / "placement.conf"
         config.write_text(f"[placement_database]\nconnection = {url('ours')}\n")
@@ -160,11 +160,11 @@ def move(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Move]:
             return app(environ | prefix | {"kilonova.context": who}, start_response)
 
         at = f"http://127.0.0.1:{port}/placement"
-        theirs, ours = Api(SocketTransport(timeout=60.0), at), Api(WsgiTransport(as_admin), at)
-        yield Move(theirs, ours, url("theirs"), config)
+        theirs, ours = PlacementClient(SocketTransport(timeout=60.0), at), PlacementClient(WsgiTransport(as_admin), at)
+        yield PlacementImport(theirs, ours, url("theirs"), config)
 
 
-def test_ours_answers_as_the_real_one_did_and_follows_it(move: Move) -> None:
+def test_responses_match_the_source_after_each_import(move: PlacementImport) -> None:
     there = move.theirs
     there.request("PUT", "/resource_classes/CUSTOM_SLOT")
     there.request("PUT", "/traits/CUSTOM_RED")

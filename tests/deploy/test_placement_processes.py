@@ -23,7 +23,7 @@ HEADERS = {"X-Auth-Token": "admin", "OpenStack-API-Version": "placement 1.39", "
 
 
 @dataclass(frozen=True)
-class Side:
+class PlacementClient:
     """An HTTP client of one Placement process."""
 
     port: int
@@ -81,7 +81,9 @@ def _free_ports() -> tuple[int, int]:
 
 
 @pytest.fixture(scope="module", params=KINDS)
-def sides(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Side, Side]]:
+def sides(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[tuple[PlacementClient, PlacementClient]]:
     """Two processes that believe whoever asks them, on an empty database of each kind."""
     folder: Path = tmp_path_factory.mktemp("placement")
     with ExitStack() as stack:
@@ -100,7 +102,7 @@ def sides(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         stack.callback(end, processes)
         for process in processes:
             process.says("ready: ")
-        yield Side(ports[0]), Side(ports[1])
+        yield PlacementClient(ports[0]), PlacementClient(ports[1])
 
 
 def _in_threads(count: int, work: Callable[[int], None]) -> None:
@@ -121,7 +123,7 @@ def _in_threads(count: int, work: Callable[[int], None]) -> None:
 
 
 def test_eight_writers_through_two_processes_each_read_what_they_wrote_through_the_other(
-    sides: tuple[Side, Side],
+    sides: tuple[PlacementClient, PlacementClient],
 ) -> None:
     hot = sides[0].provider("hot", VCPU=HOT)
     own = [sides[n % 2].provider(f"own{n}", VCPU=100) for n in range(WRITERS)]
@@ -151,14 +153,16 @@ def test_eight_writers_through_two_processes_each_read_what_they_wrote_through_t
         assert usages == {"consumer_count": WRITERS * TURNS, "VCPU": HOT + WRITERS * TURNS}
 
 
-def test_every_kind_of_write_through_one_process_is_seen_through_the_other_at_once(sides: tuple[Side, Side]) -> None:
+def test_every_kind_of_write_through_one_process_is_seen_through_the_other_at_once(
+    sides: tuple[PlacementClient, PlacementClient],
+) -> None:
     one, two = sides
     for turn in range(6):
         here, there = (one, two) if turn % 2 else (two, one)
         root, trait, aggregate = here.provider(f"root{turn}", DISK_GB=9), f"CUSTOM_T{turn}", ids.new_uuid()
         child = there.provider(f"child{turn}", root, VCPU=4)
 
-        def found(side: Side, condition: str) -> int:
+        def found(side: PlacementClient, condition: str) -> int:
             return len(
                 side.ok("GET", f"/allocation_candidates?resources=DISK_GB:1,VCPU:1&{condition}")["allocation_requests"]
             )
@@ -180,7 +184,7 @@ def test_every_kind_of_write_through_one_process_is_seen_through_the_other_at_on
         assert there.request("GET", f"/allocation_candidates?resources=VCPU:1&required={trait}")[0] == 400
 
 
-def test_a_request_made_to_be_slow_keeps_nobody_waiting(sides: tuple[Side, Side]) -> None:
+def test_a_slow_request_does_not_block_other_requests(sides: tuple[PlacementClient, PlacementClient]) -> None:
     side = sides[0]
     root = side.provider("wide")
     for n in range(8):

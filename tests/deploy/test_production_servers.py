@@ -27,7 +27,7 @@ from tests.deploy.balancer import Balancer
 from tests.deploy.clock_offsets import FAKETIME
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.own_servers import mariadb_url, run_sql
-from tests.deploy.people import FLAVOR, People, clear, quiet
+from tests.deploy.people import FLAVOR, DeploymentUsers, clear, wait_until_consistent
 from tests.deploy.servers import SERVERS, databases
 from tests.rabbitmq import free_ports
 from tests.support.doctor import assert_named, doctor
@@ -36,14 +36,14 @@ pytestmark = pytest.mark.full
 
 
 @contextmanager
-def cloud(kind: str, directory: Path, **options: Any) -> Iterator[People]:
+def cloud(kind: str, directory: Path, **options: Any) -> Iterator[DeploymentUsers]:
     with deployment(kind, directory, **options) as made:
-        people = People(made)
+        people = DeploymentUsers(made)
         people.settle_in(2 * HOSTS)
         yield people
 
 
-def servers_come_and_go(people: People, count: int = 40, *, patient: bool = False) -> None:
+def servers_come_and_go(people: DeploymentUsers, count: int = 40, *, patient: bool = False) -> None:
     """Four clients create servers at the same time, and delete them. patient: they obey Retry-After."""
 
     def send(method: str, path: str, body: Any = None) -> int:
@@ -55,7 +55,7 @@ def servers_come_and_go(people: People, count: int = 40, *, patient: bool = Fals
     body = {"server": {"name": "s", "flavorRef": FLAVOR["id"], "imageRef": image, "networks": [{"uuid": network}]}}
     with ThreadPoolExecutor(4) as pool:
         assert set(pool.map(lambda _: send("POST", "/servers", body), range(count))) == {202}
-        quiet(people)
+        wait_until_consistent(people)
         servers = people.servers()
         assert [server["status"] for server in servers] == ["ACTIVE"] * count
         assert set(pool.map(lambda server: send("DELETE", f"/servers/{server['id']}"), servers)) == {204}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.deploy.load import Load
-from tests.deploy.people import People, clear, quiet
+from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
 
 pytestmark = pytest.mark.full
 
@@ -15,7 +15,7 @@ PAUSE = 1.0  # seconds between two builds of a user
 
 
 @pytest.mark.parametrize("people", ["mariadb"], indirect=True)
-def test_services_restarted_one_after_the_other_fail_no_request_for_good_and_no_server(people: People) -> None:
+def test_services_restarted_one_after_the_other_fail_no_request_for_good_and_no_server(people: DeploymentUsers) -> None:
     load = Load(people, MOST, PAUSE)
     load.start()
     for number, kind in enumerate(ORDER, 1):
@@ -28,6 +28,6 @@ def test_services_restarted_one_after_the_other_fail_no_request_for_good_and_no_
     load.reaches(load.begun + 10)
     load.enough()
     load.end()
-    quiet(people)
+    wait_until_consistent(people)
     assert [row["fault"] for row in people.servers() if row["status"] == "ERROR"] == []
     clear(people)

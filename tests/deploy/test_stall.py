@@ -7,7 +7,7 @@ import time
 import pytest
 
 from tests.deploy.load import Load
-from tests.deploy.people import People, clear, quiet
+from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
 
 pytestmark = pytest.mark.full
 
@@ -23,7 +23,7 @@ OTHERS = ("api", "placement", "scheduler", "agent")
     [("postgresql", ("conductor",)), ("postgresql", OTHERS), ("mariadb", ("conductor", *OTHERS, "embedded"))],
     indirect=["people"],
 )
-def test_processes_that_stall_do_nothing_that_others_have_done(people: People, kinds: tuple[str, ...]) -> None:
+def test_processes_that_stall_do_nothing_that_others_have_done(people: DeploymentUsers, kinds: tuple[str, ...]) -> None:
     victims = [people.made.first(kind) for kind in kinds]
     load = Load(people, BUILDS)
     load.start()
@@ -34,5 +34,5 @@ def test_processes_that_stall_do_nothing_that_others_have_done(people: People, k
     for victim in victims:
         victim.go_on()
     load.end()
-    quiet(people)
+    wait_until_consistent(people)
     clear(people)

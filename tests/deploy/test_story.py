@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
-from tests.deploy.people import People, amiss
-from tests.scenario.stage import becomes, create, delete
+from tests.deploy.people import DeploymentUsers, find_inconsistencies
+from tests.scenario.stage import create, delete, wait_for_status
 from tests.support.waiting import wait_until
 
 
-def test_a_server_is_made_and_deleted_and_leaves_nothing(people: People) -> None:
+def test_a_server_is_made_and_deleted_and_leaves_nothing(people: DeploymentUsers) -> None:
     server = create(people.demo)
-    shown = becomes(people.demo, server, "ACTIVE")
+    shown = wait_for_status(people.demo, server, "ACTIVE")
     assert shown["addresses"]["private"]
-    assert amiss(people) == {}
+    assert find_inconsistencies(people) == {}
     assert people.allocated().keys() == {server}
     delete(people.demo, server)
-    assert amiss(people) == {}
+    assert find_inconsistencies(people) == {}
     assert people.allocated() == {}
 
 
-def test_a_decision_is_told_and_a_dry_run_reaches_a_scheduler_in_another_process(people: People) -> None:
+def test_a_decision_is_reported_and_a_dry_run_reaches_a_scheduler_in_another_process(people: DeploymentUsers) -> None:
     admin = people.admin
     server = create(people.demo)
-    becomes(people.demo, server, "ACTIVE")
+    wait_for_status(people.demo, server, "ACTIVE")
     wait_until(lambda: admin.status("GET", f"/decisions/{server}", service="/scheduler") == 200)
     decision = admin.get(f"/decisions/{server}", service="/scheduler")["decision"]
     assert (decision["outcome"], decision["servers"]) == ("placed", [server])

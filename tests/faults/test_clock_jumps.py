@@ -16,7 +16,7 @@ import pytest
 from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.faults.trouble import SECONDS
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import becomes, create
+from tests.scenario.stage import create, wait_for_status
 from tests.upgrade.keep import people
 
 pytestmark = pytest.mark.full
@@ -29,7 +29,7 @@ service_down_time = 25
 DOWN_AFTER = 25
 
 
-class Jumping:
+class FakeTimeCloud:
     """`kilonova up` with a clock that a test sets."""
 
     def __init__(self, place: Path) -> None:
@@ -73,16 +73,16 @@ class Jumping:
 
 
 @pytest.fixture
-def jumping(tmp_path: Path) -> Iterator[Jumping]:
+def jumping(tmp_path: Path) -> Iterator[FakeTimeCloud]:
     if FAKETIME is None:
         pytest.skip("libfaketime is not installed")
-    made = Jumping(tmp_path)
+    made = FakeTimeCloud(tmp_path)
     yield made
     made.process.kill()  # libfaketime sometimes swallows a signal that is to be handled
     made.process.wait()
 
 
-def test_servers_are_made_while_the_clock_jumps_by_a_day(jumping: Jumping) -> None:
+def test_servers_are_made_while_the_clock_jumps_by_a_day(jumping: FakeTimeCloud) -> None:
     made = [create(jumping.login(), networks="none")]
     for offset in ("+86400", "+0", "-86400"):
         jumping.set(offset)
@@ -92,15 +92,15 @@ def test_servers_are_made_while_the_clock_jumps_by_a_day(jumping: Jumping) -> No
         shown = datetime.fromisoformat(demo.get(f"/servers/{made[-1]}")["server"]["created"])
         assert abs(now - shown) < timedelta(minutes=1)
         for server in made:
-            becomes(demo, server, "ACTIVE")
+            wait_for_status(demo, server, "ACTIVE")
         services = jumping.login().get("/os-availability-zone")["availabilityZoneInfo"]
         assert all(zone["zoneState"]["available"] for zone in services)
 
 
 @pytest.mark.skipif(SECONDS < DOWN_AFTER, reason="the process has to stand still for longer than service_down_time")
-def test_hosts_are_up_at_once_after_the_process_stood_still(jumping: Jumping) -> None:
+def test_hosts_are_up_at_once_after_the_process_stood_still(jumping: FakeTimeCloud) -> None:
     demo = jumping.login()
     jumping.process.send_signal(signal.SIGSTOP)
     time.sleep(DOWN_AFTER + 2)
     jumping.process.send_signal(signal.SIGCONT)
-    becomes(demo, create(demo, networks="none"), "ACTIVE")
+    wait_for_status(demo, create(demo, networks="none"), "ACTIVE")

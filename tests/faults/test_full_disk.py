@@ -7,19 +7,19 @@ from pathlib import Path
 import pytest
 
 from tests.faults.small_disk import small_disk
-from tests.faults.trouble import ask_all_the_time, cloud, survived, usual
+from tests.faults.trouble import assert_recovers, build_usual_requests, cloud, send_requests_continuously
 
 
 @pytest.mark.parametrize("spare", [0, 100_000])
 def test_a_cloud_outlives_a_full_disk(tmp_path: Path, spare: int) -> None:
     slow = "[simulated]\nspawn_delay = 0.2\n"
     with small_disk(tmp_path / "disk") as disk, cloud(disk.path / "state", slow) as here:
-        asks = usual(here)
-        with survived(here):
+        asks = build_usual_requests(here)
+        with assert_recovers(here):
             for _ in range(20):  # they are being made when the disk fills
                 asks["write"]()
             disk.fill(spare)
-            seen = ask_all_the_time(asks)
+            seen = send_requests_continuously(asks)
             disk.free()
         seen.check()
         assert seen.refused("write")

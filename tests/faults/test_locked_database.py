@@ -9,7 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.faults.trouble import WORKERS, Seen, ask_all_the_time, cloud, survived, usual
+from tests.faults.trouble import (
+    WORKERS,
+    RequestResults,
+    assert_recovers,
+    build_usual_requests,
+    cloud,
+    send_requests_continuously,
+)
 
 
 @contextmanager
@@ -29,10 +36,10 @@ def locked(directory: Path, *names: str) -> Iterator[None]:
 @pytest.mark.parametrize("names", [("api",), ("cell1",), ("api", "cell1", "placement", "identity", "network")])
 def test_writes_are_refused_and_reads_go_on_while_databases_are_locked(tmp_path: Path, names: tuple[str, ...]) -> None:
     with cloud(tmp_path / "state") as here:
-        asks = usual(here)
-        with survived(here):
+        asks = build_usual_requests(here)
+        with assert_recovers(here):
             with locked(here.directory, *names):
-                seen: Seen = ask_all_the_time(asks)
+                seen: RequestResults = send_requests_continuously(asks)
             seen.check()
             assert seen.refused("read") == 0
             if "api" in names:

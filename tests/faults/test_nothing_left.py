@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from kilonova.sql.engine import Database
-from tests.faults.trouble import ask_all_the_time, cloud, survived, usual
+from tests.faults.trouble import assert_recovers, build_usual_requests, cloud, send_requests_continuously
 from tests.http.compute.cloud import BASE
 from tests.scenario.stage import IMAGE, image
 from tests.support.api_client import Response
@@ -42,10 +42,10 @@ def test_a_cloud_outlives_a_lack_of_file_descriptors(tmp_path: Path) -> None:
             status, headers, _ = here.demo.transport.send("GET", picture, {"X-Auth-Token": here.demo.token}, None)
             return Response(status, headers, b"")
 
-        asks = usual(here) | {"download": download}
-        with survived(here):
+        asks = build_usual_requests(here) | {"download": download}
+        with assert_recovers(here):
             with no_more_files():
-                seen = ask_all_the_time(asks)
+                seen = send_requests_continuously(asks)
             seen.check()
             assert seen.refused("download") == len(seen.of("download"))
 
@@ -71,10 +71,10 @@ def little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 def test_a_cloud_outlives_a_lack_of_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with cloud(tmp_path / "state") as here:
-        asks = usual(here)
-        with survived(here):
+        asks = build_usual_requests(here)
+        with assert_recovers(here):
             with little_memory(monkeypatch):
-                seen = ask_all_the_time(asks)
+                seen = send_requests_continuously(asks)
             seen.check()
             assert seen.refused("read")
             assert seen.refused("write")

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from kilonova.http.transport import WsgiTransport
 from tests.http.compute.cloud import login
-from tests.scenario.stage import Stage, becomes, delete, image, stage
+from tests.scenario.stage import RunningCloud, delete, image, start_cloud, wait_for_status
 from tests.support.api_client import Response
 from tests.support.waiting import wait_until
 
@@ -33,13 +33,13 @@ Ask = Callable[[], Response]
 
 
 @contextmanager
-def cloud(directory: Path, config: str = "") -> Iterator[Stage]:
+def cloud(directory: Path, config: str = "") -> Iterator[RunningCloud]:
     """A cloud whose users may have as many servers as they like."""
-    with stage(directory, config="[quota]\ninstances = -1\ncores = -1\nram = -1\n" + config) as here:
+    with start_cloud(directory, config="[quota]\ninstances = -1\ncores = -1\nram = -1\n" + config) as here:
         yield here
 
 
-def usual(here: Stage) -> dict[str, Ask]:
+def build_usual_requests(here: RunningCloud) -> dict[str, Ask]:
     """Requests of three kinds: one that reads, one that writes to several databases, and one that makes a token."""
     demo = here.demo.at("2.37")
     server = {"name": "s", "flavorRef": "42", "imageRef": image(demo), "networks": "none", "user_data": "QUJD" * 5000}
@@ -53,7 +53,7 @@ def usual(here: Stage) -> dict[str, Ask]:
     }
 
 
-class Asked(NamedTuple):
+class RequestResult(NamedTuple):
     """The kind and the result of one request."""
 
     kind: str
@@ -61,10 +61,10 @@ class Asked(NamedTuple):
     answer: Response
 
 
-class Seen(list[Asked]):
+class RequestResults(list[RequestResult]):
     """The results of all requests sent during a fault."""
 
-    def of(self, kind: str) -> list[Asked]:
+    def of(self, kind: str) -> list[RequestResult]:
         """The requests of one kind."""
         return [one for one in self if one.kind == kind]
 
@@ -80,9 +80,9 @@ class Seen(list[Asked]):
             assert answer.status != 503 or seconds < ANSWERED_WITHIN, (kind, seconds)
 
 
-def ask_all_the_time(kinds: Mapping[str, Ask], seconds: float = SECONDS) -> Seen:
+def send_requests_continuously(kinds: Mapping[str, Ask], seconds: float = SECONDS) -> RequestResults:
     """Requests of all kinds in turn, from as many threads as a server has, for so long."""
-    seen, names, end = Seen(), list(kinds), time.monotonic() + seconds
+    seen, names, end = RequestResults(), list(kinds), time.monotonic() + seconds
 
     def work(number: int) -> None:
         while time.monotonic() < end:
@@ -91,7 +91,7 @@ def ask_all_the_time(kinds: Mapping[str, Ask], seconds: float = SECONDS) -> Seen
                 answer = kinds[kind]()
             except Exception as error:  # a connection that is broken off, over HTTP
                 answer = Response(0, {}, "".join(traceback.format_exception(error)).encode())
-            seen.append(Asked(kind, time.monotonic() - began, answer))
+            seen.append(RequestResult(kind, time.monotonic() - began, answer))
             number += 1
             time.sleep(PAUSE)
 
@@ -104,7 +104,7 @@ def ask_all_the_time(kinds: Mapping[str, Ask], seconds: float = SECONDS) -> Seen
 
 
 @contextmanager
-def survived(here: Stage) -> Iterator[None]:
+def assert_recovers(here: RunningCloud) -> Iterator[None]:
     """Assert that no product thread dies in the block, and that the cloud works again within ten seconds.
 
     No server may be lost, stuck or failed.
@@ -112,12 +112,12 @@ def survived(here: Stage) -> Iterator[None]:
     ours = [thread for thread in threading.enumerate() if not thread.name.startswith(("Thread-", "agent-tracker"))]
     yield
     end = time.monotonic() + SOUND_WITHIN
-    asks = usual(here)
+    asks = build_usual_requests(here)
     for kind in asks:
         wait_until(lambda kind=kind: asks[kind]().status < 300, end - time.monotonic())  # type: ignore[misc]
     assert [thread.name for thread in ours if not thread.is_alive()] == []
     login(WsgiTransport(here.cloud.app), "demo", "demo")
     servers = [server["id"] for server in here.demo.get("/servers")["servers"]]
     for server in servers:
-        becomes(here.demo, server, "ACTIVE", BUILT_WITHIN)
+        wait_for_status(here.demo, server, "ACTIVE", BUILT_WITHIN)
     delete(here.demo, *servers)

@@ -21,20 +21,20 @@ PINNED = dump_guest(GuestTopology((CELL,), "dedicated"))
 NEED_LINUX = (Passwords, Quiescing)
 
 
-def bench_for(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
+def harness_for_rule(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
     """Return the harness for a rule. Its guests are boot sectors, unless the rule needs a guest agent."""
 
     def booted(server: str) -> None:
         wait_long(lambda: "state='connected'" in domains.get(driver.hypervisor("one"), server).XMLDesc())
 
     if rule.protocol not in NEED_LINUX:
-        return _bench(hosts, driver)
+        return _build_harness(hosts, driver)
     output([*KILONOVA, "image", "tiny", "--output", hosts.directory / "tiny"])
     linux = hosts.images.add((hosts.directory / "tiny").read_bytes(), "qcow2", hw_qemu_guest_agent="yes")
-    return replace(_bench(hosts, driver), guest=lambda: hosts.guest(image=linux, memory_mb=192), booted=booted)
+    return replace(_build_harness(hosts, driver), guest=lambda: hosts.guest(image=linux, memory_mb=192), booted=booted)
 
 
-def _bench(hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
+def _build_harness(hosts: Hosts, driver: LibvirtDriver) -> DriverHarness:
     disk = hosts.volume()
     return DriverHarness(
         driver,

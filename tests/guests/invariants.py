@@ -21,7 +21,7 @@ def differences(cloud: GuestCloud, hosts: int) -> list[str]:
     """Return a line for each server in a transient state and each leaked or missing resource."""
     servers = cloud.admin.get("/servers/detail?all_tenants=1")["servers"]
     ports = cloud.admin.get("/ports", service=NETWORK)["ports"]
-    found, allowed = [*_in_yard(cloud), *(thing for n in range(hosts) for thing in _on_host(cloud, n + 1))], set()
+    found, allowed = [*_in_namespace(cloud), *(thing for n in range(hosts) for thing in _on_host(cloud, n + 1))], set()
     wrong = [f"twice: {thing}" for thing in set(found) if found.count(thing) > 1]
     for server in servers:
         status, task = server["status"], server["OS-EXT-STS:task_state"]
@@ -57,7 +57,7 @@ def _of_server(server: dict[str, Any], ports: list[dict[str, Any]]) -> tuple[set
     return always, running
 
 
-def _in_yard(cloud: GuestCloud) -> Iterator[tuple[object, ...]]:
+def _in_namespace(cloud: GuestCloud) -> Iterator[tuple[object, ...]]:
     yard = cloud.yard
     yield from (("qemu", *re.findall(r"-uuid (\S+)", line)) for _, line in processes(cloud, libvirtd.EMULATOR))
     daemons = {pid: name.removeprefix(names.DHCP_PREFIX) for name, pid in yard.list_daemons().items()}

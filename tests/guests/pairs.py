@@ -34,7 +34,7 @@ def long(*values: object) -> Any:
     return pytest.param(*values, marks=pytest.mark.full)
 
 
-def answered(call: Callable[[], Any]) -> Any:
+def call_with_retries(call: Callable[[], Any]) -> Any:
     """Return the result of a call, retrying like an agent while the hypervisor is unreachable."""
 
     def once() -> list[Any]:
@@ -46,11 +46,11 @@ def answered(call: Callable[[], Any]) -> Any:
     return wait_long(once)[0]
 
 
-def _sent(data: Any) -> Any:
+def _json_round_trip(data: Any) -> Any:
     return msgspec.json.decode(msgspec.json.encode(data))
 
 
-class Pair:
+class HostPair:
     """The hosts `one` and `two`."""
 
     def __init__(self, hosts: list[Hypervisor]) -> None:
@@ -69,7 +69,7 @@ class Pair:
         return spec
 
     def domain(self, host: str, spec: GuestSpec) -> Any:
-        return answered(lambda: domains.get(self.driver.hypervisor(host), spec.uuid))
+        return call_with_retries(lambda: domains.get(self.driver.hypervisor(host), spec.uuid))
 
     def file(self, host: str, spec: GuestSpec, name: str = "disk") -> Path:
         return self.driver.hypervisor(host).get_directory(spec.uuid).path / name
@@ -87,24 +87,24 @@ class Pair:
         """Make the copy, which stays off; the migration's id."""
         migration = ids.new_uuid()
         self.driver.power(source, spec.uuid, "shutdown", 0)
-        self.driver.unpack(to, spec, migration, _sent(self.driver.pack(source, spec.uuid, migration)))
+        self.driver.unpack(to, spec, migration, _json_round_trip(self.driver.pack(source, spec.uuid, migration)))
         return migration
 
     def remains(self, name: str) -> list[object]:
         """The guests, taps, sockets, TPMs and files that a host has."""
         host = self.driver.hypervisor(name)
-        guests = answered(lambda: self.driver.guests(name))
+        guests = call_with_retries(lambda: self.driver.guests(name))
         places = ((host.socket_dir, "*"), (host.tpm_path, "*"), (host.instances_path, f"*/migration.{name}.*"))
         files = [path for place, pattern in places if place for path in place.glob(pattern)]
         return [*guests, *interfaces.list_taps(host), *files]
 
 
 @contextmanager
-def paired(driver: LibvirtDriver, *, shared: bool = False, **options: Any) -> Iterator[Pair]:
+def paired(driver: LibvirtDriver, *, shared: bool = False, **options: Any) -> Iterator[HostPair]:
     """The two hosts of a driver, with other options. In the end their guests are removed, which must leave nothing."""
     driver.close()
     hosts = [driver.hypervisor(name) for name in driver.hosts()]
-    pair = Pair(
+    pair = HostPair(
         [
             replace(
                 host,
@@ -126,26 +126,26 @@ def paired(driver: LibvirtDriver, *, shared: bool = False, **options: Any) -> It
     pair.driver.close()
 
 
-class LiveMove:
+class LiveMigrationRun:
     """A live migration from `one` to `two`, or back. spec: the guest as the destination gets it."""
 
-    def __init__(self, pair: Pair, spec: GuestSpec, *, back: bool = False) -> None:
+    def __init__(self, pair: HostPair, spec: GuestSpec, *, back: bool = False) -> None:
         self.pair, self.spec, self.id = pair, spec, ids.new_uuid()
         self.source, self.to = (pair.two, pair.one) if back else (pair.one, pair.two)
         self._run = pair.domain(self.source, spec).ID()
 
-    def prepare(self, block: bool | None = None, **described: str) -> LiveMove:
+    def prepare(self, block: bool | None = None, **described: str) -> LiveMigrationRun:
         driver = self.pair.driver
-        description = _sent(driver.describe(self.source, self.spec.uuid)) | described
-        offer = _sent(driver.offer(self.to, self.id, self.spec, description))
+        description = _json_round_trip(driver.describe(self.source, self.spec.uuid)) | described
+        offer = _json_round_trip(driver.offer(self.to, self.id, self.spec, description))
         self.plan = driver.check(self.source, self.spec.uuid, self.id, offer, block)
         return self
 
     def look(self) -> Progress:
-        progress: Progress = answered(lambda: self.pair.driver.migrate(self.source, self.spec.uuid, self.plan))
+        progress: Progress = call_with_retries(lambda: self.pair.driver.migrate(self.source, self.spec.uuid, self.plan))
         return progress
 
-    def under_way(self) -> LiveMove:
+    def under_way(self) -> LiveMigrationRun:
         """Return when a part of the memory has been sent."""
         wait_long(lambda: (amounts := self.look().amounts) and amounts.memory_processed, explain=self.look)
         return self
@@ -157,7 +157,7 @@ class LiveMove:
         """Complete it, which must leave nothing on the source; the guest's power state."""
         driver, server = self.pair.driver, self.spec.uuid
         wait_long(lambda: self.look().phase == "left", explain=self.look)
-        landed = answered(lambda: driver.land(self.to, server, self.id, self.look().handover))
+        landed = call_with_retries(lambda: driver.land(self.to, server, self.id, self.look().handover))
         assert driver.withdraw(self.source, server, self.id, self.spec.disks)
         assert self.pair.remains(self.source) == []
         return int(landed.power_state)
@@ -165,7 +165,7 @@ class LiveMove:
     def roll_back(self) -> None:
         """Withdraw the offer. That must leave nothing on the destination, and the guest must never have stopped."""
         driver = self.pair.driver
-        assert answered(lambda: driver.withdraw(self.to, self.spec.uuid, self.id, self.spec.disks))
+        assert call_with_retries(lambda: driver.withdraw(self.to, self.spec.uuid, self.id, self.spec.disks))
         assert self.pair.remains(self.to) == []
         assert driver.outgoing(self.source) == {}
         assert driver.guest(self.source, self.spec.uuid).power_state == states.RUNNING

@@ -16,12 +16,12 @@ from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.service import DataPlane
 from kilonova.rootless.client import RootlessNamespace
 from kilonova.sql.engine import Database
-from tests.http.network.conftest import NetworkClient, Remembered
+from tests.http.network.conftest import NetworkClient, RecordingNotifier
 from tests.support.waiting import wait_until
 
 Doc = dict[str, Any]
 METADATA = "169.254.169.254"
-SILENCE = 0.1  # seconds after which a packet counts as dropped; the kernel delivers it while it is sent
+DROP_TIMEOUT = 0.1  # seconds after which a packet counts as dropped; the kernel delivers it while it is sent
 _PORTS = itertools.count(10_000)
 _DHCP_SCRIPT = """#!/bin/sh
 [ "$1" = bound ] || exit 0
@@ -33,13 +33,13 @@ while [ $# -gt 0 ]; do ip route replace $1 via $2 dev eth0; shift 2; done
 """
 
 
-def _who_asks(environ: Doc, start_response: Callable[..., Any]) -> list[bytes]:
+def _echo_instance_id(environ: Doc, start_response: Callable[..., Any]) -> list[bytes]:
     start_response("200 OK", [])
     return [environ["HTTP_X_INSTANCE_ID"].encode(), environ["wsgi.input"].read()]
 
 
 @dataclass
-class StandIn:
+class FakeGuest:
     """A network namespace that acts as a guest. If `netns` is None, it is the rootless namespace itself."""
 
     yard: RootlessNamespace
@@ -61,9 +61,9 @@ class StandIn:
         return dict(line.split("=", 1) for line in lease.splitlines())
 
     def pings(self, address: str, options: str = "") -> bool:
-        return "bytes from" in self.sh(f"ping -n -c 1 -W {SILENCE} {options} {address} || true")
+        return "bytes from" in self.sh(f"ping -n -c 1 -W {DROP_TIMEOUT} {options} {address} || true")
 
-    def connects(self, address: str, port: int, timeout: float = SILENCE) -> bool:
+    def connects(self, address: str, port: int, timeout: float = DROP_TIMEOUT) -> bool:
         try:
             self.yard.connect((address, port), netns=self.netns, timeout=timeout).close()
         except OSError:
@@ -75,7 +75,7 @@ class StandIn:
         listener.settimeout(10)
         return listener
 
-    def seen_by(self, other: StandIn, port: int = 0, at: str = "") -> str | None:
+    def seen_by(self, other: FakeGuest, port: int = 0, at: str = "") -> str | None:
         """The address from which the other gets a TCP connection of this one; None if it gets none."""
         port, at = port or next(_PORTS), at or other.ip
         with other.listen(port, ":" in at) as listener:
@@ -98,11 +98,11 @@ class StandIn:
             return answer.read().partition("\n\n")[2]
 
 
-class Site:
+class NetworkHarness:
     """The network service and its data plane, with helpers that change resources through the API."""
 
     def __init__(self, yard: RootlessNamespace) -> None:
-        self.yard, self.events, self.outer = yard, Remembered(), StandIn(yard, None, {})
+        self.yard, self.events, self.outer = yard, RecordingNotifier(), FakeGuest(yard, None, {})
         database = Database(f"sqlite:///{yard.directory.parent}/network.db")
         topology.bootstrap(database, admin_project="p", demo_project="p", public_cidr="127.102.0.0/16")
         self.app = make_app(database, notifier=self.events, wired=True)
@@ -114,7 +114,7 @@ class Site:
         self._start()
 
     def _start(self) -> None:
-        proxy = MetadataProxy(self.yard, _who_asks, str)
+        proxy = MetadataProxy(self.yard, _echo_instance_id, str)
         self.wires = DataPlane(self.yard, self.app.api, proxy, {"one": "t001", "two": "t002"})
         self.wires.start()
 
@@ -166,7 +166,7 @@ class Site:
         values |= {"protocol": "tcp", "port_range_min": tcp, "port_range_max": tcp} if tcp else {}
         return self.api.make("security_group_rule", security_group_id=group["id"], **{"direction": "ingress"} | values)
 
-    def floating(self, guest: StandIn, external: Doc | None = None) -> Doc:
+    def floating(self, guest: FakeGuest, external: Doc | None = None) -> Doc:
         made = self.api.make(
             "floatingip", floating_network_id=(external or self.public)["id"], port_id=guest.port["id"]
         )
@@ -183,16 +183,16 @@ class Site:
         }
         return self.api.make("port", **usual | values)
 
-    def plug(self, port: Doc, prefix: str = "t001") -> StandIn:
+    def plug(self, port: Doc, prefix: str = "t001") -> FakeGuest:
         """Connect a new fake guest to the port's bridge, as the driver would."""
         tap, bridge = prefix + port["id"][:11], port["binding:vif_details"]["bridge_name"]
         self.outer.sh(f"""ip netns add {tap}
             ip link add {tap} master {bridge} up type veth peer name eth0 address {port["mac_address"]} netns {tap}""")
-        guest = StandIn(self.yard, tap, port)
+        guest = FakeGuest(self.yard, tap, port)
         guest.sh("echo 0 > /proc/sys/net/ipv6/conf/eth0/accept_dad; ip link set eth0 up")
         return guest
 
-    def guest(self, subnet: Doc | None = None, group: Doc | None = None, **values: Any) -> StandIn:
+    def guest(self, subnet: Doc | None = None, group: Doc | None = None, **values: Any) -> FakeGuest:
         """Create a fake guest that has its address from DHCP."""
         port = self.port(subnet, group, **values)
         self.settle()

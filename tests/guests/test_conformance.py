@@ -16,7 +16,7 @@ from kilonova.virt import conformance
 from kilonova.virt.conformance import Rule
 from kilonova.virt.driver import Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
-from tests.guests.conformance_harness import NEED_LINUX, bench_for
+from tests.guests.conformance_harness import NEED_LINUX, harness_for_rule
 from tests.guests.harnesses import Hosts
 
 RULES = [
@@ -40,7 +40,7 @@ def driver(hosts: Hosts) -> Iterator[LibvirtDriver]:
 
 @pytest.mark.parametrize("rule", RULES)
 def test_the_driver_keeps_the_rule(rule: Rule, hosts: Hosts, driver: LibvirtDriver) -> None:
-    rule.check(bench_for(rule, hosts, driver))
+    rule.check(harness_for_rule(rule, hosts, driver))
 
 
 @pytest.mark.full

@@ -15,25 +15,25 @@ from kilonova.embedded.network.dataplane import names, port_forwards_file
 from kilonova.rootless import uplink
 from kilonova.rootless.client import RootlessNamespace
 from tests.guests.outside import MACHINE, OTHER_METADATA
-from tests.guests.stand_ins import METADATA, SILENCE, Site, StandIn
+from tests.guests.stand_ins import DROP_TIMEOUT, METADATA, FakeGuest, NetworkHarness
 from tests.http.network.conftest import NetworkClient
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
-def site(yard: RootlessNamespace) -> Iterator[Site]:
-    made = Site(yard)
+def site(yard: RootlessNamespace) -> Iterator[NetworkHarness]:
+    made = NetworkHarness(yard)
     yield made
     made.close()
 
 
 @pytest.fixture(scope="module")
-def peer(site: Site) -> StandIn:
+def peer(site: NetworkHarness) -> FakeGuest:
     """A guest on the network `private` that admits everything."""
     return site.guest()
 
 
-def test_a_port_is_active_while_it_has_a_tap_on_its_host(site: Site, peer: StandIn) -> None:
+def test_a_port_is_active_while_it_has_a_tap_on_its_host(site: NetworkHarness, peer: FakeGuest) -> None:
     port = site.port()
     site.settle()
 
@@ -55,7 +55,7 @@ def test_a_port_is_active_while_it_has_a_tap_on_its_host(site: Site, peer: Stand
     wait_until(lambda: site.status(port) == "DOWN")
 
 
-def test_dhcp_gives_what_the_api_says(site: Site, peer: StandIn) -> None:
+def test_dhcp_gives_what_the_api_says(site: NetworkHarness, peer: FakeGuest) -> None:
     network = site.api.make("network", mtu=1400)
     route = {"destination": "10.9.0.0/16", "nexthop": "10.1.0.9"}
     first, second = site.subnet("10.1.0.0/24", network, host_routes=[route]), site.subnet("10.2.0.0/28", network)
@@ -72,7 +72,7 @@ def test_dhcp_gives_what_the_api_says(site: Site, peer: StandIn) -> None:
     assert one.dhcp()["dns"] == "10.1.0.53 10.1.0.54"
 
 
-def test_networks_with_the_same_range_are_apart(site: Site, peer: StandIn) -> None:
+def test_networks_with_the_same_range_are_isolated(site: NetworkHarness, peer: FakeGuest) -> None:
     subnet = site.subnet("10.0.0.0/24")
     site.router(subnet, external=site.public)
     twin = site.guest(subnet, fixed_ips=[{"ip_address": peer.ip}])
@@ -86,7 +86,7 @@ def test_networks_with_the_same_range_are_apart(site: Site, peer: StandIn) -> No
     assert not site.outer.pings(floating["floating_ip_address"])
 
 
-def test_groups_admit_what_their_rules_say(site: Site, peer: StandIn) -> None:
+def test_groups_admit_what_their_rules_say(site: NetworkHarness, peer: FakeGuest) -> None:
     group = site.group(
         {"protocol": "6", "port_range_min": 100, "port_range_max": 102},
         {"tcp": 200, "remote_group_id": site.open["id"]},
@@ -99,7 +99,7 @@ def test_groups_admit_what_their_rules_say(site: Site, peer: StandIn) -> None:
     )
     guest = site.guest(group=group)
     assert [port for port in (102, 103, 200, 201, 300, 301) if peer.seen_by(guest, port)] == [102, 200, 300]
-    assert StandIn(site.yard, names.format_network_namespace(site.private["id"]), {}).seen_by(
+    assert FakeGuest(site.yard, names.format_network_namespace(site.private["id"]), {}).seen_by(
         guest, 22
     )  # as `kilonova ssh`
     broadcast = partial(peer.pings, "10.0.0.255", "-b")
@@ -119,7 +119,7 @@ def test_groups_admit_what_their_rules_say(site: Site, peer: StandIn) -> None:
     assert not guest.pings(peer.ip)
 
 
-def test_a_connection_ends_with_its_rule_and_not_before(site: Site, peer: StandIn) -> None:
+def test_a_connection_ends_with_its_rule_and_not_before(site: NetworkHarness, peer: FakeGuest) -> None:
     group = site.group()
     rule, guest = site.rule(group, tcp=22), site.guest(group=group)
     with guest.listen(22) as listener, site.yard.connect((guest.ip, 22), netns=peer.netns) as client:
@@ -131,10 +131,10 @@ def test_a_connection_ends_with_its_rule_and_not_before(site: Site, peer: StandI
             site.delete("security-group-rule", rule)
             server.sendall(b"2")
             client.sendall(b"2")
-            assert select.select([client, server], [], [], SILENCE)[0] == []
+            assert select.select([client, server], [], [], DROP_TIMEOUT)[0] == []
 
 
-def test_only_allowed_addresses_leave_a_port(site: Site, peer: StandIn) -> None:
+def test_only_allowed_addresses_leave_a_port(site: NetworkHarness, peer: FakeGuest) -> None:
     guest, mac = site.guest(), "02:00:00:00:00:07"
     guest.sh("ip address add 10.0.0.200/24 dev eth0; ip address add 10.0.0.204/24 dev eth0")
     assert guest.pings(peer.ip)
@@ -156,7 +156,9 @@ def test_only_allowed_addresses_leave_a_port(site: Site, peer: StandIn) -> None:
     wait_until(lambda: guest.pings(peer.ip, "-I 10.0.0.204"))
 
 
-def test_a_router_of_another_project_forges_no_address_of_a_shared_network(site: Site, peer: StandIn) -> None:
+def test_a_router_of_another_project_forges_no_address_of_a_shared_network(
+    site: NetworkHarness, peer: FakeGuest
+) -> None:
     tenant = NetworkClient(site.app, "hostile", ("member",))
     subnet = tenant.make("subnet", network_id=tenant.make("network")["id"], cidr="10.66.0.0/24", ip_version=4)
     router, port = tenant.make("router"), tenant.make("port", network_id=site.private["id"])
@@ -169,7 +171,9 @@ def test_a_router_of_another_project_forges_no_address_of_a_shared_network(site:
     assert not peer.receives("ip saddr 10.0.0.222", lambda: guest.pings(peer.ip, "-I 10.0.0.222"))
 
 
-def test_a_guest_gets_only_its_own_metadata_and_cannot_keep_others_from_theirs(site: Site, peer: StandIn) -> None:
+def test_a_guest_gets_only_its_own_metadata_and_cannot_keep_others_from_theirs(
+    site: NetworkHarness, peer: FakeGuest
+) -> None:
     guest = site.guest(port_security_enabled=False, security_groups=[])
     headers = f"X-Instance-ID: {peer.port['device_id']}\r\nX-Forwarded-For: {peer.ip}\r\nContent-Length: 1"
     assert guest.metadata(f"POST / HTTP/1.1\r\n{headers}\r\n\r\n!") == guest.port["device_id"] + "!"
@@ -183,7 +187,7 @@ def test_a_guest_gets_only_its_own_metadata_and_cannot_keep_others_from_theirs(s
     site.delete("port", guest.port)
 
 
-def test_a_flood_of_broadcasts_is_cut_down(site: Site, peer: StandIn) -> None:
+def test_a_flood_of_broadcasts_is_cut_down(site: NetworkHarness, peer: FakeGuest) -> None:
     guest = site.guest()
     flood = """from socket import *
 s = socket(type=SOCK_DGRAM)
@@ -194,7 +198,7 @@ for _ in range(20000): s.sendto(b"", ("10.0.0.255", 9))"""
     assert peer.dhcp()["ip"] == peer.ip
 
 
-def test_guests_reach_the_outside_but_not_the_host(site: Site, peer: StandIn, outside: str) -> None:
+def test_guests_reach_the_outside_but_not_the_host(site: NetworkHarness, peer: FakeGuest, outside: str) -> None:
     assert peer.connects(outside, 80, timeout=10)
     external = site.api.make("network", router__external=True, port_security_enabled=False)
     bare = site.guest(site.subnet("172.25.0.0/24", external), security_groups=[])
@@ -208,7 +212,7 @@ def test_guests_reach_the_outside_but_not_the_host(site: Site, peer: StandIn, ou
 
 
 @pytest.mark.usefixtures("outside")
-def test_a_guest_does_not_reach_the_metadata_service_of_the_machine(site: Site) -> None:
+def test_a_guest_does_not_reach_the_metadata_service_of_the_machine(site: NetworkHarness) -> None:
     for address in (METADATA, OTHER_METADATA):
         socket.create_connection((address, 80), 10).close()
     guest = site.guest(port_security_enabled=False, security_groups=[])
@@ -218,7 +222,7 @@ def test_a_guest_does_not_reach_the_metadata_service_of_the_machine(site: Site) 
     site.delete("port", guest.port)
 
 
-def test_a_guest_cannot_advertise_itself_as_a_router(site: Site) -> None:
+def test_a_guest_cannot_advertise_itself_as_a_router(site: NetworkHarness) -> None:
     guest, victim = site.guest(), site.guest(port_security_enabled=False, security_groups=[])
     wait_until(lambda: guest.sh("ip -6 address show eth0 -tentative"))
 
@@ -234,7 +238,7 @@ socket(AF_INET6, SOCK_RAW, 58).sendto(bytes([{icmp_type}, *[0] * 15]), ("ff02::1
     site.delete("port", victim.port)
 
 
-def test_routers_route_and_translate(site: Site) -> None:
+def test_routers_route_and_translate(site: NetworkHarness) -> None:
     external = site.api.make("network", router__external=True)
     site.subnet("172.24.4.0/24", external)
     subnets = [site.subnet(f"10.3.{number}.0/24") for number in range(3)]
@@ -262,7 +266,7 @@ def test_routers_route_and_translate(site: Site) -> None:
         wait_until(lambda: site.outer.pings(of_two))
 
 
-def test_floating_ips_answer_on_the_loopback_of_the_host(site: Site) -> None:
+def test_floating_ips_answer_on_the_loopback_of_the_host(site: NetworkHarness) -> None:
     wide = {"protocol": "tcp", "port_range_min": 1000, "port_range_max": 2000}
     group = site.group(
         {"tcp": 8080, "remote_ip_prefix": "127.0.0.1/32"}, {"tcp": 81, "remote_ip_prefix": "10.0.0.0/8"}, wide
@@ -288,7 +292,7 @@ def test_floating_ips_answer_on_the_loopback_of_the_host(site: Site) -> None:
         socket.create_connection((address, 22222))
 
 
-def test_ipv6_by_slaac_and_dhcp(site: Site) -> None:
+def test_ipv6_by_slaac_and_dhcp(site: NetworkHarness) -> None:
     networks = [site.api.make("network") for _ in range(2)]
     slaac, stateful = (
         site.subnet(f"fd00:{number + 1}::/64", networks[number], ipv6_address_mode=mode, ipv6_ra_mode=mode)
@@ -311,7 +315,7 @@ def test_ipv6_by_slaac_and_dhcp(site: Site) -> None:
     assert two.pings(one.ip, "-s 3000")
     assert two.pings("fd00:1::1")
     assert two.metadata(at="fe80::a9fe:a9fe%eth0") == two.port["device_id"]
-    assert StandIn(site.yard, names.format_network_namespace(slaac["network_id"]), {}).seen_by(two, 23)
+    assert FakeGuest(site.yard, names.format_network_namespace(slaac["network_id"]), {}).seen_by(two, 23)
     two.sh("echo 1 | tee /proc/sys/net/ipv6/conf/*/proxy_ndp /proc/sys/net/ipv6/conf/eth0/forwarding")
     two.sh("echo 0 > /proc/sys/net/ipv6/neigh/eth0/proxy_delay; ip neighbour add proxy fd00:1::8 dev eth0")
     two.sh("ip address add fd00:1::9/64 dev eth0")
@@ -322,7 +326,7 @@ def test_ipv6_by_slaac_and_dhcp(site: Site) -> None:
     assert "lladdr" in one.sh(claimed)
 
 
-def test_a_tap_without_rules_passes_nothing(site: Site, peer: StandIn) -> None:
+def test_a_tap_without_rules_passes_nothing(site: NetworkHarness, peer: FakeGuest) -> None:
     with site.stopped():
         guest = site.plug(site.port())
         guest.sh(f"ip address add {guest.ip}/24 dev eth0; ip route add default via 10.0.0.1")
@@ -333,7 +337,7 @@ def test_a_tap_without_rules_passes_nothing(site: Site, peer: StandIn) -> None:
     assert guest.metadata() == guest.port["device_id"]
 
 
-def test_damage_is_mended(site: Site, peer: StandIn) -> None:
+def test_drift_is_repaired(site: NetworkHarness, peer: FakeGuest) -> None:
     namespace, bridge = (
         names.format_network_namespace(site.private["id"]),
         peer.port["binding:vif_details"]["bridge_name"],
@@ -348,7 +352,7 @@ def test_damage_is_mended(site: Site, peer: StandIn) -> None:
     assert site.outer.pings(address)
 
 
-def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Site, peer: StandIn) -> None:
+def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: NetworkHarness, peer: FakeGuest) -> None:
     def everything() -> set[str]:
         listed = site.outer.sh("ip -brief link | cut -d ' ' -f 1; ls /run/netns; nft list tables | cut -d . -f 1")
         return {*listed.splitlines(), *site.yard.list_daemons()}
@@ -370,7 +374,7 @@ def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: Si
 
 
 @pytest.mark.full
-def test_no_values_that_the_api_accepts_break_a_network(site: Site) -> None:
+def test_no_values_that_the_api_accepts_break_a_network(site: NetworkHarness) -> None:
     network = site.api.make("network", mtu=9216)
     routes = [{"destination": f"200.200.200.{200 + n}/32", "nexthop": "100.100.100.100"} for n in range(19)]
     routes.append({"destination": "::/0", "nexthop": "10.5.0.1"})
@@ -398,7 +402,7 @@ def test_no_values_that_the_api_accepts_break_a_network(site: Site) -> None:
 
 
 @pytest.mark.full
-def test_a_network_takes_a_hundred_guests(site: Site, peer: StandIn) -> None:
+def test_a_network_takes_a_hundred_guests(site: NetworkHarness, peer: FakeGuest) -> None:
     with site.stopped():
         group = site.group()
         for number in range(1, 40):

@@ -100,7 +100,7 @@ def test_qemu_starts_with_each_choice(hosts: Hosts, driver: LibvirtDriver, name:
 
 
 @pytest.mark.full
-def test_a_guest_with_many_wishes_boots(hosts: Hosts, driver: LibvirtDriver) -> None:
+def test_a_guest_with_many_hardware_properties_boots(hosts: Hosts, driver: LibvirtDriver) -> None:
     wishes = {
         "hw_machine_type": "q35", "hw_disk_bus": "scsi", "hw_vif_multiqueue_enabled": "true", "hw:cpu_cores": "2",
         "hw_watchdog_action": "reset", "hw_input_bus": "usb", "hw_rng:rate_bytes": "64",
@@ -116,7 +116,7 @@ def test_a_pinned_cpu_runs_where_it_was_claimed(hosts: Hosts, driver: LibvirtDri
     assert [cpu for cpu, allowed in enumerate(dedicated) if allowed] == [CPU]
 
 
-def test_the_host_tells_its_traits_and_what_emulation_takes(hosts: Hosts, driver: LibvirtDriver) -> None:
+def test_the_host_reports_its_traits_and_emulation_overhead(hosts: Hosts, driver: LibvirtDriver) -> None:
     empty = driver.state(HOST)
     assert (empty.traits["HW_CPU_X86_SSE2"], empty.traits["HW_CPU_X86_SSE42"]) == (True, True)
     assert not empty.traits["HW_CPU_X86_AVX2"]

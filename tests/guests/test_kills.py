@@ -97,7 +97,7 @@ def emptied(cloud: GuestCloud) -> Iterator[None]:
     cloud.admin.ok("DELETE", "/faults", service=LAB)
     while cloud.guests:
         cloud.guests.pop().delete()
-    comes_to_rest(cloud)
+    wait_until_consistent(cloud)
 
 
 def create(cloud: GuestCloud) -> Guest:
@@ -137,7 +137,7 @@ def is_finished(guest: Guest) -> bool:
     return all(event["finish_time"] for event in events)
 
 
-def comes_to_rest(cloud: GuestCloud) -> None:
+def wait_until_consistent(cloud: GuestCloud) -> None:
     def at_rest() -> bool:
         for server in cloud.demo.get("/servers?status=VERIFY_RESIZE")["servers"]:
             cloud.demo.request("POST", f"/servers/{server['id']}/action", {"confirmResize": None})
@@ -164,12 +164,12 @@ def test_a_kill_leaves_nothing_half_done(
         stage.server_gone(cloud.demo, guest.id, PATIENCE)
         return
     wait_long(lambda: is_finished(guest), explain=guest.show)
-    comes_to_rest(cloud)
+    wait_until_consistent(cloud)
     if victim not in ("all", "qemu", "libvirtd"):
         assert guest.show()["status"] == "ACTIVE", guest.show()
     elif guest.show()["status"] == "SHUTOFF":
         guest.act("os-start")
-        comes_to_rest(cloud)
+        wait_until_consistent(cloud)
 
 
 def test_a_host_gets_no_servers_while_its_libvirt_hangs(cloud: GuestCloud) -> None:
@@ -193,4 +193,4 @@ def test_after_a_reboot_of_the_machine_servers_are_off_or_still_suspended(cloud:
     cloud.start()
     running.becomes("SHUTOFF").act("os-start")
     suspended.act("resume")
-    comes_to_rest(cloud)
+    wait_until_consistent(cloud)

@@ -63,7 +63,7 @@ def test_a_blank_disk_runs_and_its_bounded_console_says_that_nothing_boots(hosts
     assert log.stat().st_size < len(driver.console_output(HOST, spec.uuid)) <= consoles.MAX_OUTPUT_BYTES
 
 
-def test_a_guest_that_died_with_libvirt_is_told_of_and_commands_are_not(hosts: Hosts, driver: LibvirtDriver) -> None:
+def test_a_guest_that_died_with_libvirt_is_reported_and_commands_are_not(hosts: Hosts, driver: LibvirtDriver) -> None:
     spec, told = hosts.guest(), watched(driver)
     driver.start(HOST, spec)
     for state in ("paused", "running", "reboot-soft"):
@@ -135,7 +135,7 @@ def test_a_guest_that_does_not_release_a_disk_keeps_it(hosts: Hosts, driver: Lib
 
 
 @pytest.mark.full
-def test_calls_end_and_the_host_is_silent_while_libvirt_hangs(hosts: Hosts) -> None:
+def test_calls_end_and_the_host_is_unreachable_while_libvirt_hangs(hosts: Hosts) -> None:
     with closing(hosts.driver(patience=4)) as driver:
         watched(driver)
         before = driver.state(HOST)

@@ -22,7 +22,7 @@ from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
 from tests.guests import boot_sector
 from tests.guests.cloud import wait_long
 from tests.guests.harnesses import Hosts
-from tests.guests.pairs import SLOW_LINK, LiveMove, long, paired
+from tests.guests.pairs import SLOW_LINK, LiveMigrationRun, long, paired
 
 
 @pytest.fixture(scope="module")
@@ -31,11 +31,11 @@ def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts
 
 
 @pytest.fixture(params=["copied", long("shared")])
-def endless(hosts: Hosts, request: pytest.FixtureRequest) -> Iterator[LiveMove]:
+def endless(hosts: Hosts, request: pytest.FixtureRequest) -> Iterator[LiveMigrationRun]:
     """The migration of a guest that is too busy."""
     with paired(hosts.driver(), shared=request.param == "shared", **SLOW_LINK) as pair:
         spec = pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY), vifs=(hosts.port(),)))
-        yield LiveMove(pair, spec).prepare().under_way()
+        yield LiveMigrationRun(pair, spec).prepare().under_way()
 
 
 def pinned(cpu: int) -> str:
@@ -43,7 +43,7 @@ def pinned(cpu: int) -> str:
     return dump_guest(GuestTopology((cell,), "dedicated"))
 
 
-def memory_is_whole(move: LiveMove) -> bool:
+def memory_is_whole(move: LiveMigrationRun) -> bool:
     """Whether the pages in which the busy guest counts are all of the same moment."""
     domain = move.pair.domain(move.to, move.spec)
     domain.suspend()
@@ -76,7 +76,7 @@ def test_a_guest_arrives_with_its_disks_and_gets_the_devices_of_its_new_host(hos
         pair.driver.start("one", spec)
         pair.driver.attach("one", spec.uuid, volume)
         config_drive = pair.file("one", spec, "disk.config").read_bytes()
-        move = LiveMove(pair, replace(spec, disks=(swap, elsewhere), numa_topology=pinned(max(cpus)))).prepare()
+        move = LiveMigrationRun(pair, replace(spec, disks=(swap, elsewhere), numa_topology=pinned(max(cpus)))).prepare()
         assert move.plan.disks == (() if shared else (1 << 30, 1 << 20))
         assert move.finish() == states.RUNNING
         assert (pair.read("two", spec), pair.read("two", spec, "disk.swap")) == (1, 2)
@@ -98,7 +98,7 @@ def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
     newer_cpu = "<cpu mode='custom'><model>qemu64</model><feature policy='require' name='avx512f'/></cpu>"
     with paired(hosts.driver()) as pair:
         spec = pair.boot(hosts.guest(vifs=(hosts.port(),)))
-        refusals: dict[str, Callable[[LiveMove], object]] = {
+        refusals: dict[str, Callable[[LiveMigrationRun], object]] = {
             "CPU": lambda move: move.prepare(cpu=newer_cpu),
             "machine": lambda move: move.prepare(machine="pc-i440fx-99.0"),
             "virt_type": lambda move: move.prepare(virt_type="kvm"),
@@ -106,9 +106,9 @@ def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
         }
         for reason, prepare in refusals.items():
             with pytest.raises(CannotMigrate, match=reason):
-                prepare(move := LiveMove(pair, spec))
+                prepare(move := LiveMigrationRun(pair, spec))
             move.roll_back()
-        move = LiveMove(pair, spec).prepare()
+        move = LiveMigrationRun(pair, spec).prepare()
         pair.file("two", spec).write_text("QEMU cannot open this")
         with pytest.raises(GuestFailed):
             move.finish()
@@ -120,7 +120,7 @@ def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
     ("victim", "host"), [("qemu, gently", "two"), ("libvirtd", "one"), ("qemu", "two"), ("libvirtd", "two")]
 )
 def test_a_guest_runs_on_after_a_break_in_the_middle(
-    endless: LiveMove, yard: RootlessNamespace, victim: str, host: str
+    endless: LiveMigrationRun, yard: RootlessNamespace, victim: str, host: str
 ) -> None:
     kill(yard, victim, host)
     with pytest.raises(GuestFailed):
@@ -130,7 +130,7 @@ def test_a_guest_runs_on_after_a_break_in_the_middle(
 
 @pytest.mark.full
 def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(
-    endless: LiveMove, yard: RootlessNamespace
+    endless: LiveMigrationRun, yard: RootlessNamespace
 ) -> None:
     kill(yard, "qemu", "one")
     with pytest.raises(GuestFailed):
@@ -140,7 +140,7 @@ def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(
 
 
 @pytest.mark.full
-def test_a_new_agent_aborts_a_migration_that_it_has_paused(endless: LiveMove) -> None:
+def test_a_new_agent_aborts_a_migration_that_it_has_paused(endless: LiveMigrationRun) -> None:
     endless.pair.restart_agent()
     assert endless.pair.driver.outgoing("one") == {endless.id: "pre-copy"}
     assert not endless.pair.driver.withdraw("one", endless.spec.uuid, endless.id, ())
@@ -153,7 +153,7 @@ def test_a_new_agent_aborts_a_migration_that_it_has_paused(endless: LiveMove) ->
 
 @pytest.mark.full
 def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(
-    endless: LiveMove, yard: RootlessNamespace
+    endless: LiveMigrationRun, yard: RootlessNamespace
 ) -> None:
     domain = endless.pair.domain("one", endless.spec)
     wait_long(lambda: endless.look() and domain.jobStats()["memory_iteration"] > 3)
@@ -170,7 +170,7 @@ def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(
 def test_a_guest_with_numa_cells_loses_no_writes_to_its_memory(hosts: Hosts) -> None:
     spec = hosts.guest(image=hosts.images.add(boot_sector.BUSY), numa_topology=pinned(min(os.sched_getaffinity(0))))
     with paired(hosts.driver(), live_migration_bandwidth=2, live_migration_downtime=10_000) as pair:
-        move = LiveMove(pair, pair.boot(spec))
+        move = LiveMigrationRun(pair, pair.boot(spec))
         told: list[object] = []
         pair.driver.watch(lambda *change: told.append(change))
         assert (move.prepare().finish(), told) == (states.RUNNING, [])
@@ -180,7 +180,7 @@ def test_a_guest_with_numa_cells_loses_no_writes_to_its_memory(hosts: Hosts) -> 
 @pytest.mark.full
 def test_auto_converge_slows_a_busy_guest_down(hosts: Hosts) -> None:
     with paired(hosts.driver(), live_migration_permit_auto_converge=True, **SLOW_LINK) as pair:
-        move = LiveMove(pair, pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY)))).prepare()
+        move = LiveMigrationRun(pair, pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY)))).prepare()
         wait_long(lambda: move.look() and pair.domain("one", move.spec).jobStats().get("auto_converge_throttle"))
         move.steer("pause")
         assert move.finish() == states.RUNNING

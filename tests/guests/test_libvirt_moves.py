@@ -23,7 +23,7 @@ from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration import tpm
 from tests.guests import boot_sector
 from tests.guests.harnesses import Hosts
-from tests.guests.pairs import LiveMove, Pair, long, paired
+from tests.guests.pairs import HostPair, LiveMigrationRun, long, paired
 
 SECRET = b"only in this TPM"
 
@@ -37,7 +37,7 @@ def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts
     return Hosts(yard, libvirtd, "one", "two")
 
 
-def written(pair: Pair, spec: GuestSpec, byte: int = 1) -> GuestSpec:
+def written(pair: HostPair, spec: GuestSpec, byte: int = 1) -> GuestSpec:
     pair.driver.start("one", spec)
     pair.write("one", spec, byte)
     return spec
@@ -216,6 +216,6 @@ def test_uefi_variables_secure_boot_and_the_tpm_survive_every_move(hosts: Hosts,
         intact("one")
         driver.discard("one", spec.uuid, pair.resize("one", "two", spec), "original", ())
         intact("two")
-        LiveMove(pair, spec, back=True).prepare().finish()
+        LiveMigrationRun(pair, spec, back=True).prepare().finish()
         driver.remove("one", spec.uuid, (), keep="all")
         intact("one")

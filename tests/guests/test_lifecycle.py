@@ -79,7 +79,9 @@ def _has_its_network(guest: Guest, outside: str) -> None:
 
 
 @pytest.mark.parametrize("victim", ["libvirtd", "dhcp", "uplink", "keeper", "anchor"])
-def test_a_guest_outlives_each_process_of_the_yard(cloud: GuestCloud, guest: Guest, outside: str, victim: str) -> None:
+def test_a_guest_outlives_each_process_of_the_rootless_namespace(
+    cloud: GuestCloud, guest: Guest, outside: str, victim: str
+) -> None:
     def pids() -> set[int]:
         return {pid for name, pid in cloud.yard.get_pids().items() if name.startswith(victim)}
 

@@ -22,7 +22,7 @@ def write(guest: Guest, words: str) -> None:
     guest.run(f"echo {words} >~/diary")  # without sync: a shutdown or the guest agent has to see to that
 
 
-def story(guest: Guest) -> tuple[int, str]:
+def read_boots_and_text(guest: Guest) -> tuple[int, str]:
     boots, words = guest.run("cat /var/lib/boots ~/diary").splitlines()
     return int(boots), words
 
@@ -62,11 +62,11 @@ def test_a_revert_forgets_what_happened_after_the_resize(guest: Guest) -> None:
     write(guest, "small")
     boots, host = guest.boots(), guest.host
     guest.act("resize", LARGER, then="VERIFY_RESIZE").booted("VERIFY_RESIZE")
-    assert story(guest) == (boots + 1, "small")
+    assert read_boots_and_text(guest) == (boots + 1, "small")
     large = memory(guest)
     write(guest, "large")
     guest.act("revertResize").booted()
-    assert (story(guest), guest.host) == ((boots + 1, "small"), host)
+    assert (read_boots_and_text(guest), guest.host) == ((boots + 1, "small"), host)
     assert memory(guest) < large - 50
 
 
@@ -76,7 +76,7 @@ def test_a_confirmation_keeps_the_larger_guest_running(guest: Guest) -> None:
     guest.act("resize", LARGER, then="VERIFY_RESIZE").booted("VERIFY_RESIZE")
     write(guest, "large")
     guest.act("confirmResize")
-    assert story(guest) == (boots + 1, "large")
+    assert read_boots_and_text(guest) == (boots + 1, "large")
     assert memory(guest) > small + 50
     assert len(list(guest.cloud.directory.glob(f"hosts/*/instances/{guest.id}*"))) == 1
 
@@ -89,7 +89,7 @@ def test_a_server_from_a_snapshot_has_the_files_of_that_moment(cloud: GuestCloud
     wait_long(lambda: cloud.demo.get(f"/images/{image}", service="/image/v2")["status"] == "active")
     write(guest.becomes("ACTIVE"), "after")
     twin = cloud.boot("twin", imageRef=image)
-    assert (story(guest), story(twin)) == ((boots, "after"), (boots + 1, "before"))
+    assert (read_boots_and_text(guest), read_boots_and_text(twin)) == ((boots, "after"), (boots + 1, "before"))
     twin.delete()
 
 
@@ -100,7 +100,7 @@ def test_a_shelved_guest_comes_back_with_its_files_and_moves_on_without_its_imag
     guest.act("shelve", then="SHELVED_OFFLOADED")
     assert not list(guest.cloud.directory.glob(f"hosts/*/instances/{guest.id}*"))
     migrate_live(guest.act("unshelve").booted())
-    assert story(guest) == (boots + 1, "asleep")
+    assert read_boots_and_text(guest) == (boots + 1, "asleep")
 
 
 @pytest.mark.full

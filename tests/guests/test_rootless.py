@@ -60,7 +60,9 @@ def test_the_loopback_of_the_machine_is_out_of_reach(yard: RootlessNamespace, li
         yard.connect((tried, server.getsockname()[1]), timeout=1)
 
 
-def test_a_yard_ends_with_its_directory_and_spares_its_neighbour(yard: RootlessNamespace, tmp_path: Path) -> None:
+def test_a_namespace_ends_with_its_directory_and_spares_other_namespaces(
+    yard: RootlessNamespace, tmp_path: Path
+) -> None:
     neighbours, other = yard.get_pids(), RootlessNamespace(tmp_path / "yard").open()
     pids = other.get_pids().values()
     shutil.rmtree(other.directory)

@@ -36,7 +36,7 @@ def guest(own: GuestCloud) -> Guest:
     return found.act("os-start") if found.show()["status"] == "SHUTOFF" else found
 
 
-def test_the_greeting_tells_of_kvm_and_memory_and_there_is_no_blank_image(own: GuestCloud) -> None:
+def test_the_banner_mentions_kvm_and_memory_and_there_is_no_blank_image(own: GuestCloud) -> None:
     for words in ("1 QEMU hypervisor.", "KVM", "GiB of memory", "image tiny", "ssh first"):
         assert words in own.greeting
     assert not [image for image in own.demo.get("/images")["images"] if image["name"] != "tiny"]
@@ -80,7 +80,9 @@ def test_a_snapshot_brings_back_guest_and_volume_after_a_reset(own: GuestCloud, 
 
 
 @pytest.mark.full
-def test_the_cloud_recovers_when_every_process_of_the_yard_is_killed(own: GuestCloud, guest: Guest) -> None:
+def test_the_cloud_recovers_when_every_process_of_the_rootless_namespace_is_killed(
+    own: GuestCloud, guest: Guest
+) -> None:
     identity = own.yard.get_identity()
     for number in (signal.SIGSTOP, signal.SIGKILL):
         for member in own.yard.layout.list_members():
@@ -90,7 +92,7 @@ def test_the_cloud_recovers_when_every_process_of_the_yard_is_killed(own: GuestC
 
 
 @pytest.mark.usefixtures("guest")
-def test_the_greeting_suggests_a_login_if_guests_are_running(own: GuestCloud) -> None:
+def test_the_banner_suggests_a_login_if_guests_are_running(own: GuestCloud) -> None:
     own.kilonova("down")
     own.start()
     assert "ssh SERVER" in own.greeting

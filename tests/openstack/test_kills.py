@@ -22,7 +22,7 @@ def test_no_kill_loses_data_or_leaves_anything_behind(project):
     seed = int(os.environ.get("KILONOVA_TEST_SEED") or random.randrange(10**6))
     print(f"KILONOVA_TEST_SEED={seed}")
     chance, done = random.Random(seed), threading.Event()
-    users = [Lives(project, name, done) for name in ("image", "volume")]
+    users = [ServerLifecycleLoop(project, name, done) for name in ("image", "volume")]
     with ThreadPoolExecutor() as pool:
         running = [pool.submit(user.live) for user in users]
         try:
@@ -42,7 +42,7 @@ def test_no_kill_loses_data_or_leaves_anything_behind(project):
     assert_no_leftovers(project)
 
 
-class Lives:
+class ServerLifecycleLoop:
     """Takes one server after the other through all operations until `done` is set. None may end in ERROR."""
 
     def __init__(self, project, root, done):
@@ -75,9 +75,9 @@ class Lives:
         def actions():
             return len(compute.get(f"{path}/os-instance-actions")["instanceActions"])
 
-        before = patiently(actions)
+        before = call_with_retries(actions)
         self.request(lambda: compute.post(f"{path}/action", {action: value}), lambda: actions() > before)
-        patiently(lambda: self.server.becomes(then))
+        call_with_retries(lambda: self.server.becomes(then))
 
     def find(self):
         return self.project.member.compute.get(f"/servers?name={self.root}")["servers"]
@@ -85,9 +85,9 @@ class Lives:
     def boot(self):
         fields = self.project.root_volume() if self.root == "volume" else {}
         self.request(lambda: self.project.create(name=self.root, **fields), self.find)
-        (found,) = patiently(self.find)
+        (found,) = call_with_retries(self.find)
         self.server = Server(self.project, found["id"])
-        patiently(lambda: self.server.booted().write("/mark", self.server.id))
+        call_with_retries(lambda: self.server.booted().write("/mark", self.server.id))
 
     def attach(self):
         server, body = self.server, {"volumeAttachment": {"volumeId": self.volume}}
@@ -121,7 +121,7 @@ class Lives:
         self.request(self.server.delete, lambda: not self.find())
 
 
-def patiently(function):
+def call_with_retries(function):
     """Return the result of a function, which is called again while the API is unreachable."""
 
     def attempt():

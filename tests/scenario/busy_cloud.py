@@ -11,7 +11,7 @@ from tests.scenario.stage import IMAGE, create
 
 
 @contextmanager
-def at_work(demo: ComputeClient) -> Iterator[None]:
+def generate_load(demo: ComputeClient) -> Iterator[None]:
     """Create and delete servers and images in two background threads for the duration of the context."""
     over, wrong = threading.Event(), []
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.databases import KINDS, Places, Shared
+from tests.databases import KINDS, CloudDatabases, DatabasePool
 
 
 @pytest.fixture(scope="module", params=KINDS)
-def places(request: pytest.FixtureRequest, shared: Shared) -> Places:
+def places(request: pytest.FixtureRequest, shared: DatabasePool) -> CloudDatabases:
     """The databases for this module's cloud, parametrized by backend."""
     return shared.places(str(request.param))

@@ -16,7 +16,7 @@ from kilonova.cmd.support.client_files import write_client_files
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import BASE, login
-from tests.scenario.stage import SECRETS, Stage, settings
+from tests.scenario.stage import SECRETS, RunningCloud, settings
 
 LAB = "/lab"
 
@@ -31,7 +31,7 @@ class _ToCloud(SocketTransport):
 
 
 @contextmanager
-def listening(directory: Path, config: str = "") -> Iterator[Stage]:
+def start_listening_cloud(directory: Path, config: str = "") -> Iterator[RunningCloud]:
     """Run a two-host cloud on a real socket, with a state directory through which commands can find it."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
@@ -43,21 +43,23 @@ def listening(directory: Path, config: str = "") -> Iterator[Stage]:
             held.write("secrets.json", asdict(SECRETS))
             held.write("process.json", {"pid": os.getpid(), "url": cloud.base_url})
             transport = _ToCloud(cloud.base_url)
-            yield Stage(cloud, directory, transport, *(login(transport, name, name) for name in ("admin", "demo")))
+            yield RunningCloud(
+                cloud, directory, transport, *(login(transport, name, name) for name in ("admin", "demo"))
+            )
         finally:
             cloud.stop()
 
 
-def add_fault(cloud: Stage, kind: str, **parameters: Any) -> int:
+def add_fault(cloud: RunningCloud, kind: str, **parameters: Any) -> int:
     """Set a fault; returns its id."""
     body = {"fault": {"kind": kind, **parameters}}
     return int(cloud.admin.ok("POST", "/faults", body, service=LAB, status=201)["fault"]["id"])
 
 
-def clear_faults(cloud: Stage) -> None:
+def clear_faults(cloud: RunningCloud) -> None:
     cloud.admin.ok("DELETE", "/faults", service=LAB, status=204)
 
 
-def command(cloud: Stage, *words: object) -> int:
+def command(cloud: RunningCloud, *words: object) -> int:
     """Run `kilonova` on the cloud; returns the exit code."""
     return main([*map(str, words), "--state-dir", str(cloud.directory)])

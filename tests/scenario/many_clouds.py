@@ -9,7 +9,7 @@ from typing import Any
 
 from kilonova.clients.rest import Transport
 from tests.http.compute.cloud import BASE, ComputeClient, login
-from tests.scenario.stage import IMAGE, NETWORK, Stage
+from tests.scenario.stage import IMAGE, NETWORK, RunningCloud
 from tests.support.waiting import wait_until
 
 LAB = "/lab"
@@ -25,7 +25,7 @@ class _Redirected:
 
 
 @dataclass(frozen=True)
-class Extra:
+class LabCloudClients:
     """A lab cloud as the API shows it, and its first users."""
 
     shown: dict[str, Any]
@@ -34,7 +34,7 @@ class Extra:
 
 
 @contextmanager
-def lab_cloud(main: Stage, **options: int) -> Iterator[Extra]:
+def lab_cloud(main: RunningCloud, **options: int) -> Iterator[LabCloudClients]:
     """A lab cloud for the time of the block."""
     shown = main.admin.ok("POST", "/clouds", {"cloud": options}, service=LAB, status=201)["cloud"]
     transport: Any = _Redirected(main.transport, shown["url"])
@@ -42,7 +42,7 @@ def lab_cloud(main: Stage, **options: int) -> Iterator[Extra]:
         people = (
             login(transport, one, one, shown["credentials"][one]["auth"]["password"]) for one in ("admin", "demo")
         )
-        yield Extra(shown, *people)
+        yield LabCloudClients(shown, *people)
     finally:
         main.admin.ok("DELETE", f"/clouds/{shown['id']}", service=LAB, status=204)
 
@@ -59,7 +59,7 @@ def restore(admin: ComputeClient, name: str) -> None:
     admin.ok("POST", f"/snapshots/{name}/restore", service=LAB, status=204)
 
 
-def order(client: ComputeClient, name: str, **values: Any) -> dict[str, Any]:
+def request_server(client: ComputeClient, name: str, **values: Any) -> dict[str, Any]:
     """Ask for a server in the private network, and do not wait for it."""
     (image,) = client.get("/images?name=blank-x86_64-disk", service=IMAGE)["images"]
     (network,) = client.get("/networks?name=private", service=NETWORK)["networks"]
@@ -67,7 +67,7 @@ def order(client: ComputeClient, name: str, **values: Any) -> dict[str, Any]:
     return dict(client.ok("POST", "/servers", {"server": server | values})["server"])
 
 
-def built(client: ComputeClient) -> dict[str, str]:
+def wait_for_builds(client: ComputeClient) -> dict[str, str]:
     """The status of each server by its name, when none is building any more."""
 
     def statuses() -> dict[str, str]:

@@ -5,24 +5,24 @@ from __future__ import annotations
 from typing import Any
 
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import NETWORK, VOLUME, Stage, becomes, boot, volume, volume_becomes
+from tests.scenario.stage import NETWORK, VOLUME, RunningCloud, boot, volume, wait_for_status, wait_for_volume_status
 
 HOST = "OS-EXT-SRV-ATTR:host"
 
 
-def equipped(client: ComputeClient, **values: Any) -> tuple[str, str]:
+def boot_with_volume(client: ComputeClient, **values: Any) -> tuple[str, str]:
     """An ACTIVE server with a port and a volume that is deleted with it, and the volume."""
     server, disk = boot(client, **values)["id"], volume(client)
     body = {"volumeAttachment": {"volumeId": disk, "delete_on_termination": True}}
     client.at("2.79").ok("POST", f"/servers/{server}/os-volume_attachments", body)
-    volume_becomes(client, disk, "in-use")
+    wait_for_volume_status(client, disk, "in-use")
     return server, disk
 
 
-def done(client: ComputeClient, server: str, action: str, value: Any, status: str) -> dict[str, Any]:
+def act_and_wait(client: ComputeClient, server: str, action: str, value: Any, status: str) -> dict[str, Any]:
     """Request an action, wait until the server has the given status, and return the server."""
     client.ok("POST", f"/servers/{server}/action", {action: value})
-    return becomes(client, server, status)
+    return wait_for_status(client, server, status)
 
 
 def refusal(client: ComputeClient, status: int, server: str, action: str, value: Any = None) -> str:
@@ -30,7 +30,7 @@ def refusal(client: ComputeClient, status: int, server: str, action: str, value:
     return client.refused(status, "POST", f"/servers/{server}/action", {action: value})
 
 
-def host_of(here: Stage, server: str) -> Any:
+def host_of(here: RunningCloud, server: str) -> Any:
     """The host of a server, or None. Its ports, volumes and allocations must be there, too."""
     shown = here.admin.get(f"/servers/{server}")["server"]
     host = shown[HOST]
@@ -43,12 +43,12 @@ def host_of(here: Stage, server: str) -> Any:
     return host
 
 
-def last_migration(here: Stage, server: str) -> dict[str, Any]:
+def last_migration(here: RunningCloud, server: str) -> dict[str, Any]:
     """The newest migration record of a server."""
     return dict(here.admin.at("2.80").get(f"/os-migrations?instance_uuid={server}")["migrations"][0])
 
 
-def last_events(here: Stage, server: str) -> list[tuple[str, str]]:
+def last_events(here: RunningCloud, server: str) -> list[tuple[str, str]]:
     """The events of a server's newest action, oldest first, each with "Success" or its error."""
     path = f"/servers/{server}/os-instance-actions"
     request = here.admin.get(path)["instanceActions"][0]["request_id"]
@@ -56,11 +56,11 @@ def last_events(here: Stage, server: str) -> list[tuple[str, str]]:
     return [(event["event"], event["details"] or event["result"]) for event in reversed(events)]
 
 
-def service_of(here: Stage, host: str) -> str:
+def service_of(here: RunningCloud, host: str) -> str:
     """The path of a host's compute service, from microversion 2.53 on."""
     return "/os-services/" + str(here.admin.at("2.53").get(f"/os-services?host={host}")["services"][0]["id"])
 
 
-def force_down(here: Stage, host: str, down: bool = True) -> None:
+def force_down(here: RunningCloud, host: str, down: bool = True) -> None:
     """Set or clear the forced-down flag of a host's compute service."""
     here.admin.at("2.53").ok("PUT", service_of(here, host), {"forced_down": down})

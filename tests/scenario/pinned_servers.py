@@ -7,7 +7,7 @@ import sqlalchemy as sa
 from kilonova.core.numa.serialization import load_host
 from kilonova.core.numa.topology import HostTopology
 from kilonova.core.pci.pools import from_json
-from tests.scenario.stage import Stage
+from tests.scenario.stage import RunningCloud
 
 DEVICES = '{"vendor_id": "10de", "product_id": "20b5"}', '{"vendor_id": "8086"}'
 CONFIG = f"""
@@ -35,7 +35,7 @@ enabled_filters = ComputeFilter, NUMATopologyFilter, PciPassthroughFilter
 """
 
 
-def flavor(here: Stage, name: str, cpus: int, memory_mb: int = 512, **specs: str) -> str:
+def flavor(here: RunningCloud, name: str, cpus: int, memory_mb: int = 512, **specs: str) -> str:
     """A flavor with extra specs: `hw_cpu_policy` stands for hw:cpu_policy."""
     body = {"name": name, "vcpus": cpus, "ram": memory_mb, "disk": 1}
     made = str(here.admin.ok("POST", "/flavors", {"flavor": body})["flavor"]["id"])
@@ -47,7 +47,7 @@ def flavor(here: Stage, name: str, cpus: int, memory_mb: int = 512, **specs: str
     return made
 
 
-def left(here: Stage, host: str) -> tuple[HostTopology, dict[str, int]]:
+def get_free_hardware(here: RunningCloud, host: str) -> tuple[HostTopology, dict[str, int]]:
     """Return a host's reported NUMA topology and its free PCI devices by product ID."""
     (cell,) = (one for one in here.cloud._databases if (one.url.database or "").endswith(("cell1.db", "_cell")))
     with cell.read() as connection:

@@ -11,7 +11,7 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
 from tests.http.compute.cloud import BASE
-from tests.scenario.stage import Stage
+from tests.scenario.stage import RunningCloud
 from tests.support.waiting import wait_until
 
 SERVICE = "/scheduler"
@@ -19,7 +19,7 @@ Command = Callable[..., tuple[int, str]]
 
 
 @pytest.fixture
-def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Command:
+def command(here: RunningCloud, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Command:
     """The command line, as the administrator of the cloud: exit code, and what was printed."""
 
     def client(_arguments: object) -> RestClient:
@@ -40,7 +40,7 @@ def command(here: Stage, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return run
 
 
-def decided(here: Stage, reference: str, query: str = "") -> dict[str, Any]:
+def wait_for_decision(here: RunningCloud, reference: str, query: str = "") -> dict[str, Any]:
     """Wait until the scheduling decision for a reference is stored, and return it."""
     path = f"/decisions/{reference}{query}"
     wait_until(lambda: here.admin.status("GET", path, service=SERVICE) == 200)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.scenario.stage import Stage
+from tests.scenario.stage import RunningCloud
 
 CONFIG = """
 [oslo_messaging_notifications]
@@ -15,7 +15,7 @@ notification_format = both
 """
 
 
-def sent(here: Stage) -> list[dict[str, Any]]:
+def sent(here: RunningCloud) -> list[dict[str, Any]]:
     """The notifications in the log. The scheduler's come first: it has a queue of its own, so either may be ahead."""
     rows = [json.loads(line[line.index("{") :]) for line in here.log() if '"event_type"' in line]
     return sorted(rows, key=lambda row: not row["event_type"].startswith("scheduler."))

@@ -19,7 +19,7 @@ from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import Cloud, all_in_one
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.support.waiting import TIMEOUT, wait_until
 
@@ -33,7 +33,7 @@ def _flush_log() -> None:
 
 
 @dataclass(frozen=True)
-class Stage:
+class RunningCloud:
     """A running test cloud, its state directory, and clients for the users `admin` and `demo` (a member)."""
 
     cloud: Cloud
@@ -81,7 +81,7 @@ class Stage:
         }
 
 
-NOTHING: dict[str, list[str]] = {"ports": [], "volumes": [], "usage": []}
+NO_LEFTOVERS: dict[str, list[str]] = {"ports": [], "volumes": [], "usage": []}
 
 
 def settings(directory: Path, *, hosts: int = 2, port: int = 8774, config: str = "") -> AllInOneSettings:
@@ -104,9 +104,9 @@ def settings(directory: Path, *, hosts: int = 2, port: int = 8774, config: str =
 
 
 @contextmanager
-def stage(
-    directory: Path, places: Places | None = None, *, hosts: int = 2, port: int = 8774, config: str = ""
-) -> Iterator[Stage]:
+def start_cloud(
+    directory: Path, places: CloudDatabases | None = None, *, hosts: int = 2, port: int = 8774, config: str = ""
+) -> Iterator[RunningCloud]:
     """Run a cloud without a socket for the duration of the context.
 
     places: its databases; by default SQLite files in the directory. If the directory does not exist yet, the cloud is
@@ -121,13 +121,13 @@ def stage(
             cloud.start(listen=False)
             transport = WsgiTransport(cloud.app)
             people = login(transport, "admin", "admin"), login(transport, "demo", "demo")
-            yield Stage(cloud, directory, transport, *people)
+            yield RunningCloud(cloud, directory, transport, *people)
         finally:
             cloud.stop()
             _flush_log()  # as the exit of a process does
 
 
-def outside(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTransport:
+def create_remote_transport(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTransport:
     """Return a transport whose requests appear to come from another machine, not from this process."""
 
     def app(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
@@ -138,7 +138,7 @@ def outside(cloud: Cloud, address: str = "192.0.2.1") -> WsgiTransport:
     return WsgiTransport(app)
 
 
-def serving(cloud: Cloud, settings: ServerSettings | None = None) -> HttpServer:
+def create_http_server(cloud: Cloud, settings: ServerSettings | None = None) -> HttpServer:
     """Return an unstarted HTTP server for a cloud that does not listen itself."""
     assert cloud.app is not None
     host, port = cloud.base_url.removeprefix("http://").split(":")
@@ -168,7 +168,7 @@ def create(client: ComputeClient, **values: Any) -> str:
     return str(client.ok("POST", "/servers", {"server": server}, status=202)["server"]["id"])
 
 
-def becomes(client: ComputeClient, server: str, status: str, seconds: float = TIMEOUT) -> dict[str, Any]:
+def wait_for_status(client: ComputeClient, server: str, status: str, seconds: float = TIMEOUT) -> dict[str, Any]:
     """Wait until the server has the given status and no task state. Raises AssertionError on an unexpected ERROR."""
 
     def found() -> dict[str, Any] | None:
@@ -183,7 +183,7 @@ def becomes(client: ComputeClient, server: str, status: str, seconds: float = TI
 
 def boot(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """A new server that is ACTIVE."""
-    return becomes(client, create(client, **values), "ACTIVE")
+    return wait_for_status(client, create(client, **values), "ACTIVE")
 
 
 def act(client: ComputeClient, server: str, action: str, value: Any = None) -> None:
@@ -207,11 +207,11 @@ def server_gone(client: ComputeClient, server_id: str, seconds: float = TIMEOUT)
 def volume(client: ComputeClient, status: str = "available", **values: Any) -> str:
     """A new volume of 1 GB that has come to this status; its id."""
     made = client.ok("POST", "/volumes", {"volume": {"size": 1} | values}, service=VOLUME)["volume"]["id"]
-    volume_becomes(client, made, status)
+    wait_for_volume_status(client, made, status)
     return str(made)
 
 
-def volume_becomes(client: ComputeClient, volume_id: str, status: str) -> dict[str, Any]:
+def wait_for_volume_status(client: ComputeClient, volume_id: str, status: str) -> dict[str, Any]:
     """Wait until the volume has the given status, and return it."""
 
     def found() -> dict[str, Any] | None:

@@ -10,7 +10,16 @@ import pytest
 
 from kilonova.core import ids
 from kilonova.http.server.server import HttpServer
-from tests.scenario.stage import NOTHING, PLACEMENT, Stage, becomes, create, delete, image, stage
+from tests.scenario.stage import (
+    NO_LEFTOVERS,
+    PLACEMENT,
+    RunningCloud,
+    create,
+    delete,
+    image,
+    start_cloud,
+    wait_for_status,
+)
 from tests.support.waiting import wait_until
 from tests.workflows.cyborg import Cyborg
 
@@ -24,26 +33,28 @@ def cyborg() -> Cyborg:
 
 
 @pytest.fixture
-def here(tmp_path: Path, cyborg: Cyborg) -> Iterator[Stage]:
+def here(tmp_path: Path, cyborg: Cyborg) -> Iterator[RunningCloud]:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     server = HttpServer(cyborg, "127.0.0.1", port)
     server.start()
     try:
-        with stage(tmp_path / "state", config=f"[cyborg]\nendpoint_override = http://127.0.0.1:{port}/v2\n") as made:
+        with start_cloud(
+            tmp_path / "state", config=f"[cyborg]\nendpoint_override = http://127.0.0.1:{port}/v2\n"
+        ) as made:
             yield made
     finally:
         server.stop()
 
 
-def flavor(here: Stage, profile: str) -> str:
+def flavor(here: RunningCloud, profile: str) -> str:
     body = {"flavor": {"name": f"with-{profile}", "vcpus": 1, "ram": 128, "disk": 1}}
     made = str(here.admin.ok("POST", "/flavors", body)["flavor"]["id"])
     here.admin.ok("POST", f"/flavors/{made}/os-extra_specs", {"extra_specs": {"accel:device_profile": profile}})
     return made
 
 
-def card(here: Stage, host: str) -> str:
+def card(here: RunningCloud, host: str) -> str:
     """A device's provider below a host, as the accelerator service would make it."""
     root = here.provider(host)
     uuid = ids.derived_uuid(root, "card")
@@ -55,22 +66,24 @@ def card(here: Stage, host: str) -> str:
     return uuid
 
 
-def test_a_server_holds_its_device_until_it_is_deleted_and_another_finds_none(here: Stage, cyborg: Cyborg) -> None:
+def test_a_server_holds_its_device_until_it_is_deleted_and_another_finds_none(
+    here: RunningCloud, cyborg: Cyborg
+) -> None:
     device, chosen = card(here, "sim-0002"), flavor(here, "fpga")
     server = create(here.demo, flavorRef=chosen)
     wait_until(lambda: cyborg.binding)
     here.admin.at("2.82").ok("POST", "/os-server-external-events", {"events": cyborg.resolve()})
-    becomes(here.demo, server, "ACTIVE")
+    wait_for_status(here.demo, server, "ACTIVE")
     assert here.allocations(server)[device]["resources"] == {"FPGA": 1}
     assert [(arq["state"], arq["device_rp_uuid"], arq["hostname"]) for arq in cyborg.arqs.values()] == [
         ("Bound", device, "sim-0002")
     ]
     assert capacity(here, chosen) == 0
     delete(here.demo, server)
-    assert (cyborg.arqs, here.left(), capacity(here, chosen)) == ({}, NOTHING, 1)
+    assert (cyborg.arqs, here.left(), capacity(here, chosen)) == ({}, NO_LEFTOVERS, 1)
 
 
-def test_a_profile_that_is_not_there_is_said_to_the_user_and_nothing_is_made(here: Stage, cyborg: Cyborg) -> None:
+def test_an_unknown_profile_is_reported_and_nothing_is_created(here: RunningCloud, cyborg: Cyborg) -> None:
     card(here, "sim-0002")
     values = {"name": "s", "flavorRef": flavor(here, "gone"), "imageRef": image(here.demo), "networks": "none"}
     said = here.demo.at("2.37").refused(400, "POST", "/servers", {"server": values})
@@ -79,20 +92,20 @@ def test_a_profile_that_is_not_there_is_said_to_the_user_and_nothing_is_made(her
     said = here.admin.refused(400, "POST", "/capacity", asked, service=SCHEDULER)
     assert "Device profile gone" in said
     assert here.demo.get("/servers")["servers"] == []
-    assert (cyborg.arqs, here.left()) == ({}, NOTHING)
+    assert (cyborg.arqs, here.left()) == ({}, NO_LEFTOVERS)
 
 
 def test_a_cloud_without_an_accelerator_service_refuses_the_flavor(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", hosts=1) as here:
+    with start_cloud(tmp_path / "state", hosts=1) as here:
         values = {"name": "s", "flavorRef": flavor(here, "fpga"), "imageRef": image(here.demo), "networks": "none"}
         said = here.demo.at("2.37").refused(400, "POST", "/servers", {"server": values})
     assert said == "Device profile fpga of the flavor cannot be used: this cloud has no accelerator service."
 
 
-def test_an_accelerator_service_that_is_away_is_said_to_be_as_any_other_is(tmp_path: Path) -> None:
+def test_an_unreachable_accelerator_service_is_reported_like_any_other(tmp_path: Path) -> None:
     """Compute's contract has no 503 for it; the scheduler's has."""
     config = "[cyborg]\nendpoint_override = http://127.0.0.1:9/\n"
-    with stage(tmp_path / "state", hosts=1, config=config) as here:
+    with start_cloud(tmp_path / "state", hosts=1, config=config) as here:
         values = {"name": "s", "flavorRef": flavor(here, "fpga"), "imageRef": image(here.demo), "networks": "none"}
         said = here.demo.at("2.37").refused(500, "POST", "/servers", {"server": values})
         assert said.startswith("The accelerator service does not answer: ")
@@ -101,6 +114,6 @@ def test_an_accelerator_service_that_is_away_is_said_to_be_as_any_other_is(tmp_p
         assert here.demo.get("/servers")["servers"] == []
 
 
-def capacity(here: Stage, chosen: str) -> int:
+def capacity(here: RunningCloud, chosen: str) -> int:
     asked = {"capacity": {"flavor": chosen}}
     return int(here.admin.ok("POST", "/capacity", asked, service=SCHEDULER)["capacity"]["fits"])

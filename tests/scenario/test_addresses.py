@@ -7,20 +7,20 @@ from typing import Any
 
 import pytest
 
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import NETWORK, NOTHING, Stage, boot, delete, network, stage
+from tests.scenario.stage import NETWORK, NO_LEFTOVERS, RunningCloud, boot, delete, network, start_cloud
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("addresses") / "state", places) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("addresses") / "state", places) as made:
         yield made
 
 
 @pytest.fixture
-def demo(here: Stage) -> ComputeClient:
+def demo(here: RunningCloud) -> ComputeClient:
     return here.demo.at("2.96")
 
 
@@ -37,7 +37,7 @@ def floating(client: ComputeClient, **values: Any) -> dict[str, Any]:
     return made
 
 
-def test_a_floating_ip_shows_with_its_server_as_long_as_it_has_it(here: Stage, demo: ComputeClient) -> None:
+def test_a_floating_ip_shows_with_its_server_as_long_as_it_has_it(here: RunningCloud, demo: ComputeClient) -> None:
     server = boot(demo)["id"]
     (port,) = demo.get(f"/ports?device_id={server}", service=NETWORK)["ports"]
     (fixed,) = [row["ip_address"] for row in port["fixed_ips"]]
@@ -52,7 +52,7 @@ def test_a_floating_ip_shows_with_its_server_as_long_as_it_has_it(here: Stage, d
     wait_until(lambda: addresses(demo, server) == {fixed: "fixed"})
     demo.ok("DELETE", f"/floatingips/{made['id']}", service=NETWORK, status=204)
     delete(demo, server)
-    assert here.left() == NOTHING
+    assert here.left() == NO_LEFTOVERS
 
 
 def test_a_floating_ip_made_for_a_port_is_free_when_the_server_has_gone(demo: ComputeClient) -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.http.compute.cloud import boot
-from tests.scenario.password_search import holders
-from tests.scenario.stage import becomes, create
+from tests.scenario.password_search import find_files_containing
+from tests.scenario.stage import create, wait_for_status
 from tests.support.waiting import wait_until
 from tests.upgrade.keep import people, up
 
@@ -24,14 +24,14 @@ def test_no_database_and_no_log_ever_holds_the_password_of_a_server(tmp_path: Pa
     with up(state, signal.SIGKILL, *NETWORKS):
         demo = people(state)[1]
         boot(demo, name="finished", adminPass=PASSWORD)
-        assert holders(state, PASSWORD) == []
+        assert find_files_containing(state, PASSWORD) == []
     with up(state, signal.SIGKILL, "--config-file", str(slow)):
         demo = people(state)[1]
         interrupted = create(demo, name="interrupted", adminPass=PASSWORD)
         wait_until(lambda: demo.get(f"/servers/{interrupted}")["server"]["OS-EXT-STS:task_state"] == "spawning")
-        assert holders(state, PASSWORD) == []
-    assert holders(state, PASSWORD) == []
+        assert find_files_containing(state, PASSWORD) == []
+    assert find_files_containing(state, PASSWORD) == []
     with up(state, signal.SIGTERM):
-        becomes(people(state)[1], interrupted, "ACTIVE")
-    assert holders(state, PASSWORD) == []
-    assert "databases/cell1.db" in holders(state, "interrupted")  # it would have been found
+        wait_for_status(people(state)[1], interrupted, "ACTIVE")
+    assert find_files_containing(state, PASSWORD) == []
+    assert "databases/cell1.db" in find_files_containing(state, "interrupted")  # it would have been found

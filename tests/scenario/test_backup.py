@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.http.compute.cloud import BASE, ComputeClient
-from tests.scenario.busy_cloud import at_work
+from tests.scenario.busy_cloud import generate_load
 from tests.scenario.stage import IMAGE, NETWORK, VOLUME
 from tests.support.waiting import wait_until
 from tests.upgrade.keep import people, up
@@ -37,7 +37,7 @@ def backups(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
     with up(place / "state", signal.SIGKILL, *NETWORKS):
         admin, demo = people(place / "state")
         admin.ok("PUT", f"/os-quota-sets/{demo.project}", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}})
-        with at_work(demo):
+        with generate_load(demo):
             for path in made:
                 wait_until(lambda: len(demo.get("/servers")["servers"]) > 5 * (1 + made.index(path)))  # noqa: B023
                 done = command("backup", path, "--state-dir", place / "state")

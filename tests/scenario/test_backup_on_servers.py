@@ -17,10 +17,10 @@ import sqlalchemy as sa
 from kilonova.conductor import reconciler_loop, reconcilers
 from kilonova.conductor.reconciler_loop import RECONCILERS, ReconcilerLoop
 from kilonova.wiring.standalone.up_process import CloudRouter
-from tests.databases import CLOUD, Places
+from tests.databases import CLOUD, CloudDatabases
 from tests.deploy.servers import SERVERS, databases
-from tests.scenario.busy_cloud import at_work
-from tests.scenario.stage import NETWORK, Stage, stage
+from tests.scenario.busy_cloud import generate_load
+from tests.scenario.stage import NETWORK, RunningCloud, start_cloud
 from tests.support.waiting import wait_until
 
 PAGE = Path(__file__).parents[2] / "docs/admin/backup.md"
@@ -106,7 +106,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconciler_loop, "INITIAL_DELAY_S", 10_000.0)
 
 
-def contradictions(here: Stage) -> dict[str, Any]:
+def find_inconsistencies(here: RunningCloud) -> dict[str, Any]:
     """Where ports, allocations and quotas differ from the servers. One in ERROR may keep what it had on its host."""
     rows = {row["id"]: row["status"] for row in here.demo.get("/servers/detail")["servers"]}
     failed = {server for server, status in rows.items() if status == "ERROR"}
@@ -129,7 +129,7 @@ def contradictions(here: Stage) -> dict[str, Any]:
     return {name: which for name, which in found.items() if which}
 
 
-def wait_until_idle(here: Stage, repair: Callable[[], int] = lambda: 0) -> None:
+def wait_until_idle(here: RunningCloud, repair: Callable[[], int] = lambda: 0) -> None:
     """Wait until there is nothing to repair and no server has a task. A failure shows the log of those that have."""
 
     def busy() -> list[str]:
@@ -160,13 +160,13 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
 ) -> None:
     config = configuration(url)
     (tmp_path / "backup").mkdir()
-    places = Places(kind, "", lambda: None)
-    with stage(tmp_path / "state", places, config=config) as before:
+    places = CloudDatabases(kind, "", lambda: None)
+    with start_cloud(tmp_path / "state", places, config=config) as before:
         (tmp_path / "state/state.json").write_text("{}")  # which `kilonova up` makes
         before.admin.ok(
             "PUT", f"/os-quota-sets/{before.demo.project}", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}
         )
-        with at_work(before.demo):
+        with generate_load(before.demo):
             wait_until(lambda: len(before.demo.get("/servers")["servers"]) > 5)
             follow(f"backup {kind}")
             follow("backup files")
@@ -174,7 +174,7 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
     shutil.rmtree(tmp_path / "state")
     follow("restore files")
     follow(f"restore {kind}")
-    with stage(tmp_path / "state", places, config=config) as after:
+    with start_cloud(tmp_path / "state", places, config=config) as after:
         assert isinstance(after.cloud.app, CloudRouter)
         repairs = next(part for part in after.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop))
         # A server that was copied while its cell took it over stays in BUILD until this reconciler has run.
@@ -184,4 +184,4 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
                 repairs.run(reconciler.name)
                 apply_pending(after, reconciler.name)
             wait_until_idle(after)
-        assert contradictions(after) == {}
+        assert find_inconsistencies(after) == {}

@@ -17,7 +17,7 @@ from kilonova.virt.simulated.screen import HEIGHT, WIDTH
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console, token_of
-from tests.scenario.stage import becomes, boot, delete, settings
+from tests.scenario.stage import boot, delete, settings, wait_for_status
 
 CONFIG = """
 [console]
@@ -136,5 +136,5 @@ def test_a_guest_that_is_shut_down_at_its_console_is_off(demo: ComputeClient) ->
     server = boot(demo)
     with websocket(open_console(demo, server, "serial", "serial")) as console:
         console.send("poweroff\r")
-        becomes(demo, server["id"], "SHUTOFF")
+        wait_for_status(demo, server["id"], "SHUTOFF")
     delete(demo, server["id"])

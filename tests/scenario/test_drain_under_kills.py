@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from tests.chaos.one_process import one_process
-from tests.deploy.people import People, amiss
-from tests.scenario.stage import act, becomes, create
+from tests.deploy.people import DeploymentUsers, find_inconsistencies
+from tests.scenario.stage import act, create, wait_for_status
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
@@ -22,14 +22,14 @@ DRAINED = [f"sim-{number:04}" for number in range(1, 21)]
 
 def test_twenty_of_forty_hosts_are_drained_under_ten_kills(tmp_path: Path) -> None:
     with one_process(tmp_path, hosts=40) as made:
-        people, process = People(made), made.processes["cloud"]
+        people, process = DeploymentUsers(made), made.processes["cloud"]
         people.settle_in(40)
         admin = people.admin.at("2.74")
         create(people.demo, min_count=60)
         wait_until(lambda: [row["status"] for row in people.servers()] == ["ACTIVE"] * 60, 120)
         for row in people.servers()[::5]:
             act(people.demo, row["id"], "os-stop")
-            becomes(people.demo, row["id"], "SHUTOFF")
+            wait_for_status(people.demo, row["id"], "SHUTOFF")
         before = {row["id"]: row["status"] for row in people.servers()}
 
         def ended(path: str) -> Any:
@@ -52,4 +52,4 @@ def test_twenty_of_forty_hosts_are_drained_under_ten_kills(tmp_path: Path) -> No
         assert {row["id"]: row["status"] for row in after} == before
         assert {row[HOST] for row in after}.isdisjoint(DRAINED)
         assert len(admin.get("/os-migrations")["migrations"]) == moves >= 20
-        assert amiss(people, set()) == {}
+        assert find_inconsistencies(people, set()) == {}

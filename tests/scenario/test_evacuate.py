@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.databases import Places
-from tests.scenario.moving import done, equipped, force_down, host_of, last_migration, refusal
-from tests.scenario.stage import becomes, boot, stage
+from tests.databases import CloudDatabases
+from tests.scenario.moving import act_and_wait, boot_with_volume, force_down, host_of, last_migration, refusal
+from tests.scenario.stage import boot, start_cloud, wait_for_status
 
 
-def test_a_server_leaves_a_host_that_is_down_and_the_host_cleans_up(tmp_path: Path, places: Places) -> None:
-    with stage(tmp_path / "state", places) as here:
-        server, _ = equipped(here.demo)
+def test_a_server_leaves_a_host_that_is_down_and_the_host_cleans_up(tmp_path: Path, places: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", places) as here:
+        server, _ = boot_with_volume(here.demo)
         admin, source, used = here.admin.at("2.94"), host_of(here, server), here.used()
         assert "still in use" in refusal(admin, 400, server, "evacuate", {})
         force_down(here, source)
-        done(admin, server, "evacuate", {}, "ACTIVE")
+        act_and_wait(admin, server, "evacuate", {}, "ACTIVE")
         assert (host_of(here, server) != source, here.used()) == (True, used)
         assert last_migration(here, server)["migration_type"] == "evacuation"
         here.admin.ok("POST", "/reconcilers/migrations", {"reconcile": {}}, service="/scheduler")
@@ -25,7 +25,7 @@ def test_a_server_leaves_a_host_that_is_down_and_the_host_cleans_up(tmp_path: Pa
 
 def test_what_the_microversions_of_evacuate_change(tmp_path: Path) -> None:
     config = "[filter_scheduler]\nenabled_filters = ComputeFilter, IsolatedHostsFilter\nisolated_hosts = sim-0003\n"
-    with stage(tmp_path / "state", hosts=3, config=config) as here:
+    with start_cloud(tmp_path / "state", hosts=3, config=config) as here:
         admin, isolated = here.admin, {"host": "sim-0003"}
         first, second, third = (boot(admin.at("2.74"), host="sim-0001", networks="none")["id"] for _ in range(3))
         force_down(here, "sim-0001")
@@ -39,9 +39,11 @@ def test_what_the_microversions_of_evacuate_change(tmp_path: Path) -> None:
 
         body = {"evacuate": isolated | {"onSharedStorage": "False", "adminPass": "p"}}
         assert admin.at("2.13").ok("POST", f"/servers/{first}/action", body) == {"adminPass": "p"}
-        becomes(admin, first, "ACTIVE")
-        assert "No valid host" in done(admin.at("2.29"), second, "evacuate", isolated, "ERROR")["fault"]["message"]
+        wait_for_status(admin, first, "ACTIVE")
+        assert (
+            "No valid host" in act_and_wait(admin.at("2.29"), second, "evacuate", isolated, "ERROR")["fault"]["message"]
+        )
         assert (host_of(here, second), last_migration(here, second)["status"]) == ("sim-0001", "error")
-        done(admin.at("2.67"), second, "evacuate", isolated | {"force": True}, "ACTIVE")
-        done(admin.at("2.95"), third, "evacuate", {}, "SHUTOFF")
+        act_and_wait(admin.at("2.67"), second, "evacuate", isolated | {"force": True}, "ACTIVE")
+        act_and_wait(admin.at("2.95"), third, "evacuate", {}, "SHUTOFF")
         assert [host_of(here, one) for one in (first, second, third)] == ["sim-0003", "sim-0003", "sim-0002"]

@@ -12,21 +12,21 @@ import sqlalchemy as sa
 
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.support import api_clients
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import BASE
-from tests.scenario.scheduler_commands import SERVICE, Command, command, decided
-from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, flavor, stage
+from tests.scenario.scheduler_commands import SERVICE, Command, command, wait_for_decision
+from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, boot, create, delete, flavor, start_cloud, wait_for_status
 
 __all__ = ["command"]  # fixtures
 
 CONFIG = "[quota]\ninstances = -1\ncores = -1\nram = -1\n[simulated]\nmemory_mb = 4096\nvcpus = 4\n"
-BEATING = {"agents", "services", "conductors", "compute_nodes"}
+HEARTBEAT_TABLES = {"agents", "services", "conductors", "compute_nodes"}
 """Tables that change by themselves."""
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("explain") / "state", places, hosts=3, config=CONFIG) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("explain") / "state", places, hosts=3, config=CONFIG) as made:
         yield made
 
 
@@ -38,14 +38,14 @@ def unwrapped(result: tuple[int, str]) -> str:
     return " ".join(result[1].split())
 
 
-def host_of(here: Stage, server: str) -> str:
+def host_of(here: RunningCloud, server: str) -> str:
     return str(here.admin.get(f"/servers/{server}")["server"]["OS-EXT-SRV-ATTR:host"])
 
 
-def test_the_story_of_a_server_is_told_stage_by_stage(here: Stage, command: Command) -> None:
+def test_a_scheduling_decision_is_explained_stage_by_stage(here: RunningCloud, command: Command) -> None:
     server = boot(here.demo.at("2.37"), networks="none")["id"]
     host = host_of(here, server)
-    decision = decided(here, server, f"?host={host}")
+    decision = wait_for_decision(here, server, f"?host={host}")
     assert [row["number"] for row in decision["stages"]] == list(range(1, 9))
     told = stages(decision)
     assert told["candidates"]["candidates"] == told["host states"]["hosts"] == 3
@@ -54,7 +54,11 @@ def test_the_story_of_a_server_is_told_stage_by_stage(here: Stage, command: Comm
     assert len(told["claim"]["alternates"]) == 2
     assert all(told[name]["milliseconds"] > 0 for name in ("request", "candidates", "filters", "weighers", "claim"))
     assert decision["fate"]["what"] == "winner"
-    assert decided(here, decision["request_id"])["id"] == decided(here, str(decision["id"]))["id"] == decision["id"]
+    assert (
+        wait_for_decision(here, decision["request_id"])["id"]
+        == wait_for_decision(here, str(decision["id"]))["id"]
+        == decision["id"]
+    )
     code, text = command("explain", server, "--all", "--host", told["claim"]["alternates"][0])
     assert code == 0
     for words in (
@@ -72,9 +76,11 @@ def test_the_story_of_a_server_is_told_stage_by_stage(here: Stage, command: Comm
     delete(here.demo, server)
 
 
-def test_the_second_of_two_equal_requests_says_when_the_hosts_were_looked_at(here: Stage, command: Command) -> None:
+def test_the_second_of_two_equal_requests_says_when_the_hosts_were_looked_at(
+    here: RunningCloud, command: Command
+) -> None:
     servers = [boot(here.demo.at("2.37"), networks="none")["id"] for _ in range(2)]
-    told = stages(decided(here, servers[1]))["host states"]
+    told = stages(wait_for_decision(here, servers[1]))["host states"]
     assert told["hosts"] == 3
     assert told["listed_at"] is not None
     assert 1 <= told["looked_at"] <= 3
@@ -82,10 +88,10 @@ def test_the_second_of_two_equal_requests_says_when_the_hosts_were_looked_at(her
     delete(here.demo, *servers)
 
 
-def test_a_server_may_be_told_by_its_name_if_it_is_the_only_one(here: Stage, command: Command) -> None:
+def test_a_server_may_be_given_by_name_if_the_name_is_unique(here: RunningCloud, command: Command) -> None:
     demo = here.demo.at("2.37")
     server = boot(demo, networks="none", name="one.and+only")["id"]
-    decided(here, server)
+    wait_for_decision(here, server)
     assert command("explain", "one.and+only", "-f", "json")[0] == 0
     twin = boot(demo, networks="none", name="one.and+only")["id"]
     code, text = command("explain", "one.and+only")
@@ -96,13 +102,13 @@ def test_a_server_may_be_told_by_its_name_if_it_is_the_only_one(here: Stage, com
     delete(here.demo, server, twin)
 
 
-def test_no_valid_host_names_the_filter_to_those_who_may_know(here: Stage, command: Command) -> None:
+def test_no_valid_host_names_the_filter_to_those_who_may_know(here: RunningCloud, command: Command) -> None:
     extra = {"extra_specs": {"capabilities:hypervisor_type": "zVM"}}
     admin = here.admin
     made = admin.ok("POST", "/flavors", {"flavor": {"name": "odd", "ram": 64, "vcpus": 1, "disk": 1}})["flavor"]["id"]
     admin.ok("POST", f"/flavors/{made}/os-extra_specs", extra)
     server = create(here.demo.at("2.37"), networks="none", flavorRef=made)
-    becomes(here.demo, server, "ERROR")
+    wait_for_status(here.demo, server, "ERROR")
     plain = here.demo.get(f"/servers/{server}")["server"]["fault"]
     assert plain["message"] == (
         "No valid host was found. There are not enough hosts available. "
@@ -112,7 +118,7 @@ def test_no_valid_host_names_the_filter_to_those_who_may_know(here: Stage, comma
     details = admin.get(f"/servers/{server}")["server"]["fault"]["details"]
     assert details.startswith("Filters: ComputeCapabilitiesFilter left none of 3 hosts. 3 hosts: its hypervisor_type")
     assert "The nearest miss is sim-" in details
-    decision = decided(here, server)
+    decision = wait_for_decision(here, server)
     assert (decision["outcome"], decision["explanation"]) == ("no_valid_host", details)
     code, text = command("explain", server)
     assert (code, "candidates" in text) == (0, False)
@@ -122,11 +128,11 @@ def test_no_valid_host_names_the_filter_to_those_who_may_know(here: Stage, comma
     admin.ok("DELETE", f"/flavors/{made}")
 
 
-def test_a_cloud_that_is_full_says_what_runs_out(here: Stage, command: Command) -> None:
+def test_a_cloud_that_is_full_says_what_runs_out(here: RunningCloud, command: Command) -> None:
     large = flavor(here.demo, "m1.large")
     server = create(here.demo.at("2.37"), networks="none", flavorRef=large)
-    becomes(here.demo, server, "ERROR")
-    shortage = stages(decided(here, server))["candidates"]["shortage"]
+    wait_for_status(here.demo, server, "ERROR")
+    shortage = stages(wait_for_decision(here, server))["candidates"]["shortage"]
     assert shortage["reasons"] == [{"hosts": 3, "text": shortage["first"][0]["text"]}]
     lack = "it needs 8,192 MB of memory, the largest of 3 hosts has 3,584 free."
     assert unwrapped(command("explain", server)).startswith(f"No host was found: {lack}")
@@ -143,15 +149,15 @@ def test_a_cloud_that_is_full_says_what_runs_out(here: Stage, command: Command) 
     ],
 )
 def test_a_request_that_failed_as_a_whole_has_no_winner_and_its_owner_learns_why(
-    here: Stage, command: Command, monkeypatch: pytest.MonkeyPatch, policy: str, size: str, reason: str
+    here: RunningCloud, command: Command, monkeypatch: pytest.MonkeyPatch, policy: str, size: str, reason: str
 ) -> None:
     demo = here.demo.at("2.64")
     group = demo.ok("POST", "/os-server-groups", {"server_group": {"name": "g", "policy": policy}})["server_group"]
     image = here.demo.get("/v2/images?name=cirros-0.6.3-x86_64-disk", service="/image")["images"][0]["id"]
     body = {"name": "four", "flavorRef": flavor(demo, size), "imageRef": image, "networks": "none", "min_count": 4}
     server = demo.ok("POST", "/servers", {"server": body, "os:scheduler_hints": {"group": group["id"]}})["server"]["id"]
-    becomes(demo, server, "ERROR")
-    servers = decided(here, server)["servers"]
+    wait_for_status(demo, server, "ERROR")
+    servers = wait_for_decision(here, server)["servers"]
     text = unwrapped(command("explain", server, "--all"))
     assert text.startswith("The request failed as a whole: only ")
     assert (reason in text, "winner" in text) == (True, False)
@@ -167,18 +173,18 @@ def test_a_request_that_failed_as_a_whole_has_no_winner_and_its_owner_learns_why
     demo.ok("DELETE", f"/os-server-groups/{group['id']}")
 
 
-def dump(here: Stage) -> dict[str, list[Any]]:
+def dump(here: RunningCloud) -> dict[str, list[Any]]:
     """Every row of every database, except what changes by itself."""
     found = {}
     for database in here.cloud._databases:
         with database.read() as connection:
-            for table in set(sa.inspect(database._reader).get_table_names()) - BEATING:
+            for table in set(sa.inspect(database._reader).get_table_names()) - HEARTBEAT_TABLES:
                 rows = connection.execute(sa.text(f"SELECT * FROM {table}"))
                 found[f"{database.url.database}.{table}"] = sorted(map(repr, rows))
     return found
 
 
-def test_a_dry_run_and_a_count_of_what_fits_write_nothing(here: Stage, command: Command) -> None:
+def test_a_dry_run_and_a_count_of_what_fits_write_nothing(here: RunningCloud, command: Command) -> None:
     group = here.admin.at("2.64").ok(
         "POST", "/os-server-groups", {"server_group": {"name": "apart", "policy": "anti-affinity"}}
     )["server_group"]["id"]
@@ -205,23 +211,23 @@ def test_a_dry_run_and_a_count_of_what_fits_write_nothing(here: Stage, command: 
     here.admin.ok("DELETE", f"/os-server-groups/{group}", status=204)
 
 
-def test_the_capacity_is_what_then_really_fits(here: Stage, command: Command) -> None:
+def test_the_capacity_is_what_then_really_fits(here: RunningCloud, command: Command) -> None:
     fits = json.loads(command("capacity", "--flavor", "m1.small", "-f", "json")[1])
     assert 0 < fits["fits"] <= 6
     demo = here.demo.at("2.37")
     small = flavor(demo, "m1.small")
     servers = [boot(demo, networks="none", flavorRef=small)["id"] for _ in range(fits["fits"])]
     refused = create(demo, networks="none", flavorRef=small)
-    becomes(demo, refused, "ERROR")
+    wait_for_status(demo, refused, "ERROR")
     code, text = command("capacity", "--flavor", "m1.small")
     assert (code, text.partition(":")[0]) == (3, "None fits")
     delete(demo, refused, *servers)
-    assert here.left() == NOTHING
+    assert here.left() == NO_LEFTOVERS
 
 
-def test_a_request_as_it_was_can_be_thought_through_again(here: Stage, command: Command, tmp_path: Path) -> None:
+def test_a_past_request_can_be_simulated_again(here: RunningCloud, command: Command, tmp_path: Path) -> None:
     server = boot(here.demo.at("2.37"), networks="none")["id"]
-    spec = stages(decided(here, server))["request"]["spec"]
+    spec = stages(wait_for_decision(here, server))["request"]["spec"]
     (tmp_path / "spec.json").write_text(json.dumps(spec))
     for words in (("--server", server), ("--spec", str(tmp_path / "spec.json"))):
         code, text = command("simulate", *words, "-f", "json")
@@ -229,10 +235,12 @@ def test_a_request_as_it_was_can_be_thought_through_again(here: Stage, command: 
     delete(here.demo, server)
 
 
-def test_recorded_requests_are_replayed_under_other_settings(here: Stage, command: Command, tmp_path: Path) -> None:
+def test_recorded_requests_are_replayed_under_other_settings(
+    here: RunningCloud, command: Command, tmp_path: Path
+) -> None:
     servers = [boot(here.demo.at("2.37"), networks="none")["id"] for _ in range(3)]
     for server in servers:
-        decided(here, server)
+        wait_for_decision(here, server)
     delete(here.demo, *servers)
     file = str(tmp_path / "recording.json")
     code, text = command("record", file, "--last", "3")
@@ -250,11 +258,11 @@ def test_recorded_requests_are_replayed_under_other_settings(here: Stage, comman
     assert ("hosts in use" in table, "servers placed" in table) == (True, False)
 
 
-def test_lists_are_in_pages_and_only_for_administrators(here: Stage) -> None:
+def test_lists_are_in_pages_and_only_for_administrators(here: RunningCloud) -> None:
     for _ in range(2):
         delete(here.demo, boot(here.demo.at("2.37"), networks="none")["id"])
     server = boot(here.demo.at("2.37"), networks="none")["id"]
-    decided(here, server)
+    wait_for_decision(here, server)
     first = here.admin.get("/decisions?limit=2", service=SERVICE)
     assert len(first["decisions"]) == 2
     (link,) = first["decisions_links"]
@@ -279,8 +287,8 @@ def test_lists_are_in_pages_and_only_for_administrators(here: Stage) -> None:
     delete(here.demo, server)
 
 
-def test_who_is_no_administrator_is_told_whose_credentials_to_take(
-    here: Stage, command: Command, monkeypatch: pytest.MonkeyPatch
+def test_the_error_for_a_non_administrator_names_the_credentials_to_use(
+    here: RunningCloud, command: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     way, token = here.transport, FixedToken(here.demo.token)
     monkeypatch.setattr(
@@ -323,7 +331,7 @@ def test_bad_input_is_one_clear_sentence(command: Command, words: tuple[str, ...
     assert text.count("\n") == 1
 
 
-def test_operators_see_what_conductors_repair_and_can_have_it_done_now(here: Stage, command: Command) -> None:
+def test_operators_see_what_conductors_repair_and_can_have_it_done_now(here: RunningCloud, command: Command) -> None:
     code, printed = command("reconcile")
     assert code == 0
     assert "| guests " in printed

@@ -17,39 +17,51 @@ from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active_faults
 from kilonova.wiring import all_in_one
-from tests.scenario.laboratory import LAB, add_fault, clear_faults, command, listening
-from tests.scenario.stage import IMAGE, NETWORK, PLACEMENT, VOLUME, Stage, act, becomes, boot, create, delete, settings
+from tests.scenario.laboratory import LAB, add_fault, clear_faults, command, start_listening_cloud
+from tests.scenario.stage import (
+    IMAGE,
+    NETWORK,
+    PLACEMENT,
+    VOLUME,
+    RunningCloud,
+    act,
+    boot,
+    create,
+    delete,
+    settings,
+    wait_for_status,
+)
 from tests.support.waiting import wait_until
 
 HOST = "OS-EXT-SRV-ATTR:host"
 
 
 @pytest.fixture(scope="module")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    with listening(tmp_path_factory.mktemp("faults")) as made:
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
+    with start_listening_cloud(tmp_path_factory.mktemp("faults")) as made:
         yield made
 
 
 @pytest.fixture
-def cloud(running: Stage) -> Iterator[Stage]:
+def cloud(running: RunningCloud) -> Iterator[RunningCloud]:
     yield running
     clear_faults(running)
     delete(running.demo, *(server["id"] for server in running.demo.get("/servers")["servers"]))
 
 
-def hits(cloud: Stage) -> list[int]:
+def hits(cloud: RunningCloud) -> list[int]:
     return [fault["hits"] for fault in cloud.admin.get("/faults", service=LAB)["faults"]]
 
 
-def shown(cloud: Stage, server: str) -> Any:
+def shown(cloud: RunningCloud, server: str) -> Any:
     return cloud.admin.get(f"/servers/{server}", Prefer="wait=0")["server"]
 
 
-def down_hosts(cloud: Stage) -> list[str]:
+def down_hosts(cloud: RunningCloud) -> list[str]:
     return [row["host"] for row in cloud.admin.get("/os-services")["services"] if row["state"] == "down"]
 
 
-def test_the_laboratory_is_for_administrators(cloud: Stage) -> None:
+def test_the_lab_api_is_for_administrators(cloud: RunningCloud) -> None:
     assert "administrators" in cloud.demo.refused(403, "GET", "/faults", service=LAB)
     nobody = replace(cloud.demo, token="")
     assert nobody.status("GET", "/faults", service=LAB) == 401
@@ -68,7 +80,7 @@ def test_the_laboratory_is_for_administrators(cloud: Stage) -> None:
     ],
 )
 def test_an_operation_fails_n_times_in_the_format_of_its_service(
-    cloud: Stage, prefix: str, operation: str, key: str
+    cloud: RunningCloud, prefix: str, operation: str, key: str
 ) -> None:
     add_fault(cloud, "api-error", operation=operation, status=429, times=2, retry_after=7)
     path, prefix = "/" + operation.rpartition("/")[2], prefix.format(project=cloud.admin.project)
@@ -80,21 +92,21 @@ def test_an_operation_fails_n_times_in_the_format_of_its_service(
     assert hits(cloud) == []
 
 
-def test_a_fault_of_one_action_spares_the_others(cloud: Stage) -> None:
+def test_a_fault_of_one_action_spares_the_others(cloud: RunningCloud) -> None:
     server = boot(cloud.demo)["id"]
     add_fault(cloud, "api-error", operation="POST /servers/{server}/action pause", status=409)
     cloud.demo.refused(409, "POST", f"/servers/{server}/action", {"pause": None})
     act(cloud.demo, server, "os-stop")
 
 
-def test_the_calls_of_services_fail_only_on_request(cloud: Stage) -> None:
+def test_the_calls_of_services_fail_only_on_request(cloud: RunningCloud) -> None:
     add_fault(cloud, "api-error", operation="POST /ports", status=409)
     boot(cloud.demo)
     add_fault(cloud, "api-error", operation="POST /ports", status=409, callers="services")
-    becomes(cloud.demo, create(cloud.demo), "ERROR")
+    wait_for_status(cloud.demo, create(cloud.demo), "ERROR")
 
 
-def test_late_answers_keep_nobody_else_waiting_and_end_with_their_fault(cloud: Stage) -> None:
+def test_late_answers_keep_nobody_else_waiting_and_end_with_their_fault(cloud: RunningCloud) -> None:
     fault = add_fault(cloud, "api-delay", operation="GET /flavors", seconds=600)
     with ThreadPoolExecutor(8) as pool:
         late = [pool.submit(cloud.demo.status, "GET", "/flavors") for _ in range(8)]
@@ -105,20 +117,20 @@ def test_late_answers_keep_nobody_else_waiting_and_end_with_their_fault(cloud: S
         assert [answer.result() for answer in late] == [200] * 8
 
 
-def test_a_failed_spawn_is_tried_on_another_host_unless_the_driver_aborts(cloud: Stage) -> None:
+def test_a_failed_spawn_is_tried_on_another_host_unless_the_driver_aborts(cloud: RunningCloud) -> None:
     add_fault(cloud, "driver-error", times=1)
     boot(cloud.demo)
     assert hits(cloud) == []
     add_fault(cloud, "driver-error", times=1, outcome="aborted")
-    assert "laboratory" in str(becomes(cloud.admin, create(cloud.demo), "ERROR")["fault"])
+    assert "laboratory" in str(wait_for_status(cloud.admin, create(cloud.demo), "ERROR")["fault"])
 
 
-def test_a_driver_fails_only_on_its_host(cloud: Stage) -> None:
+def test_a_driver_fails_only_on_its_host(cloud: RunningCloud) -> None:
     add_fault(cloud, "driver-error", host="sim-0001")
-    assert {becomes(cloud.admin, create(cloud.demo), "ACTIVE")[HOST] for _ in range(3)} == {"sim-0002"}
+    assert {wait_for_status(cloud.admin, create(cloud.demo), "ACTIVE")[HOST] for _ in range(3)} == {"sim-0002"}
 
 
-def test_delays_add_up_and_the_story_names_a_slow_image(cloud: Stage) -> None:
+def test_delays_add_up_and_the_timeline_names_a_slow_image(cloud: RunningCloud) -> None:
     add_fault(cloud, "slow-build", seconds=0.2, times=1)
     add_fault(cloud, "driver-delay", seconds=0.2, call="spawn")
     add_fault(cloud, "slow-image", seconds=0.2, image="cirros-0.6.3-x86_64-disk")
@@ -129,7 +141,7 @@ def test_delays_add_up_and_the_story_names_a_slow_image(cloud: Stage) -> None:
     assert "image download" in str(cloud.admin.get(f"/servers/{server}/story", service="/scheduler"))
 
 
-def test_a_server_stays_in_its_state_until_told(cloud: Stage) -> None:
+def test_a_server_stays_in_its_state_until_released(cloud: RunningCloud) -> None:
     add_fault(cloud, "server-hold", server="held", call="spawn")
     held, deleted = create(cloud.demo, name="held"), create(cloud.demo, name="held")
     wait_until(lambda: hits(cloud) == [2])
@@ -137,44 +149,44 @@ def test_a_server_stays_in_its_state_until_told(cloud: Stage) -> None:
     delete(cloud.demo, deleted)
     assert shown(cloud, held)["status"] == "BUILD"
     clear_faults(cloud)
-    becomes(cloud.demo, held, "ACTIVE")
+    wait_for_status(cloud.demo, held, "ACTIVE")
 
 
-def test_a_full_host_gets_no_servers_and_its_servers_can_leave(cloud: Stage) -> None:
+def test_a_full_host_gets_no_servers_and_its_servers_can_leave(cloud: RunningCloud) -> None:
     server = boot(cloud.demo)["id"]
     full = shown(cloud, server)[HOST]
     add_fault(cloud, "host-full", host=full)
     act(cloud.admin.at("2.25"), server, "os-migrateLive", {"host": None, "block_migration": "auto"})
-    assert becomes(cloud.admin, server, "ACTIVE")[HOST] != full
+    assert wait_for_status(cloud.admin, server, "ACTIVE")[HOST] != full
     add_fault(cloud, "host-full")
-    assert "No valid host" in becomes(cloud.demo, create(cloud.demo), "ERROR")["fault"]["message"]
+    assert "No valid host" in wait_for_status(cloud.demo, create(cloud.demo), "ERROR")["fault"]["message"]
     clear_faults(cloud)
     boot(cloud.demo)
 
 
-def test_a_silent_host_is_down_and_its_servers_can_be_evacuated(cloud: Stage) -> None:
+def test_an_unreachable_host_is_down_and_its_servers_can_be_evacuated(cloud: RunningCloud) -> None:
     server = boot(cloud.demo)["id"]
     silent = shown(cloud, server)[HOST]
     add_fault(cloud, "agent-silent", host=silent)
     assert down_hosts(cloud) == [silent]
     cloud.admin.at("2.29").ok("POST", f"/servers/{server}/action", {"evacuate": {}})
-    assert becomes(cloud.admin, server, "ACTIVE")[HOST] != silent
-    assert becomes(cloud.admin, create(cloud.demo), "ACTIVE")[HOST] != silent
+    assert wait_for_status(cloud.admin, server, "ACTIVE")[HOST] != silent
+    assert wait_for_status(cloud.admin, create(cloud.demo), "ACTIVE")[HOST] != silent
     clear_faults(cloud)
     assert down_hosts(cloud) == []
 
 
-def test_a_command_waits_until_its_silent_host_returns(cloud: Stage) -> None:
+def test_a_command_waits_until_its_unreachable_host_returns(cloud: RunningCloud) -> None:
     server = boot(cloud.demo)["id"]
     add_fault(cloud, "agent-silent", host=shown(cloud, server)[HOST])
     act(cloud.demo, server, "os-stop")
     boot(cloud.demo)
     assert shown(cloud, server)["OS-EXT-STS:task_state"] == "powering-off"
     clear_faults(cloud)
-    becomes(cloud.demo, server, "SHUTOFF", seconds=10)
+    wait_for_status(cloud.demo, server, "SHUTOFF", seconds=10)
 
 
-def test_wrong_faults_are_refused_with_the_reason(cloud: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_wrong_faults_are_refused_with_the_reason(cloud: RunningCloud, monkeypatch: pytest.MonkeyPatch) -> None:
     def refused(code: int, kind: str, **parameters: Any) -> str:
         return cloud.admin.refused(code, "POST", "/faults", {"fault": {"kind": kind, **parameters}}, service=LAB)
 
@@ -190,7 +202,7 @@ def test_wrong_faults_are_refused_with_the_reason(cloud: Stage, monkeypatch: pyt
     assert "Remove some" in refused(409, "slow-build")
 
 
-def test_the_command_works_while_identity_fails(cloud: Stage, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_works_while_identity_fails(cloud: RunningCloud, capsys: pytest.CaptureFixture[str]) -> None:
     assert command(cloud, "fault", "add", "api-error", "--service", "identity", "--status", 503) == 0
     printed = capsys.readouterr().out
     number = printed.split()[1].rstrip(":")
@@ -203,7 +215,7 @@ def test_the_command_works_while_identity_fails(cloud: Stage, capsys: pytest.Cap
 
 def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
     slow_driver = "[simulated]\nspawn_delay = 0.01\n"  # its commands run in pools, as those of real hypervisors do
-    with ThreadPoolExecutor(1) as pool, listening(tmp_path, slow_driver) as cloud:
+    with ThreadPoolExecutor(1) as pool, start_listening_cloud(tmp_path, slow_driver) as cloud:
         add_fault(cloud, "server-hold", server="held")
         add_fault(cloud, "api-delay", operation="GET /flavors", seconds=600)
         held, late = create(cloud.demo, name="held"), pool.submit(cloud.demo.status, "GET", "/flavors")
@@ -211,13 +223,13 @@ def test_a_restart_waits_for_no_fault_and_ends_all(tmp_path: Path) -> None:
         add_fault(cloud, "agent-silent", host=({"sim-0001", "sim-0002"} - {shown(cloud, held)[HOST]}).pop())
         add_fault(cloud, "host-full")
     assert late.result() == 200
-    with listening(tmp_path, slow_driver) as cloud:
+    with start_listening_cloud(tmp_path, slow_driver) as cloud:
         assert down_hosts(cloud) == []
-        becomes(cloud.demo, held, "ACTIVE")
+        wait_for_status(cloud.demo, held, "ACTIVE")
         boot(cloud.demo)
 
 
-def test_a_cloud_that_other_machines_reach_has_no_laboratory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_cloud_that_other_machines_reach_has_no_lab_api(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud = all_in_one(replace(settings(tmp_path), host="192.0.2.1"))
     client = RestClient("lab", cloud.base_url + LAB, WsgiTransport(cloud.app), FixedToken(""))
     monkeypatch.setattr(api_clients, "create_sibling_client", lambda *_: client)  # no socket can listen at that address

@@ -13,22 +13,22 @@ import pytest
 from kilonova.http.server.settings import ServerSettings
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient, login
 from tests.scenario.stage import (
     IMAGE,
     NETWORK,
-    NOTHING,
-    Stage,
-    becomes,
+    NO_LEFTOVERS,
+    RunningCloud,
     boot,
     create,
+    create_http_server,
     delete,
     image,
     network,
-    serving,
     settings,
-    stage,
+    start_cloud,
+    wait_for_status,
 )
 
 
@@ -52,8 +52,8 @@ def own_network(client: ComputeClient) -> str:
 
 
 @pytest.mark.locking
-def test_a_server_from_its_request_to_its_end(tmp_path: Path, places: Places) -> None:
-    with stage(tmp_path / "state", places) as here:
+def test_a_server_from_its_request_to_its_end(tmp_path: Path, places: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", places) as here:
         demo = here.demo.at("2.96")
         nets, pictures = own_network(demo), own_image(demo)
         server = boot(demo, name="first", imageRef=pictures, networks=[{"uuid": nets}])
@@ -63,16 +63,16 @@ def test_a_server_from_its_request_to_its_end(tmp_path: Path, places: Places) ->
         (port,) = demo.get(f"/ports?device_id={server['id']}", service=NETWORK)["ports"]
         assert (port["status"], port["device_owner"]) == ("ACTIVE", "compute:nova")
         assert port["fixed_ips"][0]["ip_address"] == address["addr"]
-        assert_told(here, demo, server["id"])
+        assert_create_action_recorded(here, demo, server["id"])
         assert_placed(here, server["id"])
         delete(demo, server["id"])
-        assert here.left() == NOTHING
+        assert here.left() == NO_LEFTOVERS
         assert here.allocations(server["id"]) == {}
         demo.ok("DELETE", f"/networks/{nets}", service=NETWORK, status=204)
         demo.ok("DELETE", f"/images/{pictures}", service=IMAGE, status=204)
 
 
-def assert_told(here: Stage, demo: ComputeClient, server: str) -> None:
+def assert_create_action_recorded(here: RunningCloud, demo: ComputeClient, server: str) -> None:
     """Assert that the instance action `create` and its events are recorded and visible to an administrator."""
     (action,) = demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]
     assert (action["action"], action["message"]) == ("create", None)
@@ -81,7 +81,7 @@ def assert_told(here: Stage, demo: ComputeClient, server: str) -> None:
     assert "compute__do_build_and_run_instance" in {event["event"] for event in shown["events"]}
 
 
-def assert_placed(here: Stage, server: str) -> None:
+def assert_placed(here: RunningCloud, server: str) -> None:
     """Assert that only the server's host has allocations, and that they match the flavor."""
     shown = here.admin.at("2.96").get(f"/servers/{server}")["server"]
     expected = {"VCPU": 1, "MEMORY_MB": 192, "DISK_GB": 1}
@@ -106,18 +106,18 @@ class _NoConnections:
         patch.setattr(socket.socket, "connect", connect)
 
 
-def test_one_http_thread_is_enough_for_the_whole_story_because_nothing_calls_its_own_socket(
+def test_one_http_thread_is_enough_because_the_cloud_never_calls_its_own_socket(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     connections = _NoConnections(monkeypatch)
     cloud = all_in_one(settings(tmp_path / "state", port=port))
-    server = serving(cloud, ServerSettings(workers=1, most_workers=1))
+    server = create_http_server(cloud, ServerSettings(workers=1, most_workers=1))
     server.start()
     try:
         cloud.start(listen=False)
-        over = Moved(SocketTransport(timeout=60), port)
+        over = PortRedirectTransport(SocketTransport(timeout=60), port)
         demo = login(over, "demo", "demo").at("2.96")
         made = boot(demo)
         assert made["addresses"]["private"]
@@ -131,7 +131,7 @@ def test_one_http_thread_is_enough_for_the_whole_story_because_nothing_calls_its
         cloud.stop()
 
 
-class Moved:
+class PortRedirectTransport:
     """A transport that redirects requests for port 8774 to another port."""
 
     def __init__(self, inner: SocketTransport, port: int) -> None:
@@ -145,21 +145,24 @@ class Moved:
 
 
 def test_the_request_id_of_a_create_stands_in_the_log_lines_of_every_service_that_worked_for_it(tmp_path: Path) -> None:
-    with stage(tmp_path / "state") as here:
+    with start_cloud(tmp_path / "state") as here:
         nets = [{"uuid": network(here.demo)}]
         server = {"name": "s", "flavorRef": "42", "imageRef": image(here.demo), "networks": nets}
         answer = here.demo.at("2.96").request("POST", "/servers", {"server": server})
         request_id = answer.headers["x-openstack-request-id"]
         assert answer.headers["x-compute-request-id"] == request_id
-        becomes(here.demo.at("2.96"), answer.body["server"]["id"], "ACTIVE")
+        wait_for_status(here.demo.at("2.96"), answer.body["server"]["id"], "ACTIVE")
         services = {line.split()[4] for line in here.log(request_id)}
         assert services >= {"compute", "conductor", "scheduler", "placement", "agent", "network", "image"}
 
 
 def test_a_request_id_that_the_client_chose_is_followed_too(tmp_path: Path) -> None:
-    with stage(tmp_path / "state") as here:
-        made = create(_Named(here.transport, here.demo.token, here.demo.project, here.demo.user, "2.96"), name="named")
-        becomes(here.demo.at("2.96"), made, "ACTIVE")
+    with start_cloud(tmp_path / "state") as here:
+        made = create(
+            _FixedRequestIdClient(here.transport, here.demo.token, here.demo.project, here.demo.user, "2.96"),
+            name="named",
+        )
+        wait_for_status(here.demo.at("2.96"), made, "ACTIVE")
         services = {line.split()[4] for line in here.log(CHOSEN)}
         assert services >= {"compute", "conductor", "scheduler", "agent"}
 
@@ -167,7 +170,7 @@ def test_a_request_id_that_the_client_chose_is_followed_too(tmp_path: Path) -> N
 CHOSEN = "req-11111111-2222-4333-8444-555555555555"
 
 
-class _Named(ComputeClient):
+class _FixedRequestIdClient(ComputeClient):
     """A client that sends a fixed request ID with every request."""
 
     def request(self, method: str, path: str, body: Any = None, **more: Any) -> Any:
@@ -175,7 +178,7 @@ class _Named(ComputeClient):
 
 
 def test_guests_have_a_console_log_with_their_name(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", hosts=1) as here:
+    with start_cloud(tmp_path / "state", hosts=1) as here:
         made = boot(here.demo.at("2.96"), name="talkative")
         answer = here.demo.request("POST", f"/servers/{made['id']}/action", {"os-getConsoleOutput": {}})
         assert answer.status == 200

@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 from kilonova.workflows.engine.housekeeping import Housekeeper
-from tests.scenario.stage import act, becomes, boot, stage
+from tests.scenario.stage import act, boot, start_cloud, wait_for_status
 
 
 @pytest.mark.integration
 def test_a_start_runs_the_actions_that_no_conductor_had_begun(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Housekeeper, "start", lambda _self: None)  # the process does not live until its first poll
     monkeypatch.setattr("kilonova.compute.servers.action_start.wake", lambda *_: None)
-    with stage(tmp_path / "state") as here:
+    with start_cloud(tmp_path / "state") as here:
         server = boot(here.demo)["id"]
         act(here.demo, server, "os-stop")
-    with stage(tmp_path / "state") as here:
-        becomes(here.demo, server, "SHUTOFF")
+    with start_cloud(tmp_path / "state") as here:
+        wait_for_status(here.demo, server, "SHUTOFF")

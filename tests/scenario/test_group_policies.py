@@ -10,10 +10,10 @@ import pytest
 
 from kilonova.core.errors import KilonovaError
 from kilonova.virt.simulated.faults import FaultPlan
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.scheduler_commands import decided
-from tests.scenario.stage import Stage, becomes, delete, image, stage
+from tests.scenario.scheduler_commands import wait_for_decision
+from tests.scenario.stage import RunningCloud, delete, image, start_cloud, wait_for_status
 from tests.support.waiting import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.locking
@@ -36,7 +36,7 @@ def ask(client: ComputeClient, of: str, count: int = 1, **values: Any) -> list[s
     return [row["id"] for row in client.get("/servers")["servers"] if row["id"] not in before]
 
 
-def settled(here: Stage, servers: list[str]) -> dict[str, list[dict[str, Any]]]:
+def settled(here: RunningCloud, servers: list[str]) -> dict[str, list[dict[str, Any]]]:
     """The servers by status, as an administrator sees them, once nothing is under way."""
 
     def found() -> dict[str, list[dict[str, Any]]] | None:
@@ -71,9 +71,9 @@ def builds_fail_together(monkeypatch):
 
 
 @pytest.mark.usefixtures("builds_fail_together")
-def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(tmp_path: Path, places: Places) -> None:
+def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(tmp_path: Path, places: CloudDatabases) -> None:
     config = "[simulated]\nfaults = spawn@1-2\n"
-    with stage(tmp_path / "state", places, hosts=3, config=config) as here:
+    with start_cloud(tmp_path / "state", places, hosts=3, config=config) as here:
         demo, admin = here.demo.at(VERSION), here.admin.at(VERSION)
         apart = group(demo, "anti-affinity")
         found = settled(here, ask(demo, apart, 2))
@@ -84,9 +84,9 @@ def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(tmp_path:
         )
         assert f"forbids {host_of(there)}: it has 1 of at most 1 members of the group" in lost["fault"]["details"]
         wait_until(
-            lambda: decided(here, lost["id"])["outcome"] == "no_alternate"
+            lambda: wait_for_decision(here, lost["id"])["outcome"] == "no_alternate"
         )  # a background thread writes decisions
-        decision = decided(here, lost["id"], f"?host={host_of(there)}")
+        decision = wait_for_decision(here, lost["id"], f"?host={host_of(there)}")
         assert decision["explanation"] == lost["fault"]["details"]
         assert decision["fate"]["text"].startswith("server group policy anti-affinity dropped it")
 
@@ -96,7 +96,7 @@ def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(tmp_path:
         others = settled(here, ask(demo, apart, 2))["ACTIVE"]  # no build fails any more
         assert len({host_of(row) for row in (there, *others)}) == 3
         delete(demo, there["id"])
-        assert host_of(becomes(admin, ask(demo, apart)[0], "ACTIVE")) == host_of(there)
+        assert host_of(wait_for_status(admin, ask(demo, apart)[0], "ACTIVE")) == host_of(there)
 
         forced = group(admin, "anti-affinity")
         assert "ACTIVE" in settled(here, ask(admin, forced, availability_zone="nova:sim-0001"))

@@ -16,24 +16,24 @@ from kilonova.core import json
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.store import GuestStore
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import Stage, act, becomes, boot, create, delete, stage
+from tests.scenario.stage import RunningCloud, act, boot, create, delete, start_cloud, wait_for_status
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("guests") / "state") as made:
+def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("guests") / "state") as made:
         yield made
 
 
 @pytest.fixture
-def demo(here: Stage) -> Iterator[ComputeClient]:
+def demo(here: RunningCloud) -> Iterator[ComputeClient]:
     client = here.demo.at("2.96")
     yield client
     delete(client, *(row["id"] for row in client.get("/servers")["servers"]))
 
 
-def happens(here: Stage, server: str, incident: str) -> int:
+def trigger_guest_incident(here: RunningCloud, server: str, incident: str) -> int:
     """Run `kilonova guest SERVER INCIDENT` and return the exit code."""
     return main(["guest", server, incident, "--state-dir", str(here.directory)])
 
@@ -43,28 +43,28 @@ def happens(here: Stage, server: str, incident: str) -> int:
     [("shutdown", "SHUTOFF", 4, "os-start"), ("crash", "SHUTOFF", 6, "os-start"), ("pause", "PAUSED", 3, "unpause")],
 )
 def test_a_server_follows_its_guest_and_comes_back(
-    here: Stage, demo: ComputeClient, incident: str, status: str, power: int, back: str
+    here: RunningCloud, demo: ComputeClient, incident: str, status: str, power: int, back: str
 ) -> None:
     server = boot(demo, networks="none")["id"]
-    assert happens(here, server, incident) == 0
-    becomes(demo, server, status)
+    assert trigger_guest_incident(here, server, incident) == 0
+    wait_for_status(demo, server, status)
     shown: dict[str, Any] = demo.get(f"/servers/{server}")["server"]
     assert shown["OS-EXT-STS:power_state"] == power
     recorded = [row["action"] for row in demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]]
     assert ("stop" in recorded) == (status == "SHUTOFF")
     act(demo, server, back)
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
 
 
-def test_a_guest_that_nobody_has_is_named(here: Stage, capsys: pytest.CaptureFixture[str]) -> None:
-    assert happens(here, "no-server", "crash") == 1
+def test_a_guest_that_nobody_has_is_named(here: RunningCloud, capsys: pytest.CaptureFixture[str]) -> None:
+    assert trigger_guest_incident(here, "no-server", "crash") == 1
     assert "There is no simulated guest of server no-server" in capsys.readouterr().err
 
 
 def test_a_hard_reboot_gives_a_guest_the_interfaces_that_it_has_now(demo: ComputeClient) -> None:
     server = boot(demo)
     act(demo, server["id"], "reboot", {"type": "HARD"})
-    becomes(demo, server["id"], "ACTIVE")
+    wait_for_status(demo, server["id"], "ACTIVE")
     (address,) = [row for rows in server["addresses"].values() for row in rows]
 
     def log() -> str:

@@ -13,8 +13,16 @@ import pytest
 
 from kilonova.cmd.main import main
 from kilonova.cmd.support.client_files import write_client_files
-from tests.databases import Places
-from tests.scenario.stage import PLACEMENT, SECRETS, Stage, becomes, create, serving, stage
+from tests.databases import CloudDatabases
+from tests.scenario.stage import (
+    PLACEMENT,
+    SECRETS,
+    RunningCloud,
+    create,
+    create_http_server,
+    start_cloud,
+    wait_for_status,
+)
 
 CONFIG = """
 [DEFAULT]
@@ -27,21 +35,21 @@ enable_isolated_aggregate_filtering = True
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
+def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
     """A cloud that listens, with its clouds.yaml: host sim-0001 in zone east, sim-0002 in west, sim-0003 in none."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    with stage(tmp_path_factory.mktemp("isolation") / "state", places, hosts=3, port=port, config=CONFIG) as made:
+    with start_cloud(tmp_path_factory.mktemp("isolation") / "state", places, hosts=3, port=port, config=CONFIG) as made:
         for zone, host in (("east", "sim-0001"), ("west", "sim-0002")):
             aggregate(made, zone, host, availability_zone=zone)
-        server = serving(made.cloud)
+        server = create_http_server(made.cloud)
         server.start()
         write_client_files(made.directory, made.cloud.base_url, SECRETS)
         yield made
         server.stop()
 
 
-def aggregate(here: Stage, name: str, host: str, **metadata: str) -> None:
+def aggregate(here: RunningCloud, name: str, host: str, **metadata: str) -> None:
     """An aggregate with one host."""
     made = here.admin.ok("POST", "/os-aggregates", {"aggregate": {"name": name}}, status=200)["aggregate"]["id"]
     path = f"/os-aggregates/{made}/action"
@@ -49,16 +57,16 @@ def aggregate(here: Stage, name: str, host: str, **metadata: str) -> None:
     here.admin.ok("POST", path, {"add_host": {"host": host}}, status=200)
 
 
-def project(here: Stage, **attributes: Any) -> None:
+def project(here: RunningCloud, **attributes: Any) -> None:
     """Set attributes of the project demo, before the scheduler has cached them."""
     path = f"/projects/{here.demo.project}"
     here.admin.ok("PATCH", path, {"project": attributes}, service="/identity/v3", status=200)
 
 
-def test_a_restricted_project_lands_in_its_zones_and_is_offered_no_others(here: Stage) -> None:
+def test_a_restricted_project_lands_in_its_zones_and_is_offered_no_others(here: RunningCloud) -> None:
     project(here, compute_zones="west")
     server = create(here.demo)
-    becomes(here.demo, server, "ACTIVE")
+    wait_for_status(here.demo, server, "ACTIVE")
     assert here.admin.get(f"/servers/{server}")["server"]["OS-EXT-SRV-ATTR:host"] == "sim-0002"
     zones = {
         row["zoneName"]: row["zoneState"]["available"]
@@ -73,7 +81,7 @@ def test_a_restricted_project_lands_in_its_zones_and_is_offered_no_others(here: 
     } == dict.fromkeys(("east", "nova", "west"), True)
 
 
-def audit(here: Stage, capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, list[dict[str, str]]]:
+def audit(here: RunningCloud, capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, list[dict[str, str]]]:
     """Exit code and findings of `kilonova aggregates audit`."""
     capsys.readouterr()
     file = here.directory / "kilonova.conf"
@@ -85,7 +93,7 @@ def audit(here: Stage, capsys: pytest.CaptureFixture[str], *words: str) -> tuple
 
 
 def test_the_audit_finds_what_is_wrong_with_the_aggregates_and_ends_so(
-    here: Stage, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    here: RunningCloud, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in [name for name in os.environ if name.startswith("OS_") or "proxy" in name.lower()]:
         monkeypatch.delenv(name)

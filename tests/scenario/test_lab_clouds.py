@@ -16,25 +16,34 @@ import pytest
 from kilonova.wiring.standalone import lab_clouds
 from kilonova.wiring.standalone.up_process import CloudRouter
 from tests.http.compute.cloud import login
-from tests.scenario.many_clouds import LAB, Extra, built, lab_cloud, order, reset, restore, save
-from tests.scenario.stage import NETWORK, VOLUME, Stage, stage
+from tests.scenario.many_clouds import (
+    LAB,
+    LabCloudClients,
+    lab_cloud,
+    request_server,
+    reset,
+    restore,
+    save,
+    wait_for_builds,
+)
+from tests.scenario.stage import NETWORK, VOLUME, RunningCloud, start_cloud
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
-def main(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
+def main(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     config = "[filter_scheduler]\nhost_subset_size = 3\n"  # so that chance chooses the hosts
-    with stage(tmp_path_factory.mktemp("clouds") / "state", config=config) as made:
+    with start_cloud(tmp_path_factory.mktemp("clouds") / "state", config=config) as made:
         yield made
 
 
-def test_lab_clouds_share_no_servers_tokens_passwords_or_faults(main: Stage) -> None:
+def test_lab_clouds_share_no_servers_tokens_passwords_or_faults(main: RunningCloud) -> None:
     with lab_cloud(main, hosts=1, seed=1) as one, lab_cloud(main, hosts=3, seed=1) as other:
         one.admin.ok("POST", "/faults", {"fault": {"kind": "driver-error"}}, service=LAB)
-        order(one.demo, "a")
-        order(other.demo, "b")
+        request_server(one.demo, "a")
+        request_server(other.demo, "b")
         reset(main.admin)
-        assert [built(each.demo) for each in (one, other, main)] == [{"a": "ERROR"}, {"b": "ACTIVE"}, {}]
+        assert [wait_for_builds(each.demo) for each in (one, other, main)] == [{"a": "ERROR"}, {"b": "ACTIVE"}, {}]
         assert len(other.admin.get("/os-hypervisors")["hypervisors"]) == 3
         for stranger in (other.admin, main.admin):
             assert replace(stranger, token=one.admin.token).status("GET", "/servers") == 401
@@ -44,10 +53,10 @@ def test_lab_clouds_share_no_servers_tokens_passwords_or_faults(main: Stage) -> 
         assert main.admin.get("/clouds", service=LAB) == {"clouds": [one.shown, other.shown]}
 
 
-def test_a_lab_cloud_names_its_own_address_and_has_no_quotas(main: Stage) -> None:
+def test_a_lab_cloud_names_its_own_address_and_has_no_quotas(main: RunningCloud) -> None:
     with lab_cloud(main, hosts=2) as extra:
-        demo, server = extra.demo, order(extra.demo, "s", min_count=11)
-        assert set(built(demo).values()) == {"ACTIVE"}
+        demo, server = extra.demo, request_server(extra.demo, "s", min_count=11)
+        assert set(wait_for_builds(demo).values()) == {"ACTIVE"}
         console = demo.ok("POST", f"/servers/{server['id']}/action", {"os-getVNCConsole": {"type": "novnc"}})
         catalogue = demo.get("/v3/auth/catalog", service="/identity")["catalog"]
         urls = [endpoint["url"] for service in catalogue for endpoint in service["endpoints"]]
@@ -57,17 +66,17 @@ def test_a_lab_cloud_names_its_own_address_and_has_no_quotas(main: Stage) -> Non
         demo.ok("POST", "/volumes", {"volume": {"size": 2000}}, service=VOLUME)
 
 
-def test_a_deleted_cloud_leaves_no_thread_file_or_object(main: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_deleted_cloud_leaves_no_thread_file_or_object(main: RunningCloud, monkeypatch: pytest.MonkeyPatch) -> None:
     # pytest's handlers keep log records, and through a logged exception's frames the objects of the cloud.
     monkeypatch.setattr(logging.getLogger(), "handlers", [logging.NullHandler()])
     assert isinstance(main.cloud.app, CloudRouter)
     with main.cloud.app.lab_clouds._spare_lock:
         threads = set(threading.enumerate())
     with lab_cloud(main, hosts=2) as extra:
-        server, cloud_id = order(extra.demo, "s"), extra.shown["id"]
-        built(extra.demo)
+        server, cloud_id = request_server(extra.demo, "s"), extra.shown["id"]
+        wait_for_builds(extra.demo)
         extra.demo.ok("POST", f"/servers/{server['id']}/action", {"os-getVNCConsole": {"type": "novnc"}})
-        order(extra.demo, "building")
+        request_server(extra.demo, "building")
         databases = [weakref.ref(one) for one in main.cloud.app.lab_clouds.get_app(cloud_id).current.databases.opened]
     wait_until(lambda: set(threading.enumerate()) <= threads)
     assert [one.path for one in os.scandir("/dev/fd") if cloud_id in os.path.realpath(one)] == []
@@ -78,7 +87,9 @@ def test_a_deleted_cloud_leaves_no_thread_file_or_object(main: Stage, monkeypatc
     main.admin.refused(404, "GET", f"/clouds/{cloud_id}", service=LAB)
 
 
-def test_the_number_of_lab_clouds_and_of_their_hosts_is_limited(main: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_lab_clouds_and_of_their_hosts_is_limited(
+    main: RunningCloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(lab_clouds, "MAX_CLOUDS", 1)
     assert "hosts" in main.admin.refused(400, "POST", "/clouds", {"cloud": {"hosts": 1001}}, service=LAB)
     for _ in range(2):
@@ -86,12 +97,12 @@ def test_the_number_of_lab_clouds_and_of_their_hosts_is_limited(main: Stage, mon
             assert "delete one" in main.admin.refused(409, "POST", "/clouds", service=LAB)
 
 
-def _work(cloud: Extra, polls: int) -> list[Any]:
+def _work(cloud: LabCloudClients, polls: int) -> list[Any]:
     """Create servers without waiting for them. Returns everything about them that chance could change."""
     demo, seen = cloud.demo, []
     volume = [{"source_type": "blank", "destination_type": "volume", "volume_size": 1}]
     for count in (1, 3, 1):
-        server = order(demo, "s", min_count=count, block_device_mapping_v2=volume)
+        server = request_server(demo, "s", min_count=count, block_device_mapping_v2=volume)
         seen.append((server["id"], server["adminPass"]))
         for _ in range(polls):
             demo.get(f"/servers/{server['id']}")
@@ -105,7 +116,7 @@ def _work(cloud: Extra, polls: int) -> list[Any]:
 
 
 @pytest.mark.integration
-def test_a_seed_repeats_ids_passwords_hosts_and_addresses_however_often_clients_poll(main: Stage) -> None:
+def test_a_seed_repeats_ids_passwords_hosts_and_addresses_however_often_clients_poll(main: RunningCloud) -> None:
     with lab_cloud(main, seed=7) as one, lab_cloud(main, seed=7) as same, lab_cloud(main, seed=8) as other:
         first = _work(one, polls=0)
         assert _work(same, polls=3) == first
@@ -114,12 +125,12 @@ def test_a_seed_repeats_ids_passwords_hosts_and_addresses_however_often_clients_
         assert _work(one, polls=1) == first
 
 
-def test_after_a_restore_a_seed_repeats_itself_but_makes_no_id_twice(main: Stage) -> None:
+def test_after_a_restore_a_seed_repeats_itself_but_makes_no_id_twice(main: RunningCloud) -> None:
     with lab_cloud(main, seed=7) as cloud:
-        made = [order(cloud.demo, "before")["id"]]
+        made = [request_server(cloud.demo, "before")["id"]]
         save(cloud.admin, "one")
         for _ in range(2):
             restore(cloud.admin, "one")
-            made.append(order(cloud.demo, "after")["id"])
-            assert built(cloud.demo) == {"before": "ACTIVE", "after": "ACTIVE"}
+            made.append(request_server(cloud.demo, "after")["id"])
+            assert wait_for_builds(cloud.demo) == {"before": "ACTIVE", "after": "ACTIVE"}
         assert made[0] != made[1] == made[2]

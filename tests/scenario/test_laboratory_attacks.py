@@ -20,17 +20,17 @@ import pytest
 from kilonova.core import json
 from kilonova.lab.state_files import StateFiles
 from tests.http.compute.cloud import PASSWORD, ComputeClient, login
-from tests.scenario.laboratory import LAB, command, listening
+from tests.scenario.laboratory import LAB, command, start_listening_cloud
 from tests.scenario.many_clouds import lab_cloud, reset, restore, save
-from tests.scenario.stage import IMAGE, Stage, stage
+from tests.scenario.stage import IMAGE, RunningCloud, start_cloud
 from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"
 
 
 @pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    with listening(tmp_path_factory.mktemp("attacked")) as made:
+def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
+    with start_listening_cloud(tmp_path_factory.mktemp("attacked")) as made:
         yield made
 
 
@@ -53,7 +53,7 @@ def new_credential(client: ComputeClient, name: str, **headers: Any) -> None:
 
 
 @pytest.mark.parametrize("shell", ["sh", "fish"])
-def test_a_stranger_cannot_put_commands_into_a_curl_line(cloud: Stage, shell: str) -> None:
+def test_a_stranger_cannot_put_commands_into_a_curl_line(cloud: RunningCloud, shell: str) -> None:
     if not shutil.which(shell):
         pytest.skip(f"{shell} is not installed")
     hostile = r"""\'$(echo ran)\'\\ \" \\"""
@@ -62,7 +62,7 @@ def test_a_stranger_cannot_put_commands_into_a_curl_line(cloud: Stage, shell: st
     assert f"Accept: {hostile}" in subprocess.check_output([shell, "-c", line], text=True).splitlines()
 
 
-def test_the_log_hides_key_pairs_and_credentials_from_other_users_of_the_project(cloud: Stage) -> None:
+def test_the_log_hides_key_pairs_and_credentials_from_other_users_of_the_project(cloud: RunningCloud) -> None:
     reader = new_user(cloud.admin, "colleague", "reader")
     cloud.demo.get("/limits")
     cloud.demo.get("/os-keypairs")
@@ -71,14 +71,14 @@ def test_the_log_hides_key_pairs_and_credentials_from_other_users_of_the_project
     assert latest_call(reader)["operation"] == "GET /limits"
 
 
-def test_the_header_of_the_page_hides_a_login_but_no_change(cloud: Stage) -> None:
+def test_the_web_ui_header_hides_a_login_but_no_change(cloud: RunningCloud) -> None:
     new_credential(cloud.demo, "back-door", X_Kilonova_Page="1")
     cloud.demo.request("POST", "/auth/tokens", {}, service=IDENTITY, X_Kilonova_Page="1")
     assert "back-door" in latest_call(cloud.admin)["curl"]
 
 
 @pytest.mark.parametrize(("method", "depth"), [("M-SEARCH", 1), ("POST", 250)])
-def test_a_stranger_cannot_make_a_recording_unreadable(cloud: Stage, method: str, depth: int) -> None:
+def test_a_stranger_cannot_make_a_recording_unreadable(cloud: RunningCloud, method: str, depth: int) -> None:
     cloud.admin.ok("POST", "/recording", service=LAB)
     replace(cloud.demo, token="").request(method, "/servers", json.loads("[" * depth + "]" * depth))
     saved = cloud.admin.get("/recording/calls", service=LAB)
@@ -86,13 +86,15 @@ def test_a_stranger_cannot_make_a_recording_unreadable(cloud: Stage, method: str
 
 
 @pytest.mark.parametrize("headers", [{"a\n": "b"}, {"a": "b\r\nc: d"}, {"a": "€"}])
-def test_a_recording_with_invalid_headers_is_refused(cloud: Stage, headers: dict[str, str]) -> None:
+def test_a_recording_with_invalid_headers_is_refused(cloud: RunningCloud, headers: dict[str, str]) -> None:
     call = {"method": "GET", "path": "/", "status": 200, "headers": headers}
     saved = {"format": "kilonova-calls-1", "truncated": False, "names": {}, "calls": [call]}
     cloud.admin.refused(400, "POST", "/recording/replay", saved, service=LAB)
 
 
-def test_a_full_disk_leaves_the_saved_recording(cloud: Stage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_full_disk_leaves_the_saved_recording(
+    cloud: RunningCloud, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     file = tmp_path / "calls.json"
     file.write_text("earlier")
     cloud.admin.ok("POST", "/recording", service=LAB)
@@ -100,7 +102,7 @@ def test_a_full_disk_leaves_the_saved_recording(cloud: Stage, tmp_path: Path, mo
     assert (command(cloud, "calls", "save", file), file.read_text()) == (1, "earlier")
 
 
-def test_a_token_does_not_pass_to_another_user_with_the_same_seeded_id(cloud: Stage) -> None:
+def test_a_token_does_not_pass_to_another_user_with_the_same_seeded_id(cloud: RunningCloud) -> None:
     with lab_cloud(cloud, seed=1) as seeded:
         boss = new_user(seeded.admin, "boss", "admin")
         save(seeded.admin, "with-boss")
@@ -110,7 +112,7 @@ def test_a_token_does_not_pass_to_another_user_with_the_same_seeded_id(cloud: St
         assert (eve.user, eve.status("GET", "/os-hypervisors")) == (boss.user, 401)
 
 
-def test_an_upload_from_before_a_reset_does_not_disturb_the_same_upload_after_it(cloud: Stage) -> None:
+def test_an_upload_from_before_a_reset_does_not_disturb_the_same_upload_after_it(cloud: RunningCloud) -> None:
     with lab_cloud(cloud, seed=1) as seeded:
         url = urlsplit(seeded.shown["url"])
 
@@ -131,9 +133,9 @@ def test_an_upload_from_before_a_reset_does_not_disturb_the_same_upload_after_it
 
 
 def test_a_crash_during_a_restore_brings_back_no_revoked_token(tmp_path: Path) -> None:
-    with stage(tmp_path) as first:
+    with start_cloud(tmp_path) as first:
         save(first.admin, "earlier")
         first.demo.ok("DELETE", "/auth/tokens", service=IDENTITY, X_Subject_Token=first.demo.token)
     StateFiles(tmp_path).prepare("earlier")  # what a restore has done when its process is killed
-    with stage(tmp_path) as second:
+    with start_cloud(tmp_path) as second:
         assert replace(second.demo, token=first.demo.token).status("GET", "/servers") == 401

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
 from tests.scenario import pinned_servers, scheduler_commands, sent_notifications
 from tests.scenario.scheduler_commands import Command
-from tests.scenario.stage import NOTHING, Stage, act, becomes, boot, delete, stage
+from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, act, boot, delete, start_cloud, wait_for_status
 from tests.support.waiting import wait_until
 
 ONE, TWO, HOST = "sim-0001", "sim-0002", "OS-EXT-SRV-ATTR:host"
@@ -21,7 +21,7 @@ AUTO = {"host": None, "block_migration": "auto"}
 command = scheduler_commands.command
 
 
-def on(here: Stage, host: str, **values: Any) -> str:
+def on(here: RunningCloud, host: str, **values: Any) -> str:
     return str(boot(here.admin.at("2.74"), host=host, **values)["id"])
 
 
@@ -35,7 +35,7 @@ def in_progress(admin: ComputeClient, server: str, status: str) -> dict[str, Any
 
 def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: Path) -> None:
     config = f"{sent_notifications.CONFIG}[simulated]\nmigration_speed = 100000\ndirty_rate = 100000\n"
-    with stage(tmp_path / "state", config=config) as here:
+    with start_cloud(tmp_path / "state", config=config) as here:
         admin, first, second = here.admin.at("2.65"), on(here, ONE), on(here, ONE)
         act(admin, first, "os-migrateLive", AUTO)
         running = in_progress(admin, first, "running")
@@ -47,10 +47,10 @@ def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: 
         admin.refused(400, "POST", f"{queued}/action", {"force_complete": None})
         admin.refused(404, "DELETE", f"/servers/{second}/migrations/{running['id']}")
         admin.ok("DELETE", queued, status=202)
-        assert becomes(admin, second, "ACTIVE")[HOST] == ONE
+        assert wait_for_status(admin, second, "ACTIVE")[HOST] == ONE
         admin.refused(409, "DELETE", queued)
         admin.ok("POST", f"/servers/{first}/migrations/{running['id']}/action", {"force_complete": None}, status=202)
-        assert becomes(admin, first, "ACTIVE")[HOST] == TWO
+        assert wait_for_status(admin, first, "ACTIVE")[HOST] == TWO
         assert [row["status"] for row in admin.get("/os-migrations")["migrations"]] == ["cancelled", "completed"]
         history = admin.get(f"/servers/{second}/os-instance-actions")["instanceActions"]
         assert [row["action"] for row in history] == ["live_migration_cancel", "live-migration", "create"]
@@ -60,19 +60,19 @@ def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: 
 
 
 @pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("live") / "state", places, config=pinned_servers.CONFIG) as made:
+def cloud(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("live") / "state", places, config=pinned_servers.CONFIG) as made:
         yield made
 
 
 @pytest.fixture
-def here(cloud: Stage) -> Iterator[Stage]:
+def here(cloud: RunningCloud) -> Iterator[RunningCloud]:
     yield cloud
     delete(cloud.admin, *(row["id"] for row in cloud.admin.get("/servers")["servers"]))
-    assert cloud.left() == NOTHING
+    assert cloud.left() == NO_LEFTOVERS
 
 
-def test_checks_fail_within_the_request_until_version_2_33(here: Stage) -> None:
+def test_checks_fail_within_the_request_until_version_2_33(here: RunningCloud) -> None:
     server = on(here, ONE)
     path, shared = f"/servers/{server}/action", {"host": None, "block_migration": "false"}
     for version, body, words in (
@@ -85,28 +85,28 @@ def test_checks_fail_within_the_request_until_version_2_33(here: Stage) -> None:
     ):
         assert words in here.admin.at(version).refused(400, "POST", path, {"os-migrateLive": body})
     act(here.admin.at("2.34"), server, "os-migrateLive", shared)
-    assert becomes(here.admin, server, "ACTIVE")[HOST] == ONE
+    assert wait_for_status(here.admin, server, "ACTIVE")[HOST] == ONE
 
 
-def test_cpus_and_devices_are_claimed_anew_on_the_destination(here: Stage) -> None:
-    admin, free = here.admin.at("2.78"), pinned_servers.left(here, ONE)
+def test_cpus_and_devices_are_claimed_anew_on_the_destination(here: RunningCloud) -> None:
+    admin, free = here.admin.at("2.78"), pinned_servers.get_free_hardware(here, ONE)
     flavor = pinned_servers.flavor(here, "pinned", 2, hw_cpu_policy="dedicated", pci_alias="gpu:1")
     servers = [on(here, host, flavorRef=flavor) for host in (ONE, TWO)]
     act(admin, servers[0], "os-migrateLive", AUTO)
-    assert becomes(admin, servers[0], "ACTIVE")[HOST] == TWO
+    assert wait_for_status(admin, servers[0], "ACTIVE")[HOST] == TWO
     pinnings = [admin.get(f"/servers/{server}/topology")["nodes"][0]["cpu_pinning"] for server in servers]
     assert len({cpu for pinning in pinnings for cpu in pinning.values()}) == 4
-    assert pinned_servers.left(here, ONE) == free
-    assert not pinned_servers.left(here, TWO)[1].get("20b5")
+    assert pinned_servers.get_free_hardware(here, ONE) == free
+    assert not pinned_servers.get_free_hardware(here, TWO)[1].get("20b5")
 
 
-def test_a_host_is_drained_and_restored(here: Stage, command: Command) -> None:
+def test_a_host_is_drained_and_restored(here: RunningCloud, command: Command) -> None:
     admin, servers = here.admin, {status: on(here, ONE) for status in ("ACTIVE", "PAUSED", "SHUTOFF", "SUSPENDED")}
     for status, action in (("PAUSED", "pause"), ("SHUTOFF", "os-stop"), ("SUSPENDED", "suspend")):
         act(admin, servers[status], action)
 
     def hosts() -> list[str]:
-        return [becomes(admin, server, status)[HOST] for status, server in servers.items()]
+        return [wait_for_status(admin, server, status)[HOST] for status, server in servers.items()]
 
     assert hosts() == [ONE] * 4
     assert command("host", "restore", ONE) == (1, f"kilonova: Host {ONE} has not been drained.\n")

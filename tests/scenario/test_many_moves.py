@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.chaos.one_process import one_process
-from tests.deploy.people import OFFLOADED, People, quiet
+from tests.deploy.people import OFFLOADED, DeploymentUsers, wait_until_consistent
 from tests.scenario.moving import HOST
 from tests.scenario.stage import create
 from tests.support.waiting import wait_until
@@ -25,9 +25,9 @@ MOVES: tuple[tuple[dict[str, Any], str, str], ...] = (
 """A request, the status that it leads to, and the action that makes the server ACTIVE again."""
 
 
-def test_all_end_as_ordered_unless_a_host_that_went_down_explains_it(tmp_path: Path) -> None:
+def test_all_moves_end_as_requested_unless_a_host_went_down(tmp_path: Path) -> None:
     with one_process(tmp_path, hosts=20) as made, ThreadPoolExecutor(8) as pool:
-        people = People(made)
+        people = DeploymentUsers(made)
         people.settle_in(20)
         create(people.demo, min_count=100)
         wait_until(lambda: [row["status"] for row in people.servers()] == ["ACTIVE"] * 100, 300)
@@ -52,14 +52,14 @@ def test_all_end_as_ordered_unless_a_host_that_went_down_explains_it(tmp_path: P
             assert (row["status"], row["flavor"]["ram"]) == ("ACTIVE", 512 if grown else 192)
 
 
-def _ask(people: People, server: str, body: dict[str, Any]) -> int:
+def _ask(people: DeploymentUsers, server: str, body: dict[str, Any]) -> int:
     return people.admin.status("POST", f"/servers/{server}/action", body)
 
 
-def _counted_exactly(people: People) -> list[dict[str, Any]]:
+def _counted_exactly(people: DeploymentUsers) -> list[dict[str, Any]]:
     """The servers, once allocations, guests, ports and the quota usage are exactly what they need."""
     wait_until(lambda: not people.unfinished(), 400)
-    quiet(people)
+    wait_until_consistent(people)
     rows, used = people.servers(), people.demo.get("/limits")["limits"]["absolute"]
     assert (used["totalInstancesUsed"], used["totalRAMUsed"]) == (100, sum(row["flavor"]["ram"] for row in rows))
     return rows

@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 
 from kilonova.core import clock
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import NOTHING, Stage, delete, flavor, image, network, stage
+from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, delete, flavor, image, network, start_cloud
 from tests.support.waiting import wait_until
 
 VERSION = "2.96"
 
 
-def unlimited(here: Stage) -> None:
+def unlimited(here: RunningCloud) -> None:
     """No quota stops the project demo."""
     sets = {"instances": -1, "cores": -1, "ram": -1}
     here.admin.ok("PUT", f"/os-quota-sets/{here.demo.project}", {"quota_set": sets})
@@ -52,10 +52,10 @@ def all_active(client: ComputeClient, count: int) -> list[dict[str, Any]]:
     return servers
 
 
-def test_many_servers_of_one_request_hold_no_thread_each(tmp_path: Path, places: Places) -> None:
+def test_many_servers_of_one_request_hold_no_thread_each(tmp_path: Path, places: CloudDatabases) -> None:
     count = 50 if places.kind == "sqlite" else 25  # a statement costs the client of a server several times as much
     slow = "[simulated]\nspawn_delay = 0.2\n"
-    with stage(tmp_path / "state", places, hosts=4, config=slow) as here:
+    with start_cloud(tmp_path / "state", places, hosts=4, config=slow) as here:
         unlimited(here)
         demo = here.demo.at(VERSION)
         before, most = threading.active_count(), 0
@@ -71,11 +71,11 @@ def test_many_servers_of_one_request_hold_no_thread_each(tmp_path: Path, places:
         assert len({row["addresses"]["private"][0]["addr"] for row in servers}) == count
         assert here.used()["VCPU"] == count
         delete(demo, *(row["id"] for row in servers))
-        assert here.left() == NOTHING
+        assert here.left() == NO_LEFTOVERS
 
 
-def test_a_range_of_servers_is_cut_to_what_the_quota_leaves(tmp_path: Path, places: Places) -> None:
-    with stage(tmp_path / "state", places) as here:
+def test_a_range_of_servers_is_cut_to_what_the_quota_leaves(tmp_path: Path, places: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", places) as here:
         demo = here.demo.at(VERSION)
         limits = demo.get("/limits")["limits"]["absolute"]
         create_many(demo, 2, limits["maxTotalInstances"] + 10)
@@ -87,7 +87,7 @@ def test_a_range_of_servers_is_cut_to_what_the_quota_leaves(tmp_path: Path, plac
 @pytest.mark.integration
 def test_servers_spread_over_two_hundred_hosts(tmp_path: Path) -> None:
     began = time.process_time()
-    with stage(tmp_path / "state", hosts=200) as here:
+    with start_cloud(tmp_path / "state", hosts=200) as here:
         assert time.process_time() - began < 4, "200 hosts cost a second or so of processor"
         unlimited(here)
         admin = here.admin.at(VERSION)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.http.compute.actions import act, becomes
+from tests.http.compute.actions import act, wait_for_status
 from tests.http.compute.cloud import remove
-from tests.http.compute.guest_output import newest
+from tests.http.compute.guest_output import wait_for_latest_action
 from tests.scenario.sent_notifications import CONFIG, sent
-from tests.scenario.stage import boot, stage
+from tests.scenario.stage import boot, start_cloud
 from tests.support.waiting import wait_until
 
 
-def test_a_server_is_told_of_in_both_formats_with_the_user_who_asked(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", config=CONFIG) as here:
+def test_server_notifications_come_in_both_formats_with_the_requesting_user(tmp_path: Path) -> None:
+    with start_cloud(tmp_path / "state", config=CONFIG) as here:
         demo = here.demo.at("2.96")
         server, user = boot(demo)["id"], here.demo.user
         demo.ok("POST", f"/servers/{server}/action", {"os-stop": None})
@@ -38,17 +38,17 @@ def test_a_server_is_told_of_in_both_formats_with_the_user_who_asked(tmp_path: P
     assert (deleted["state"], deleted["deleted_at"] is None) == ("deleted", False)
 
 
-def test_locks_snapshots_and_the_usage_before_a_rescue_are_told_of(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", config=CONFIG) as here:
+def test_notifications_are_sent_for_locks_snapshots_and_the_usage_before_a_rescue(tmp_path: Path) -> None:
+    with start_cloud(tmp_path / "state", config=CONFIG) as here:
         demo = here.demo.at("2.96")
         server = boot(demo)
         act(demo, server, "lock", {"locked_reason": "mine"})
         act(demo, server, "unlock")
-        assert newest(demo, server) == ("unlock", [("api_unlock", "Success")])
+        assert wait_for_latest_action(demo, server) == ("unlock", [("api_unlock", "Success")])
         image = act(demo, server, "createImage", {"name": "picture"})["image_id"]
-        becomes(demo, server, "ACTIVE")
+        wait_for_status(demo, server, "ACTIVE")
         act(demo, server, "rescue")
-        becomes(demo, server, "RESCUE")
+        wait_for_status(demo, server, "RESCUE")
     told = {row["event_type"]: row["payload"].get("nova_object.data") for row in sent(here)}
     assert (told["instance.lock"]["locked_reason"], told["instance.unlock"]["locked"]) == ("mine", False)
     assert told["instance.snapshot.end"]["snapshot_image_id"] == image

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.scenario.stage import boot, delete, stage
+from tests.scenario.stage import boot, delete, start_cloud
 
 _LOOK = (
     "import sqlite3, sys\n"
@@ -17,8 +17,8 @@ _LOOK = (
 )
 
 
-def test_another_process_that_looks_into_the_databases_takes_nothing_away(tmp_path: Path) -> None:
-    with stage(tmp_path / "state") as here:
+def test_another_process_that_opens_the_databases_causes_no_data_loss(tmp_path: Path) -> None:
+    with start_cloud(tmp_path / "state") as here:
         delete(here.demo, boot(here.demo.at("2.96"))["id"])
         files = sorted((tmp_path / "state").rglob("*.db"))
         logs = [path.with_name(f"{path.name}-wal") for path in files]

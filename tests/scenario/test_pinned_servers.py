@@ -8,26 +8,26 @@ from typing import Any
 
 import pytest
 
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.pinned_servers import CONFIG, flavor, left
-from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, image, stage
+from tests.scenario.pinned_servers import CONFIG, flavor, get_free_hardware
+from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, boot, create, delete, image, start_cloud, wait_for_status
 from tests.support.waiting import wait_until
 
 VERSION = "2.96"
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("pinned") / "state", places, hosts=2, config=CONFIG) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("pinned") / "state", places, hosts=2, config=CONFIG) as made:
         sets = {"instances": -1, "cores": -1, "ram": -1}
         made.admin.ok("PUT", f"/os-quota-sets/{made.demo.project}", {"quota_set": sets})
         yield made
 
 
-def pinned(here: Stage) -> int:
+def pinned(here: RunningCloud) -> int:
     """Host CPUs that guests have for themselves, over both hosts."""
-    return sum(cell.pinned.bit_count() for host in HOSTS for cell in left(here, host)[0].cells)
+    return sum(cell.pinned.bit_count() for host in HOSTS for cell in get_free_hardware(here, host)[0].cells)
 
 
 HOSTS = ("sim-0001", "sim-0002")
@@ -55,7 +55,7 @@ def ended(client: ComputeClient, server: str) -> dict[str, Any]:
     return shown
 
 
-def test_pinned_servers_fill_the_dedicated_cpus_and_no_cpu_is_given_twice(here: Stage) -> None:
+def test_pinned_servers_fill_the_dedicated_cpus_and_no_cpu_is_given_twice(here: RunningCloud) -> None:
     demo, admin = here.demo.at(VERSION), here.admin.at(VERSION)
     made = fill(demo, flavor(here, "pinned", 4, hw_cpu_policy="dedicated"))
     assert len(made) == 4, "each of the four cells has 6 dedicated CPUs, and the 4 of a server are of one cell"
@@ -75,21 +75,21 @@ def test_pinned_servers_fill_the_dedicated_cpus_and_no_cpu_is_given_twice(here: 
     assert here.used()["PCPU"] == 24
     delete(demo, *made)
     assert pinned(here) == 0
-    assert here.left() == NOTHING
+    assert here.left() == NO_LEFTOVERS
 
 
-def test_huge_pages_are_given_once_and_come_back(here: Stage) -> None:
+def test_huge_pages_are_given_once_and_come_back(here: RunningCloud) -> None:
     demo = here.demo.at(VERSION)
     made = fill(demo, flavor(here, "huge", 1, 1024, hw_mem_page_size="2MB"))
     assert len(made) == 12, "each of the four cells has 3 GiB of huge pages"
-    cells = [cell for host in HOSTS for cell in left(here, host)[0].cells]
+    cells = [cell for host in HOSTS for cell in get_free_hardware(here, host)[0].cells]
     assert [pages.free for cell in cells for pages in cell.pages if pages.size_kb == 2048] == [0, 0, 0, 0]
     delete(demo, *made)
-    cells = [cell for host in HOSTS for cell in left(here, host)[0].cells]
+    cells = [cell for host in HOSTS for cell in get_free_hardware(here, host)[0].cells]
     assert [pages.used for cell in cells for pages in cell.pages if pages.size_kb == 2048] == [0, 0, 0, 0]
 
 
-def test_devices_are_given_once_and_virtual_functions_bar_the_physical_one(here: Stage) -> None:
+def test_devices_are_given_once_and_virtual_functions_bar_the_physical_one(here: RunningCloud) -> None:
     demo = here.demo.at(VERSION)
     wanted = flavor(here, "gpu", 1, pci_alias="gpu:1")
     asked = {"capacity": {"flavor": wanted}}
@@ -100,33 +100,33 @@ def test_devices_are_given_once_and_virtual_functions_bar_the_physical_one(here:
     functions = [boot(demo, flavorRef=flavor(here, "vf", 1, pci_alias="vf:3"), networks="none")["id"]]
     whole = fill(demo, physical)
     assert len(whole) == 1, "one card is whole, of the other three functions are in use"
-    counts = [left(here, host)[1] for host in HOSTS]
+    counts = [get_free_hardware(here, host)[1] for host in HOSTS]
     assert sorted(count.get("154c", 0) for count in counts) == [0, 1]
     assert all("1572" not in count and "20b5" not in count for count in counts)
     delete(demo, *gpus, *functions, *whole)
     for host in HOSTS:
-        assert left(here, host)[1] == {"20b5": 2, "1572": 1, "154c": 4}
+        assert get_free_hardware(here, host)[1] == {"20b5": 2, "1572": 1, "154c": 4}
 
 
-def test_several_servers_of_one_request_get_cpus_of_their_own(here: Stage) -> None:
+def test_several_servers_of_one_request_get_cpus_of_their_own(here: RunningCloud) -> None:
     demo = here.demo.at(VERSION)
     wanted = flavor(here, "pinned-pair", 2, hw_cpu_policy="dedicated", hw_cpu_thread_policy="require")
     create(demo, name="pair", flavorRef=wanted, networks="none", min_count=12)
     servers = [row["id"] for row in demo.get("/servers?name=pair")["servers"]]
     assert len(servers) == 12
     for server in servers:
-        becomes(demo, server, "ACTIVE")
+        wait_for_status(demo, server, "ACTIVE")
     assert pinned(here) == 24
     delete(demo, *servers)
     assert pinned(here) == 0
 
 
 def test_what_guests_hold_survives_a_restart_of_everything(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", hosts=2, config=CONFIG) as before:
+    with start_cloud(tmp_path / "state", hosts=2, config=CONFIG) as before:
         wanted = flavor(before, "kept", 2, hw_cpu_policy="dedicated", pci_alias="gpu:1")
         server = boot(before.demo.at(VERSION), flavorRef=wanted, networks="none")["id"]
         topology = before.admin.at(VERSION).get(f"/servers/{server}/topology")
-    with stage(tmp_path / "state", hosts=2, config=CONFIG) as after:
+    with start_cloud(tmp_path / "state", hosts=2, config=CONFIG) as after:
         demo = after.demo.at(VERSION)
         assert after.admin.at(VERSION).get(f"/servers/{server}/topology") == topology
         many = fill(demo, wanted)
@@ -134,17 +134,17 @@ def test_what_guests_hold_survives_a_restart_of_everything(tmp_path: Path) -> No
         assert pinned(after) == 8
         delete(demo, server, *many)
         assert pinned(after) == 0
-        assert after.left() == NOTHING
+        assert after.left() == NO_LEFTOVERS
 
 
-def test_a_server_that_does_not_care_has_no_topology(here: Stage) -> None:
+def test_a_server_that_does_not_care_has_no_topology(here: RunningCloud) -> None:
     demo = here.demo.at(VERSION)
     server = boot(demo, networks="none")["id"]
     assert demo.get(f"/servers/{server}/topology") == {"nodes": [], "pagesize_kb": None}
     delete(demo, server)
 
 
-def test_users_see_the_cells_and_not_where_they_are(here: Stage) -> None:
+def test_users_see_the_cells_and_not_where_they_are(here: RunningCloud) -> None:
     demo = here.demo.at(VERSION)
     wanted = flavor(here, "two-cells", 4, 1024, hw_numa_nodes="2")
     server = boot(demo, flavorRef=wanted, networks="none")["id"]
@@ -167,7 +167,7 @@ def test_users_see_the_cells_and_not_where_they_are(here: Stage) -> None:
         ({"hw_locked_memory": "true"}, "needs a page size"),
     ],
 )
-def test_a_flavor_that_contradicts_itself_is_refused(here: Stage, specs: dict[str, str], message: str) -> None:
+def test_a_flavor_that_contradicts_itself_is_refused(here: RunningCloud, specs: dict[str, str], message: str) -> None:
     demo = here.demo.at(VERSION)
     bad = flavor(here, f"bad-{'-'.join(specs)}", 2, 512, **specs)
     server = {"name": "bad", "flavorRef": bad, "imageRef": image(demo), "networks": "none"}
@@ -199,7 +199,7 @@ enabled_filters = ComputeFilter, NUMATopologyFilter, PciPassthroughFilter
 
 
 def test_devices_are_claimed_in_placement_card_by_card(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", hosts=1, config=IN_PLACEMENT) as here:
+    with start_cloud(tmp_path / "state", hosts=1, config=IN_PLACEMENT) as here:
         demo = here.demo.at(VERSION)
         names = {row["name"]: row["uuid"] for row in here.placement("/resource_providers")["resource_providers"]}
         assert names.keys() == {"sim-0001", *(f"sim-0001_0000:8{number}:00.0" for number in range(3))}
@@ -214,9 +214,9 @@ def test_devices_are_claimed_in_placement_card_by_card(tmp_path: Path) -> None:
             card_of = f"sim-0001_0000:8{node['host_node']}:00.0"
             assert held[names[card_of]]["resources"] == {"CUSTOM_GPU": 1}, "the card claimed is the one at the cell"
         made += [boot(demo, flavorRef=flavor(here, "vfs", 1, pci_alias="vf:3"), networks="none")["id"]]
-        assert left(here, "sim-0001")[1] == {"154c": 1}
+        assert get_free_hardware(here, "sim-0001")[1] == {"154c": 1}
         assert fill(demo, pinned_gpu) == []
         assert here.used()["CUSTOM_PCI_8086_154C"] == 3
         delete(demo, *made)
-        assert left(here, "sim-0001")[1] == {"20b5": 2, "154c": 4}
-        assert here.left() == NOTHING
+        assert get_free_hardware(here, "sim-0001")[1] == {"20b5": 2, "154c": 4}
+        assert here.left() == NO_LEFTOVERS

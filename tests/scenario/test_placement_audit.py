@@ -16,20 +16,20 @@ from kilonova.cmd import nova_manage
 from kilonova.cmd.main import main
 from kilonova.cmd.support.client_files import write_client_files
 from kilonova.core import ids
-from tests.scenario.stage import PLACEMENT, SECRETS, Stage, boot, delete, serving, stage
+from tests.scenario.stage import PLACEMENT, SECRETS, RunningCloud, boot, create_http_server, delete, start_cloud
 
 QUICK = ("--age", "0", "--pause", "0.05")
 
 
 @pytest.fixture
-def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Stage]:
+def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RunningCloud]:
     """A cloud that listens, with its clouds.yaml."""
     for name in [name for name in os.environ if name.startswith("OS_") or "proxy" in name.lower()]:
         monkeypatch.delenv(name)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    with stage(tmp_path / "state", port=port) as made:
-        server = serving(made.cloud)
+    with start_cloud(tmp_path / "state", port=port) as made:
+        server = create_http_server(made.cloud)
         server.start()
         write_client_files(made.directory, made.cloud.base_url, SECRETS)
         yield made
@@ -39,7 +39,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Stage]:
 class Command:
     """`kilonova placement` on the cloud's state directory."""
 
-    def __init__(self, here: Stage, capsys: pytest.CaptureFixture[str]) -> None:
+    def __init__(self, here: RunningCloud, capsys: pytest.CaptureFixture[str]) -> None:
         self._here, self._capsys = here, capsys
         self.err = ""
 
@@ -53,11 +53,11 @@ class Command:
 
 
 @pytest.fixture
-def command(here: Stage, capsys: pytest.CaptureFixture[str]) -> Command:
+def command(here: RunningCloud, capsys: pytest.CaptureFixture[str]) -> Command:
     return Command(here, capsys)
 
 
-def put(here: Stage, consumer: str, allocations: dict[str, Any], generation: int | None) -> None:
+def put(here: RunningCloud, consumer: str, allocations: dict[str, Any], generation: int | None) -> None:
     """Write a consumer's allocations directly to Placement, bypassing the compute service."""
     body = {
         "allocations": allocations,
@@ -71,7 +71,7 @@ def put(here: Stage, consumer: str, allocations: dict[str, Any], generation: int
     )
 
 
-def test_allocations_taken_away_and_orphans_are_found_and_healed(here: Stage, command: Command) -> None:
+def test_allocations_taken_away_and_orphans_are_found_and_healed(here: RunningCloud, command: Command) -> None:
     demo = here.demo.at("2.96")
     bare, well = boot(demo, name="bare"), boot(demo, name="well")
     assert command("audit", *QUICK, code=0) == []
@@ -104,7 +104,9 @@ def test_allocations_taken_away_and_orphans_are_found_and_healed(here: Stage, co
     assert command("audit", "--fix", *QUICK, code=0) == []
 
 
-def test_nova_manage_heals_and_audits_with_novas_exit_codes(here: Stage, capsys: pytest.CaptureFixture[str]) -> None:
+def test_nova_manage_heals_and_audits_with_novas_exit_codes(
+    here: RunningCloud, capsys: pytest.CaptureFixture[str]
+) -> None:
     def manage(*words: str) -> int:
         where = ("--state-dir", str(here.directory), *QUICK)
         return nova_manage.run(["placement", *words, *where])
@@ -128,7 +130,7 @@ def test_nova_manage_heals_and_audits_with_novas_exit_codes(here: Stage, capsys:
 
 
 def test_nova_manage_puts_hosts_back_where_their_aggregates_are(
-    here: Stage, capsys: pytest.CaptureFixture[str]
+    here: RunningCloud, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def sync(*words: str) -> tuple[int, str]:
         capsys.readouterr()
@@ -150,8 +152,8 @@ def test_nova_manage_puts_hosts_back_where_their_aggregates_are(
     assert here.admin.ok("GET", path, service=PLACEMENT, status=200, **version)["aggregates"] == [made["uuid"]]
 
 
-def test_who_may_not_list_all_servers_is_told_and_changes_nothing(
-    here: Stage, command: Command, monkeypatch: pytest.MonkeyPatch
+def test_a_user_who_may_not_list_all_servers_gets_an_error_and_changes_nothing(
+    here: RunningCloud, command: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert command("audit", "--os-cloud", "kilonova", code=2) == []
     assert "does not allow this" in command.err

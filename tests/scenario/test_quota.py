@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.databases import Places
-from tests.scenario.stage import VOLUME, Stage, boot, create, delete, flavor, image, stage, volume
+from tests.databases import CloudDatabases
+from tests.scenario.stage import VOLUME, RunningCloud, boot, create, delete, flavor, image, start_cloud, volume
 
 pytestmark = pytest.mark.locking
 
@@ -20,9 +20,9 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
+def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
     config = "[application_credential]\nuser_limit = 3\n"
-    with stage(tmp_path_factory.mktemp("quota") / "state", places, config=config) as made:
+    with start_cloud(tmp_path_factory.mktemp("quota") / "state", places, config=config) as made:
         yield made
 
 
@@ -30,7 +30,9 @@ def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[S
     ("resource", "limit", "flavor_name"),
     [("instances", 1, "m1.nano"), ("cores", 2, "m1.medium"), ("ram", 512, "m1.tiny")],
 )
-def test_a_quota_names_itself_and_what_raises_it(here: Stage, resource: str, limit: int, flavor_name: str) -> None:
+def test_a_quota_names_itself_and_what_raises_it(
+    here: RunningCloud, resource: str, limit: int, flavor_name: str
+) -> None:
     demo = here.demo.at(VERSION)
     quota = f"/os-quota-sets/{demo.project}"
     here.admin.ok("PUT", quota, {"quota_set": {resource: limit}})
@@ -49,42 +51,46 @@ def test_a_quota_names_itself_and_what_raises_it(here: Stage, resource: str, lim
     here.admin.ok("DELETE", quota)
 
 
-def at_once(ask: Callable[[int], int]) -> dict[int, int]:
+def send_concurrently(ask: Callable[[int], int]) -> dict[int, int]:
     """Send eight concurrent requests and count the responses by status code."""
     with ThreadPoolExecutor(8) as pool:
         return dict(Counter(pool.map(ask, range(8))))
 
 
-def test_requests_at_once_make_no_more_key_pairs_than_the_quota_allows(here: Stage) -> None:
+def test_requests_at_once_make_no_more_key_pairs_than_the_quota_allows(here: RunningCloud) -> None:
     demo, quota = here.demo.at(VERSION), f"/os-quota-sets/{here.demo.project}"
     here.admin.ok("PUT", quota, {"quota_set": {"key_pairs": 3}})
-    found = at_once(lambda n: demo.status("POST", "/os-keypairs", {"keypair": {"name": f"k{n}", "public_key": KEY}}))
+    found = send_concurrently(
+        lambda n: demo.status("POST", "/os-keypairs", {"keypair": {"name": f"k{n}", "public_key": KEY}})
+    )
     assert found == {201: 3, 403: 5}
     here.admin.ok("DELETE", quota)
 
 
-def test_requests_at_once_make_no_more_application_credentials_than_a_user_may_have(here: Stage) -> None:
+def test_requests_at_once_make_no_more_application_credentials_than_a_user_may_have(here: RunningCloud) -> None:
     path = f"/users/{here.demo.user}/application_credentials"
-    assert at_once(
+    assert send_concurrently(
         lambda n: here.demo.status("POST", path, {"application_credential": {"name": f"c{n}"}}, service=IDENTITY)
     ) == {201: 3, 403: 5}
 
 
-def test_tags_that_are_added_at_once_are_all_kept_and_no_more_than_fifty(here: Stage) -> None:
+def test_tags_that_are_added_at_once_are_all_kept_and_no_more_than_fifty(here: RunningCloud) -> None:
     demo = here.demo.at(VERSION)
     server = boot(demo, networks="none", tags=[f"t{n}" for n in range(45)])["id"]
-    assert at_once(lambda n: demo.status("PUT", f"/servers/{server}/tags/more{n}")) == {201: 5, 400: 3}
+    assert send_concurrently(lambda n: demo.status("PUT", f"/servers/{server}/tags/more{n}")) == {201: 5, 400: 3}
     assert len(demo.get(f"/servers/{server}/tags")["tags"]) == 50
     delete(demo, server)
 
 
-def test_metadata_that_is_added_to_a_volume_at_once_is_all_kept(here: Stage) -> None:
+def test_metadata_that_is_added_to_a_volume_at_once_is_all_kept(here: RunningCloud) -> None:
     path = f"/volumes/{volume(here.demo)}/metadata"
-    assert at_once(lambda n: here.demo.status("POST", path, {"metadata": {f"k{n}": "v"}}, service=VOLUME)) == {200: 8}
+    assert send_concurrently(
+        lambda n: here.demo.status("POST", path, {"metadata": {f"k{n}": "v"}}, service=VOLUME)
+    ) == {200: 8}
     assert len(here.demo.get(path, service=VOLUME)["metadata"]) == 8
 
 
-def test_the_projects_own_quota_holds_for_what_comes_with_a_new_server(here: Stage) -> None:
+def test_the_projects_own_quota_holds_for_what_comes_with_a_new_server(here: RunningCloud) -> None:
     quota = f"/os-quota-sets/{here.demo.project}"
     here.admin.ok("PUT", quota, {"quota_set": {"metadata_items": 1}})
     body = {"server": {"name": "s", "flavorRef": "42", "imageRef": image(here.demo), "metadata": {"a": "1", "b": "2"}}}

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Final
 
 from kilonova.sql.connection import Connection
-from tests.databases import Places
-from tests.scenario.stage import Stage, boot, stage
+from tests.databases import CloudDatabases
+from tests.scenario.stage import RunningCloud, boot, start_cloud
 from tests.statements import Statements, recorded
 
-MOST: Final = {
+MAX_COUNTS: Final = {
     "latest /servers": 3,
     "latest /servers/detail": 10,
     "latest /servers/detail?limit=1": 10,
@@ -55,7 +55,7 @@ MOST: Final = {
 """By microversion and path, with the statements of the embedded services. The numbers may only fall."""
 
 
-class _OfRequest(Statements):
+class _RequestStatements(Statements):
     """Records only the statements of the main thread, not those of conductors and agents."""
 
     def before(self, connection: Connection, text: str) -> None:
@@ -63,18 +63,18 @@ class _OfRequest(Statements):
             super().before(connection, text)
 
 
-def _count(here: Stage, request: str) -> int:
+def _count(here: RunningCloud, request: str) -> int:
     version, path = request.split()
-    with recorded(*here.cloud._databases, into=_OfRequest()) as made:
+    with recorded(*here.cloud._databases, into=_RequestStatements()) as made:
         here.admin.at(version).get(path)
     return len(made.texts)
 
 
-def test_reading_costs_no_more_statements_than_before(tmp_path: Path, places: Places) -> None:
-    with stage(tmp_path / "state", places) as here:
+def test_reading_costs_no_more_statements_than_before(tmp_path: Path, places: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", places) as here:
         servers = [boot(here.admin)["id"] for _ in range(3)]
         names = {"server": servers[0], "project": here.admin.project}
         # the least of several, because a cache may be empty or expire
-        found = {request: min(_count(here, request.format_map(names)) for _ in range(3)) for request in MOST}
-    assert {request: count for request, count in found.items() if count > MOST[request]} == {}
+        found = {request: min(_count(here, request.format_map(names)) for _ in range(3)) for request in MAX_COUNTS}
+    assert {request: count for request, count in found.items() if count > MAX_COUNTS[request]} == {}
     assert found["latest /servers/detail"] == found["latest /servers/detail?limit=1"] > 0

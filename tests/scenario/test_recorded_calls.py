@@ -14,15 +14,15 @@ from kilonova.core import json
 from kilonova.http.request_log import MAX_ENTRIES
 from kilonova.lab.calls import recorder
 from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.laboratory import LAB, add_fault, command, listening
-from tests.scenario.stage import NETWORK, Stage, act, becomes, boot, delete, image
+from tests.scenario.laboratory import LAB, add_fault, command, start_listening_cloud
+from tests.scenario.stage import NETWORK, RunningCloud, act, boot, delete, image, wait_for_status
 
 SECRET = "c2VjcmV0IQ=="
 IDENTITY = "/identity/v3"
 Output = pytest.CaptureFixture[str]
 
 
-def work(cloud: Stage, file: Path, build_seconds: float) -> None:
+def work(cloud: RunningCloud, file: Path, build_seconds: float) -> None:
     """Record calls with secrets, polling, faults, numbers as ids, a new user, and an id that was known before."""
     admin, demo, known_image = cloud.admin, cloud.demo, image(cloud.demo)
     add_fault(cloud, "slow-build", seconds=build_seconds, times=1)
@@ -35,7 +35,7 @@ def work(cloud: Stage, file: Path, build_seconds: float) -> None:
     demo.refused(429, "GET", "/flavors")
     admin.ok("DELETE", f"/faults/{fault}", service=LAB)
     act(demo, server["id"], "os-stop")
-    becomes(demo, server["id"], "SHUTOFF")
+    wait_for_status(demo, server["id"], "SHUTOFF")
     user = admin.ok("POST", "/users", {"user": {"name": "eve", "password": SECRET}}, service=IDENTITY)["user"]["id"]
     role = admin.get("/roles?name=member", service=IDENTITY)["roles"][0]["id"]
     admin.ok("PUT", f"/projects/{demo.project}/users/{user}/roles/{role}", service=IDENTITY)
@@ -48,15 +48,15 @@ def work(cloud: Stage, file: Path, build_seconds: float) -> None:
 @pytest.fixture(scope="module")
 def recording(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("recorded")
-    with listening(directory / "cloud") as first:
+    with start_listening_cloud(directory / "cloud") as first:
         work(first, directory / "calls.json", 0.1)
     return directory / "calls.json"
 
 
 @pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory, recording: Path) -> Iterator[Stage]:
+def cloud(tmp_path_factory: pytest.TempPathFactory, recording: Path) -> Iterator[RunningCloud]:
     """Another cloud than that of the recording."""
-    with listening(tmp_path_factory.mktemp("replaying")) as second:
+    with start_listening_cloud(tmp_path_factory.mktemp("replaying")) as second:
         yield second
 
 
@@ -70,18 +70,18 @@ def with_calls(recording: Path, path: Path, *calls: dict[str, Any]) -> Path:
 
 
 def test_nothing_can_be_saved_before_a_start(tmp_path: Path) -> None:
-    with listening(tmp_path) as new:
+    with start_listening_cloud(tmp_path) as new:
         assert "kilonova calls start" in new.admin.refused(404, "GET", "/recording/calls", service=LAB)
 
 
-def test_a_recording_replays_on_another_and_slower_cloud(cloud: Stage, recording: Path, capsys: Output) -> None:
+def test_a_recording_replays_on_another_and_slower_cloud(cloud: RunningCloud, recording: Path, capsys: Output) -> None:
     for kind in ("slow-build", "driver-delay"):
         add_fault(cloud, kind, seconds=0.2, times=1)
     assert command(cloud, "calls", "replay", recording) == 0, capsys.readouterr().out
 
 
 def test_two_runs_do_not_differ_and_keep_no_secrets(
-    cloud: Stage, recording: Path, tmp_path: Path, capsys: Output
+    cloud: RunningCloud, recording: Path, tmp_path: Path, capsys: Output
 ) -> None:
     work(cloud, tmp_path / "again.json", 0)
     assert main(["calls", "diff", str(recording), str(tmp_path / "again.json")]) == 0, capsys.readouterr().out
@@ -98,14 +98,14 @@ def test_a_diff_names_missing_calls_and_changed_fields(recording: Path, tmp_path
     assert lines[2:] == ['    response.server.status: was "SHUTOFF", is "ERROR"']
 
 
-def test_a_replay_fails_at_the_first_difference(cloud: Stage, recording: Path, capsys: Output) -> None:
+def test_a_replay_fails_at_the_first_difference(cloud: RunningCloud, recording: Path, capsys: Output) -> None:
     add_fault(cloud, "api-error", operation="POST /os-keypairs", times=1)
     assert command(cloud, "calls", "replay", recording) == 1
     assert "call 1: POST /compute/v2.1/os-keypairs\n    status: was 200, is 500" in capsys.readouterr().out
 
 
 def test_a_replay_refuses_unknown_users_and_other_hosts(
-    cloud: Stage, recording: Path, tmp_path: Path, capsys: Output
+    cloud: RunningCloud, recording: Path, tmp_path: Path, capsys: Output
 ) -> None:
     call = {"method": "GET", "path": "/", "status": 200, "caller": {"user": "bob", "user_id": "1"}}
     for wrong, reason in ((call, "cannot log in as bob"), (call | {"path": "@example.org/"}, "not a recording")):
@@ -113,19 +113,19 @@ def test_a_replay_refuses_unknown_users_and_other_hosts(
         assert reason in capsys.readouterr().err
 
 
-def test_the_api_replays_a_recording_and_refuses_other_documents(cloud: Stage, recording: Path) -> None:
+def test_the_api_replays_a_recording_and_refuses_other_documents(cloud: RunningCloud, recording: Path) -> None:
     saved = json.loads(recording.read_bytes())
     assert cloud.admin.ok("POST", "/recording/replay", saved, service=LAB) == {"differences": []}
     assert "not a recording" in cloud.admin.refused(400, "POST", "/recording/replay", {"calls": 1}, service=LAB)
 
 
-def test_the_log_has_the_messages_of_refusals_unless_they_could_quote_a_secret(cloud: Stage) -> None:
+def test_the_log_has_the_messages_of_refusals_unless_they_could_quote_a_secret(cloud: RunningCloud) -> None:
     message = cloud.demo.refused(404, "GET", "/flavors/none")
     cloud.demo.refused(400, "POST", "/servers", {"server": {"adminPass": SECRET}})
     assert [call["error"] for call in logged(cloud.demo, "?limit=2")] == [None, message]
 
 
-def test_a_recording_stops_at_its_largest_size(cloud: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_recording_stops_at_its_largest_size(cloud: RunningCloud, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(recorder, "MAX_BYTES", 1500)
     cloud.admin.ok("POST", "/recording", service=LAB)
     for _ in range(3):
@@ -133,7 +133,7 @@ def test_a_recording_stops_at_its_largest_size(cloud: Stage, monkeypatch: pytest
     assert cloud.admin.get("/recording", service=LAB)["recording"] == {"active": False, "count": 1, "truncated": True}
 
 
-def test_the_log_has_statements_without_values_and_a_curl_line(cloud: Stage) -> None:
+def test_the_log_has_statements_without_values_and_a_curl_line(cloud: RunningCloud) -> None:
     body = {"aggregate": {"name": "it's $HOME"}}
     cloud.admin.ok("POST", "/os-aggregates", body)
     (call,) = logged(cloud.admin, "?limit=1")
@@ -147,7 +147,7 @@ def test_the_log_has_statements_without_values_and_a_curl_line(cloud: Stage) -> 
     )
 
 
-def test_a_user_sees_the_calls_of_the_project_and_nobody_the_polling_of_the_page(cloud: Stage) -> None:
+def test_a_user_sees_the_calls_of_the_project_and_web_ui_polling_is_hidden(cloud: RunningCloud) -> None:
     other = login(cloud.transport, "alt_demo", "alt_demo")
     after = f"?after={logged(cloud.admin)[0]['number']}"
     for client in (cloud.demo, other):

@@ -14,7 +14,7 @@ from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers import state
 from kilonova.core import clock
 from tests.http.compute.cloud import BASE
-from tests.scenario.stage import VOLUME, becomes, boot, image, stage, volume, volume_becomes
+from tests.scenario.stage import VOLUME, boot, image, start_cloud, volume, wait_for_status, wait_for_volume_status
 from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"
@@ -28,7 +28,7 @@ def loops():
 @pytest.fixture
 def here(tmp_path, monkeypatch, loops):
     monkeypatch.setattr(ReconcilerLoop, "start", lambda loop: loops.append(loop))  # the tests say when it runs
-    with stage(tmp_path / "state") as made:
+    with start_cloud(tmp_path / "state") as made:
         client = RestClient("scheduler", f"{BASE}/scheduler", made.transport, FixedToken(made.admin.token))
         monkeypatch.setattr(api_clients, "create_scheduler_client", lambda _arguments: client)
         yield made
@@ -49,13 +49,13 @@ def pending(capsys):
 
 
 def attached(here, server):
-    return [one["id"] for one in becomes(here.demo, server, "ACTIVE")["os-extended-volumes:volumes_attached"]]
+    return [one["id"] for one in wait_for_status(here.demo, server, "ACTIVE")["os-extended-volumes:volumes_attached"]]
 
 
 def server_with_volume(here):
     server, disk = boot(here.demo)["id"], volume(here.demo)
     here.demo.ok("POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
-    volume_becomes(here.demo, disk, "in-use")
+    wait_for_volume_status(here.demo, disk, "in-use")
     wait_until(lambda: attached(here, server) == [disk])
     return server, disk
 
@@ -109,7 +109,7 @@ def test_an_operator_has_a_lost_volume_detached(here, loops, monkeypatch, capsys
 
 
 def test_a_healthy_cloud_has_no_finding_in_report_only_mode(tmp_path):
-    with stage(tmp_path / "state", config="[reconcilers]\nreport_only = true\n") as here:
+    with start_cloud(tmp_path / "state", config="[reconcilers]\nreport_only = true\n") as here:
         for row in here.admin.get("/reconcilers", service="/scheduler")["reconcilers"]:
             found = here.admin.ok("POST", f"/reconcilers/{row['name']}", {"reconcile": {}}, service="/scheduler")
             assert found["reconciled"] == {"done": [], "left": []}, row["name"]

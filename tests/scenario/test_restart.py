@@ -7,26 +7,26 @@ from typing import Any
 
 import pytest
 
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import (
     NETWORK,
     PLACEMENT,
     VOLUME,
-    Stage,
+    RunningCloud,
     act,
-    becomes,
     boot,
     delete,
-    stage,
+    start_cloud,
     volume,
-    volume_becomes,
+    wait_for_status,
+    wait_for_volume_status,
 )
 
 VERSION = "2.96"
 
 
-def furnish(here: Stage) -> dict[str, str]:
+def create_resources(here: RunningCloud) -> dict[str, str]:
     """Two servers (one has a volume and is ACTIVE, one is stopped), a flavor and a key pair."""
     flavor = {"name": "custom", "ram": 128, "vcpus": 1, "disk": 1, "id": "custom"}
     here.admin.ok("POST", "/flavors", {"flavor": flavor})
@@ -35,17 +35,17 @@ def furnish(here: Stage) -> dict[str, str]:
     running = boot(demo, name="running", flavorRef="custom", key_name="key", metadata={"a": "b"})["id"]
     disk = volume(demo, name="disk")
     demo.ok("POST", f"/servers/{running}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
-    volume_becomes(demo, disk, "in-use")
+    wait_for_volume_status(demo, disk, "in-use")
     off = boot(demo, name="off")["id"]
     act(demo, off, "os-stop")
-    becomes(demo, off, "SHUTOFF")
+    wait_for_status(demo, off, "SHUTOFF")
     return {"running": running, "off": off, "disk": disk}
 
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 
 
-def seen(here: Stage) -> dict[str, Any]:
+def collect_visible_state(here: RunningCloud) -> dict[str, Any]:
     """Return the resources that a user and an administrator see, without links to the cloud's own URL."""
     admin, demo = here.admin.at(VERSION), here.demo.at(VERSION)
     providers = here.placement("/resource_providers")["resource_providers"]
@@ -77,36 +77,36 @@ def without_links(value: Any) -> Any:
 
 
 @pytest.fixture(scope="module")
-def lives(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[dict[str, Any]]:
+def lives(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[dict[str, Any]]:
     """The state seen before a restart, and the restarted cloud, which runs on another port."""
     directory = tmp_path_factory.mktemp("restart") / "state"
-    with stage(directory, places) as first:
-        made = furnish(first)
-        before, token, lines = seen(first), first.demo.token, len(first.log())
-    with stage(directory, places, port=8775) as second:
+    with start_cloud(directory, places) as first:
+        made = create_resources(first)
+        before, token, lines = collect_visible_state(first), first.demo.token, len(first.log())
+    with start_cloud(directory, places, port=8775) as second:
         yield {"made": made, "before": before, "token": token, "lines": lines, "here": second}
 
 
 def test_everything_is_as_it_was(lives: dict[str, Any]) -> None:
-    now = seen(lives["here"])
+    now = collect_visible_state(lives["here"])
     for what, before in lives["before"].items():
         assert now[what] == before, what
 
 
 def test_inventories_are_not_sent_again(lives: dict[str, Any]) -> None:
-    seen(lives["here"])
+    collect_visible_state(lives["here"])
     since = lives["here"].log()[lives["lines"] :]
     writes = [line for line in since if '"PUT /placement' in line or '"POST /placement' in line]
     assert writes == []
 
 
-def test_a_token_of_the_life_before_is_good(lives: dict[str, Any]) -> None:
+def test_a_token_from_before_the_restart_is_valid(lives: dict[str, Any]) -> None:
     old = ComputeClient(lives["here"].transport, lives["token"], "", "", VERSION)
     assert len(old.get("/servers")["servers"]) == 2
 
 
 def test_the_catalogue_says_where_the_cloud_is_now(lives: dict[str, Any]) -> None:
-    here: Stage = lives["here"]
+    here: RunningCloud = lives["here"]
     catalogue = here.demo.get("/v3/auth/catalog", service="/identity")["catalog"]
     urls = {endpoint["url"] for service in catalogue for endpoint in service["endpoints"]}
     assert urls
@@ -119,9 +119,9 @@ def test_what_a_server_had_still_works(lives: dict[str, Any]) -> None:
     output = demo.ok("POST", f"/servers/{made['running']}/action", {"os-getConsoleOutput": {}})["output"]
     assert "running login:" in output
     act(demo, made["off"], "os-start")
-    becomes(demo, made["off"], "ACTIVE")
+    wait_for_status(demo, made["off"], "ACTIVE")
     demo.ok("DELETE", f"/servers/{made['running']}/os-volume_attachments/{made['disk']}", status=202)
-    volume_becomes(demo, made["disk"], "available")
+    wait_for_volume_status(demo, made["disk"], "available")
     delete(demo, made["running"], made["off"])
     assert here.used() == {}
     assert demo.status("GET", "/", service=PLACEMENT) == 200

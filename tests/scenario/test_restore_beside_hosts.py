@@ -8,7 +8,7 @@ import pytest
 from kilonova.sql.sqlite_backup import copy_together
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.engine import step_runner
-from tests.scenario.stage import NOTHING, act, becomes, boot, create, delete, server_gone, stage
+from tests.scenario.stage import NO_LEFTOVERS, act, boot, create, delete, server_gone, start_cloud, wait_for_status
 from tests.support.waiting import TIMEOUT, wait_until
 
 SLOW = "[simulated]\nspawn_delay = 0.01\n"  # so that commands have threads of their own
@@ -47,7 +47,7 @@ def test_a_build_ends_whose_server_was_deleted_after_the_backup(tmp_path, hold):
     state = tmp_path / "state"
     spawning, spawn = hold(SimulatedDriver, "start")
     ending, end = hold(step_runner, "_commit_done", lambda _services, run, *_: run.name == "build")
-    with stage(state, config=SLOW) as before:
+    with start_cloud(state, config=SLOW) as before:
         server = create(before.demo)
         assert spawning.wait(TIMEOUT)
         back_up(state)
@@ -57,15 +57,15 @@ def test_a_build_ends_whose_server_was_deleted_after_the_backup(tmp_path, hold):
         end.set()
         server_gone(before.demo, server)
     restore(state)
-    with stage(state, config=SLOW) as after:
-        assert "restored" in becomes(after.demo, server, "ERROR")["fault"]["message"]
-        assert after.left() == NOTHING
+    with start_cloud(state, config=SLOW) as after:
+        assert "restored" in wait_for_status(after.demo, server, "ERROR")["fault"]["message"]
+        assert after.left() == NO_LEFTOVERS
         delete(after.demo, server)
 
 
 def test_a_reboot_ends_that_a_hard_reboot_has_overridden_after_the_backup(tmp_path, hold):
     state = tmp_path / "state"
-    with stage(state, config=SLOW) as before:
+    with start_cloud(state, config=SLOW) as before:
         server = boot(before.demo)["id"]
         called, go_on = hold(SimulatedDriver, "power")
         act(before.demo, server, "reboot", {"type": "SOFT"})
@@ -73,9 +73,9 @@ def test_a_reboot_ends_that_a_hard_reboot_has_overridden_after_the_backup(tmp_pa
         back_up(state)
         act(before.demo, server, "reboot", {"type": "HARD"})
         go_on.set()
-        becomes(before.demo, server, "ACTIVE")
+        wait_for_status(before.demo, server, "ACTIVE")
     restore(state)
-    with stage(state, config=SLOW) as after:
+    with start_cloud(state, config=SLOW) as after:
         wait_until(lambda: after.demo.get(f"/servers/{server}")["server"]["OS-EXT-STS:task_state"] is None)
         act(after.demo, server, "reboot", {"type": "HARD"})
-        becomes(after.demo, server, "ACTIVE")
+        wait_for_status(after.demo, server, "ACTIVE")

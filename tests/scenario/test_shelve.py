@@ -8,57 +8,68 @@ from typing import Any
 import pytest
 
 from kilonova.virt.simulated.driver import SimulatedDriver
-from tests.databases import Places
-from tests.scenario.moving import done, equipped, host_of, last_events, refusal
-from tests.scenario.stage import IMAGE, NOTHING, Stage, boot, delete, stage, volume, volume_becomes
+from tests.databases import CloudDatabases
+from tests.scenario.moving import act_and_wait, boot_with_volume, host_of, last_events, refusal
+from tests.scenario.stage import (
+    IMAGE,
+    NO_LEFTOVERS,
+    RunningCloud,
+    boot,
+    delete,
+    start_cloud,
+    volume,
+    wait_for_volume_status,
+)
 from tests.support.waiting import wait_until
 
 OFFLOADED = "SHELVED_OFFLOADED"
 
 
-def images(here: Stage) -> list[Any]:
+def images(here: RunningCloud) -> list[Any]:
     return list(here.demo.get("/images?name=s-shelved", service=IMAGE)["images"])
 
 
-def test_a_shelved_server_leaves_its_host_and_keeps_addresses_and_volumes(tmp_path: Path, places: Places) -> None:
-    with stage(tmp_path / "state", places) as here:
-        server, disk = equipped(here.demo)
+def test_a_shelved_server_leaves_its_host_and_keeps_addresses_and_volumes(
+    tmp_path: Path, places: CloudDatabases
+) -> None:
+    with start_cloud(tmp_path / "state", places) as here:
+        server, disk = boot_with_volume(here.demo)
         before = here.demo.get(f"/servers/{server}")["server"]
-        assert done(here.demo, server, "shelve", None, OFFLOADED)["addresses"] == before["addresses"]
+        assert act_and_wait(here.demo, server, "shelve", None, OFFLOADED)["addresses"] == before["addresses"]
         assert last_events(here, server) == [
             ("compute_shelve_instance", "Success"),
             ("compute_shelve_offload_instance", "Success"),
         ]
         assert (host_of(here, server), here.used(), [one["status"] for one in images(here)]) == (None, {}, ["active"])
-        volume_becomes(here.demo, disk, "reserved")
+        wait_for_volume_status(here.demo, disk, "reserved")
 
-        after = done(here.demo, server, "unshelve", None, "ACTIVE")
+        after = act_and_wait(here.demo, server, "unshelve", None, "ACTIVE")
         assert (after["addresses"], after["image"], images(here)) == (before["addresses"], before["image"], [])
         assert host_of(here, server)
 
-        done(here.demo, server, "shelve", None, OFFLOADED)
+        act_and_wait(here.demo, server, "shelve", None, OFFLOADED)
         delete(here.demo, server)
-        wait_until(lambda: (here.left(), images(here)) == (NOTHING, []))
+        wait_until(lambda: (here.left(), images(here)) == (NO_LEFTOVERS, []))
 
 
 def test_volumes_of_an_offloaded_server_change_from_2_20_on(tmp_path: Path) -> None:
-    with stage(tmp_path / "state") as here:
-        server, old = equipped(here.demo)
-        done(here.demo, server, "shelve", None, OFFLOADED)
+    with start_cloud(tmp_path / "state") as here:
+        server, old = boot_with_volume(here.demo)
+        act_and_wait(here.demo, server, "shelve", None, OFFLOADED)
         path, new = f"/servers/{server}/os-volume_attachments", volume(here.demo)
         here.demo.at("2.19").refused(409, "POST", path, {"volumeAttachment": {"volumeId": new}})
         here.demo.at("2.49").refused(400, "POST", path, {"volumeAttachment": {"volumeId": new, "tag": "t"}})
         here.demo.at("2.20").ok("POST", path, {"volumeAttachment": {"volumeId": new}})
         here.demo.at("2.20").ok("DELETE", f"{path}/{old}")
-        volume_becomes(here.demo, old, "available")
-        assert done(here.demo, server, "unshelve", None, "ACTIVE")["os-extended-volumes:volumes_attached"] == [
+        wait_for_volume_status(here.demo, old, "available")
+        assert act_and_wait(here.demo, server, "unshelve", None, "ACTIVE")["os-extended-volumes:volumes_attached"] == [
             {"id": new}
         ]
         assert host_of(here, server)
 
 
 def test_a_server_is_unshelved_in_a_zone_on_a_host_or_unpinned(tmp_path: Path) -> None:
-    with stage(tmp_path / "state") as here:
+    with start_cloud(tmp_path / "state") as here:
         for zone, host in (("north", "sim-0001"), ("east", "sim-0002")):
             body = {"aggregate": {"name": zone, "availability_zone": zone}}
             aggregate = here.admin.ok("POST", "/os-aggregates", body)["aggregate"]["id"]
@@ -66,13 +77,13 @@ def test_a_server_is_unshelved_in_a_zone_on_a_host_or_unpinned(tmp_path: Path) -
         server = boot(here.demo, availability_zone="north")["id"]
 
         def again(version: str, asked: Any) -> tuple[str, str | None]:
-            done(here.admin.at(version), server, "unshelve", asked, "ACTIVE")
+            act_and_wait(here.admin.at(version), server, "unshelve", asked, "ACTIVE")
             pinned = here.demo.at("2.96").get(f"/servers/{server}")["server"]["pinned_availability_zone"]
             host = host_of(here, server)
-            done(here.demo, server, "shelve", None, OFFLOADED)
+            act_and_wait(here.demo, server, "shelve", None, OFFLOADED)
             return host, pinned
 
-        done(here.demo, server, "shelve", None, OFFLOADED)
+        act_and_wait(here.demo, server, "shelve", None, OFFLOADED)
         assert again("2.76", {"availability_zone": "east"}) == ("sim-0001", "north")
         assert again("2.77", {"availability_zone": "east"}) == ("sim-0002", "east")
         admin = here.admin.at("2.91")
@@ -84,29 +95,29 @@ def test_a_server_is_unshelved_in_a_zone_on_a_host_or_unpinned(tmp_path: Path) -
 
 
 def test_a_shelved_server_stays_on_its_host_until_it_is_offloaded(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", config="[DEFAULT]\nshelved_offload_time = -1\n") as here:
+    with start_cloud(tmp_path / "state", config="[DEFAULT]\nshelved_offload_time = -1\n") as here:
         server = boot(here.demo)["id"]
         host = host_of(here, server)
-        done(here.demo, server, "pause", None, "PAUSED")
-        done(here.demo, server, "shelve", None, "SHELVED")
+        act_and_wait(here.demo, server, "pause", None, "PAUSED")
+        act_and_wait(here.demo, server, "shelve", None, "SHELVED")
         assert OFFLOADED in refusal(here.demo.at("2.77"), 409, server, "unshelve", {"availability_zone": "nova"})
         here.demo.ok("DELETE", f"/images/{images(here)[0]['id']}", service=IMAGE)
-        done(here.admin, server, "shelveOffload", None, "SHELVED")  # the host has the only root disk
-        done(here.demo, server, "unshelve", None, "ACTIVE")
+        act_and_wait(here.admin, server, "shelveOffload", None, "SHELVED")  # the host has the only root disk
+        act_and_wait(here.demo, server, "unshelve", None, "ACTIVE")
         assert host_of(here, server) == host
 
-        done(here.demo, server, "shelve", None, "SHELVED")
-        done(here.admin, server, "shelveOffload", None, OFFLOADED)
+        act_and_wait(here.demo, server, "shelve", None, "SHELVED")
+        act_and_wait(here.admin, server, "shelveOffload", None, OFFLOADED)
         here.demo.ok("DELETE", f"/images/{images(here)[0]['id']}", service=IMAGE)
-        done(here.demo, server, "unshelve", None, OFFLOADED)
+        act_and_wait(here.demo, server, "unshelve", None, OFFLOADED)
         assert "of the shelved server is gone" in last_events(here, server)[-1][1]
-        done(here.admin, server, "os-resetState", {"state": "error"}, OFFLOADED)
+        act_and_wait(here.admin, server, "os-resetState", {"state": "error"}, OFFLOADED)
         delete(here.demo, server)
-        assert here.left() == NOTHING
+        assert here.left() == NO_LEFTOVERS
 
 
 def test_a_server_takes_events_while_it_is_unshelved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with stage(tmp_path / "state") as here:
+    with start_cloud(tmp_path / "state") as here:
         server, codes, spawn = boot(here.demo)["id"], [], SimulatedDriver.start
 
         def tell() -> None:
@@ -117,8 +128,8 @@ def test_a_server_takes_events_while_it_is_unshelved(tmp_path: Path, monkeypatch
             tell()
             return spawn(*arguments, **options)
 
-        done(here.demo, server, "shelve", None, OFFLOADED)
+        act_and_wait(here.demo, server, "shelve", None, OFFLOADED)
         tell()
         monkeypatch.setattr(SimulatedDriver, "start", plug_and_spawn)
-        done(here.demo, server, "unshelve", None, "ACTIVE")
+        act_and_wait(here.demo, server, "unshelve", None, "ACTIVE")
         assert codes == [422, 200]

@@ -8,20 +8,20 @@ from typing import Any
 
 import pytest
 
-from tests.http.compute.actions import IMAGE, act, becomes
+from tests.http.compute.actions import IMAGE, act, wait_for_status
 from tests.http.compute.cloud import ComputeClient, boot, login
-from tests.http.compute.guest_output import console, newest
-from tests.scenario.stage import VOLUME, Stage, stage
+from tests.http.compute.guest_output import console, wait_for_latest_action
+from tests.scenario.stage import VOLUME, RunningCloud, start_cloud
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
+def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
     folder = tmp_path_factory.mktemp("snapshots")
     rules = {"os_compute_api:servers:create_image:allow_volume_backed": "not role:guest"}
     (folder / "policy.yaml").write_text(json.dumps(rules))
     config = f"[quota]\ninstances = -1\n[oslo_policy]\npolicy_file = {folder}/policy.yaml\n"
-    with stage(folder / "state", config=config) as made:
+    with start_cloud(folder / "state", config=config) as made:
         yield made
 
 
@@ -35,7 +35,7 @@ def upload(client: ComputeClient, **properties: str) -> str:
 
 def take(client: ComputeClient, server: Any, action: str = "createImage", **body: Any) -> Any:
     made = act(client.at("2.45"), server, action, {"name": "picture"} | body, status=202)["image_id"]
-    becomes(client, server, "ACTIVE")
+    wait_for_status(client, server, "ACTIVE")
     return client.get(f"/images/{made}", service=IMAGE)
 
 
@@ -49,7 +49,7 @@ def on_volumes(client: ComputeClient, **properties: str) -> Any:
     return boot(client, imageRef="", block_device_mapping_v2=[root, disk | {"source_type": "blank"}])
 
 
-def test_a_snapshot_inherits_properties_and_has_the_disk(here: Stage) -> None:
+def test_a_snapshot_inherits_properties_and_has_the_disk(here: RunningCloud) -> None:
     demo = here.demo
     base = upload(demo, os_distro="debian", bittorrent="yes", img_signature="x")
     server = boot(demo, imageRef=base)
@@ -60,11 +60,11 @@ def test_a_snapshot_inherits_properties_and_has_the_disk(here: Stage) -> None:
         "bittorrent": None, "img_signature": None,
     }  # fmt: skip
     assert {key: image.get(key) for key in wanted} == wanted
-    assert newest(demo, server) == ("createImage", [("compute_snapshot_instance", "Success")])
+    assert wait_for_latest_action(demo, server) == ("createImage", [("compute_snapshot_instance", "Success")])
     assert "boot 2 at" in console(demo, boot(demo, imageRef=image["id"]))
 
 
-def test_the_minimums_of_a_snapshot_must_be_numbers(here: Stage) -> None:
+def test_the_minimums_of_a_snapshot_must_be_numbers(here: RunningCloud) -> None:
     server = boot(here.demo, imageRef=upload(here.demo))
     for key, value in (("min_ram", "much"), ("min_ram", "-1"), ("min_disk", "9" * 20)):
         body = {"createImage": {"name": "s", "metadata": {key: value}}}
@@ -73,7 +73,7 @@ def test_the_minimums_of_a_snapshot_must_be_numbers(here: Stage) -> None:
     assert (image["min_ram"], image["min_disk"]) == (64, 1)
 
 
-def test_older_microversions_answer_with_a_location_and_count_metadata(here: Stage) -> None:
+def test_older_microversions_answer_with_a_location_and_count_metadata(here: RunningCloud) -> None:
     demo = here.demo
     server = boot(demo, imageRef=upload(demo))
     path, backup = f"/servers/{server['id']}/action", {"name": "b", "backup_type": "daily"}
@@ -87,16 +87,16 @@ def test_older_microversions_answer_with_a_location_and_count_metadata(here: Sta
     ):
         answer = demo.at("2.44").request("POST", path, body)
         assert (answer.status, answer.body, "/images/" in answer.headers.get("location", "")) == (202, None, located)
-        becomes(demo, server, "ACTIVE")
+        wait_for_status(demo, server, "ACTIVE")
     assert names(demo, server) == ["picture"]
 
 
-def test_the_owner_of_a_server_sees_the_snapshot_of_an_administrator(here: Stage) -> None:
+def test_the_owner_of_a_server_sees_the_snapshot_of_an_administrator(here: RunningCloud) -> None:
     image = take(here.admin, boot(here.demo, imageRef=upload(here.demo)))
     assert here.demo.get(f"/images/{image['id']}", service=IMAGE)["owner"] == here.admin.project
 
 
-def test_rotation_deletes_only_the_projects_oldest_backups_of_the_type(here: Stage) -> None:
+def test_rotation_deletes_only_the_projects_oldest_backups_of_the_type(here: RunningCloud) -> None:
     demo = here.demo
     server = boot(demo, imageRef=upload(demo))
     marks: dict[str, Any] = {"instance_uuid": server["id"], "image_type": "backup", "backup_type": "daily"}
@@ -105,16 +105,16 @@ def test_rotation_deletes_only_the_projects_oldest_backups_of_the_type(here: Sta
     for name, kind in (("w", "weekly"), ("1", "daily"), ("2", "daily"), ("3", "daily")):
         take(demo, server, "createBackup", name=name, backup_type=kind, rotation=2)
     assert names(here.admin, server) == ["2", "3", "foreign", "protected", "w"]
-    assert newest(demo, server) == ("createBackup", [("compute_backup_instance", "Success")])
+    assert wait_for_latest_action(demo, server) == ("createBackup", [("compute_backup_instance", "Success")])
 
 
-def test_the_image_of_volumes_is_complete_at_once_and_boots(here: Stage) -> None:
+def test_the_image_of_volumes_is_complete_at_once_and_boots(here: RunningCloud) -> None:
     demo = here.demo
     server = on_volumes(demo)
     image = take(demo, server)
     assert (image["status"], image["size"]) == ("active", 0)
     assert console(demo, server).endswith("file systems frozen\nfile systems thawed\n")
-    assert newest(demo, server) == ("createImage", [("api_snapshot_instance", "Success")])
+    assert wait_for_latest_action(demo, server) == ("createImage", [("api_snapshot_instance", "Success")])
     attached = boot(demo, imageRef=image["id"])["os-extended-volumes:volumes_attached"]
     sources = {demo.get(f"/volumes/{one['id']}", service=VOLUME)["volume"]["snapshot_id"] for one in attached}
     assert sources == {entry["snapshot_id"] for entry in json.loads(image["block_device_mapping"])}
@@ -123,7 +123,7 @@ def test_the_image_of_volumes_is_complete_at_once_and_boots(here: Stage) -> None
     assert "volume-backed" in demo.refused(400, "POST", f"/servers/{server['id']}/action", backup)
 
 
-def test_a_policy_can_forbid_images_of_volumes(here: Stage) -> None:
+def test_a_policy_can_forbid_images_of_volumes(here: RunningCloud) -> None:
     admin, alt = here.admin, login(here.demo.transport, "alt_demo", "alt_demo")
     role = admin.ok("POST", "/roles", {"role": {"name": "guest"}}, service="/identity/v3")["role"]["id"]
     admin.ok("PUT", f"/projects/{alt.project}/users/{alt.user}/roles/{role}", service="/identity/v3")
@@ -132,7 +132,7 @@ def test_a_policy_can_forbid_images_of_volumes(here: Stage) -> None:
     assert "allow_volume_backed" in guest.refused(403, "POST", path, {"createImage": {"name": "p"}})
 
 
-def test_a_quota_for_one_of_two_snapshots_leaves_none(here: Stage) -> None:
+def test_a_quota_for_one_of_two_snapshots_leaves_none(here: RunningCloud) -> None:
     admin = here.admin
     server = on_volumes(admin)
     admin.ok("PUT", f"/os-quota-sets/{admin.project}", {"quota_set": {"snapshots": 1}}, service=VOLUME)
@@ -143,11 +143,11 @@ def test_a_quota_for_one_of_two_snapshots_leaves_none(here: Stage) -> None:
 
 @pytest.mark.parametrize(("required", "status", "left"), [("yes", 409, []), ("no", 202, ["p"])])
 def test_a_guest_that_must_freeze_and_cannot_gets_no_image(
-    here: Stage, required: str, status: int, left: list[str]
+    here: RunningCloud, required: str, status: int, left: list[str]
 ) -> None:
     server = on_volumes(here.demo, os_require_quiesce=required)
     act(here.demo, server, "pause")
-    becomes(here.demo, server, "PAUSED")
+    wait_for_status(here.demo, server, "PAUSED")
     act(here.admin, server, "os-resetState", {"state": "active"})
     assert here.demo.status("POST", f"/servers/{server['id']}/action", {"createImage": {"name": "p"}}) == status
     assert names(here.demo, server) == left

@@ -16,7 +16,7 @@ from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import PASSWORD, ComputeClient, boot, login
 
 
-class Shifted(clock.SystemClock):
+class ShiftedClock(clock.SystemClock):
     """The machine's clock, so many days later."""
 
     def __init__(self, days: int) -> None:
@@ -30,7 +30,7 @@ class Shifted(clock.SystemClock):
 def cloud(folder: Path, days: int, seed: int) -> Iterator[tuple[ComputeClient, clock.Clock]]:
     """A cloud that lives some days later, with a member of its project demo."""
     folder.mkdir()
-    time, secrets = Shifted(days), Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
+    time, secrets = ShiftedClock(days), Secrets(PASSWORD, PASSWORD, PASSWORD, "service-secret")
     settings = AllInOneSettings(
         host="127.0.0.1",
         port=8774,

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.stage import Stage, boot, create, delete, image, stage
+from tests.scenario.stage import RunningCloud, boot, create, delete, image, start_cloud
 
 VERSION = "2.96"
 
@@ -22,32 +22,32 @@ def scope(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture(scope="module")
-def here(scope: str, tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
+def here(scope: str, tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
     config = f"[DEFAULT]\nosapi_compute_unique_server_name_scope = {scope}\n"
-    with stage(tmp_path_factory.mktemp("names") / "state", places, config=config) as made:
+    with start_cloud(tmp_path_factory.mktemp("names") / "state", places, config=config) as made:
         yield made
 
 
 @pytest.fixture
-def demo(here: Stage) -> Iterator[ComputeClient]:
+def demo(here: RunningCloud) -> Iterator[ComputeClient]:
     """A member whose servers are gone afterwards."""
     client = here.demo.at(VERSION)
     yield client
     delete(client, *(row["id"] for row in client.get("/servers")["servers"]))
 
 
-def wanted(client: ComputeClient, name: str, **more: object) -> dict[str, object]:
+def build_server_body(client: ComputeClient, name: str, **more: object) -> dict[str, object]:
     """The body of a request for a server with this name."""
     return {"server": {"name": name, "flavorRef": "42", "imageRef": image(client), "networks": "none"} | more}
 
 
 def test_a_name_that_a_server_has_is_refused(demo: ComputeClient) -> None:
     web = boot(demo, name="web", networks="none")["id"]
-    said = demo.refused(409, "POST", "/servers", wanted(demo, "WEB"))
+    said = demo.refused(409, "POST", "/servers", build_server_body(demo, "WEB"))
     assert said.startswith("A server named web exists already in this ")
     create(demo, name="node", networks="none", min_count=2)
-    demo.refused(409, "POST", "/servers", wanted(demo, "node-2"))
-    demo.refused(409, "POST", "/servers", wanted(demo, "node", min_count=3))
+    demo.refused(409, "POST", "/servers", build_server_body(demo, "node-2"))
+    demo.refused(409, "POST", "/servers", build_server_body(demo, "node", min_count=3))
 
     db = boot(demo, name="db", networks="none")["id"]
     demo.refused(409, "PUT", f"/servers/{db}", {"server": {"name": "Web"}})
@@ -60,10 +60,12 @@ def test_a_name_that_a_server_has_is_refused(demo: ComputeClient) -> None:
     create(demo, name="old", networks="none")
 
 
-def test_other_projects_may_use_the_name_unless_it_is_the_clouds(here: Stage, scope: str, demo: ComputeClient) -> None:
+def test_other_projects_may_use_the_name_unless_the_scope_is_global(
+    here: RunningCloud, scope: str, demo: ComputeClient
+) -> None:
     other = login(here.transport, "alt_demo", "alt_demo").at(VERSION)
     create(demo, name="web", networks="none")
-    status = other.status("POST", "/servers", wanted(other, "web"))
+    status = other.status("POST", "/servers", build_server_body(other, "web"))
     assert status == (409 if scope == "global" else 202)
     delete(other, *(row["id"] for row in other.get("/servers")["servers"]))
 
@@ -71,7 +73,7 @@ def test_other_projects_may_use_the_name_unless_it_is_the_clouds(here: Stage, sc
 @pytest.mark.locking
 def test_of_requests_at_once_for_one_name_one_succeeds(demo: ComputeClient) -> None:
     servers = [boot(demo, name=f"s{n}", networks="none")["id"] for n in range(4)]
-    body = wanted(demo, "web")
+    body = build_server_body(demo, "web")
 
     def ask(number: int) -> int:
         if number < len(servers):

@@ -7,8 +7,8 @@ from kilonova.core import clock
 from kilonova.embedded.identity import tokens
 from kilonova.workflows.steps import user_token
 from tests.http.compute.cloud import login
-from tests.scenario.password_search import holders
-from tests.scenario.stage import IMAGE, act, becomes, boot, create, image, stage
+from tests.scenario.password_search import find_files_containing
+from tests.scenario.stage import IMAGE, act, boot, create, image, start_cloud, wait_for_status
 from tests.support.waiting import wait_until
 
 CONFIG = "[oslo_messaging_notifications]\ndriver = log\n[notifications]\nnotification_format = both\n"
@@ -30,13 +30,13 @@ def test_tokens_that_expire_in_a_workflow_do_their_work_and_are_in_no_file_or_lo
 
     monkeypatch.setattr(user_token, "get", noted)
     monkeypatch.setattr(tokens, "find", expired_once_opened)
-    with stage(tmp_path / "state", config=CONFIG) as here:
+    with start_cloud(tmp_path / "state", config=CONFIG) as here:
         first, second = (login(here.transport, "demo", "demo") for _ in range(2))
         root = {"source_type": "image", "uuid": image(first), "destination_type": "volume", "boot_index": 0}
-        becomes(here.demo, create(first, block_device_mapping_v2=[root | {"volume_size": 1}]), "ACTIVE")
+        wait_for_status(here.demo, create(first, block_device_mapping_v2=[root | {"volume_size": 1}]), "ACTIVE")
         act(second, boot(here.demo)["id"], "createImage", {"name": "picture"})
         wait_until(lambda: here.demo.get("/images?name=picture&status=active", service=IMAGE)["images"])
         assert opened == {first.token, second.token}
         assert [user.status("GET", "/servers") for user in (first, second)] == [401, 401]
-    assert [(holders(tmp_path, token), token in caplog.text) for token in opened] == [([], False)] * 2
+    assert [(find_files_containing(tmp_path, token), token in caplog.text) for token in opened] == [([], False)] * 2
     assert "instance.snapshot.end" in caplog.text + "".join(here.log())

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.http.compute.cloud import boot
 from tests.http.metadata.vendor import serving
-from tests.scenario.stage import stage
+from tests.scenario.stage import start_cloud
 
 
 def test_a_failure_that_is_fatal_fails_the_creation_of_servers_with_a_config_drive(tmp_path: Path) -> None:
@@ -15,7 +15,7 @@ def test_a_failure_that_is_fatal_fails_the_creation_of_servers_with_a_config_dri
             "[api]\nvendordata_providers = DynamicJSON\nvendordata_dynamic_failure_fatal = true\n"
             f"vendordata_dynamic_targets = licences@http://127.0.0.1:{service.port}\n"
         )
-        with stage(tmp_path / "state", config=config) as here:
+        with start_cloud(tmp_path / "state", config=config) as here:
             demo = here.demo.at("2.96")
             assert boot(demo, config_drive=True)["status"] == "ACTIVE"
             assert len(service.asked) == 1

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.databases import Places
-from tests.scenario.stage import boot, image, stage, volume, volume_becomes
+from tests.databases import CloudDatabases
+from tests.scenario.stage import boot, image, start_cloud, volume, wait_for_volume_status
 
 ELSEWHERE = "the server is in east, the volume in nova"
 
 
-def test_servers_and_volumes_stay_in_one_zone(tmp_path: Path, places: Places) -> None:
-    with stage(tmp_path / "state", places, config="[cinder]\ncross_az_attach = false\n") as here:
+def test_servers_and_volumes_stay_in_one_zone(tmp_path: Path, places: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", places, config="[cinder]\ncross_az_attach = false\n") as here:
         admin, demo = here.admin.at("2.96"), here.demo.at("2.96")
         aggregate = {"aggregate": {"name": "east", "availability_zone": "east"}}
         made = admin.ok("POST", "/os-aggregates", aggregate)["aggregate"]["id"]
@@ -26,4 +26,4 @@ def test_servers_and_volumes_stay_in_one_zone(tmp_path: Path, places: Places) ->
         assert ELSEWHERE in demo.refused(400, "POST", f"/servers/{server}/os-volume_attachments", body)
 
         boot(demo, **wanted, availability_zone="nova")
-        volume_becomes(demo, disk, "in-use")
+        wait_for_volume_status(demo, disk, "in-use")

@@ -7,43 +7,43 @@ from typing import Any
 
 import pytest
 
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
 from tests.scenario.stage import (
     IMAGE,
-    NOTHING,
+    NO_LEFTOVERS,
     VOLUME,
-    Stage,
+    RunningCloud,
     act,
-    becomes,
     boot,
     delete,
     image,
-    stage,
+    start_cloud,
     volume,
-    volume_becomes,
     volume_gone,
+    wait_for_status,
+    wait_for_volume_status,
 )
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("volumes") / "state", places) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("volumes") / "state", places) as made:
         yield made
 
 
 @pytest.fixture
-def demo(here: Stage) -> Iterator[ComputeClient]:
+def demo(here: RunningCloud) -> Iterator[ComputeClient]:
     """A member; afterwards nothing of the test is left."""
     client = here.demo.at("2.96")
     yield client
     delete(client, *(row["id"] for row in client.get("/servers")["servers"]))
     for row in client.get("/volumes", service=VOLUME)["volumes"]:
-        volume_becomes(client, row["id"], "available")
+        wait_for_volume_status(client, row["id"], "available")
         client.ok("DELETE", f"/volumes/{row['id']}", service=VOLUME, status=202)
         volume_gone(client, row["id"])
-    assert here.left() == NOTHING
+    assert here.left() == NO_LEFTOVERS
 
 
 def bdm(source: str, uuid: str, **more: Any) -> list[dict[str, Any]]:
@@ -55,7 +55,7 @@ def bdm(source: str, uuid: str, **more: Any) -> list[dict[str, Any]]:
 def root_volume(client: ComputeClient, server: dict[str, Any]) -> dict[str, Any]:
     """The one volume of a server, which is its root disk."""
     (row,) = server["os-extended-volumes:volumes_attached"]
-    shown = volume_becomes(client, row["id"], "in-use")
+    shown = wait_for_volume_status(client, row["id"], "in-use")
     (attachment,) = shown["attachments"]
     assert (attachment["server_id"], attachment["device"]) == (server["id"], "/dev/vda")
     assert server["image"] == ""
@@ -64,14 +64,16 @@ def root_volume(client: ComputeClient, server: dict[str, Any]) -> dict[str, Any]
 
 def test_a_server_boots_from_a_volume_that_is_there(demo: ComputeClient) -> None:
     disk = volume(demo, imageRef=image(demo))
-    assert volume_becomes(demo, disk, "available")["bootable"] == "true"
+    assert wait_for_volume_status(demo, disk, "available")["bootable"] == "true"
     server = boot(demo, block_device_mapping_v2=bdm("volume", disk))
     assert root_volume(demo, server)["id"] == disk
     delete(demo, server["id"])
-    volume_becomes(demo, disk, "available")
+    wait_for_volume_status(demo, disk, "available")
 
 
-def test_a_server_boots_from_a_volume_made_of_an_image_which_goes_with_it(here: Stage, demo: ComputeClient) -> None:
+def test_a_server_boots_from_a_volume_made_of_an_image_which_goes_with_it(
+    here: RunningCloud, demo: ComputeClient
+) -> None:
     mapping = bdm("image", image(demo), volume_size=2, delete_on_termination=True)
     server = boot(demo, block_device_mapping_v2=mapping)
     disk = root_volume(demo, server)
@@ -100,7 +102,7 @@ def test_a_volume_that_cannot_be_booted_from_is_refused_and_nothing_is_half_made
     said = demo.refused(400, "POST", "/servers", body)
     assert disk in said
     assert demo.get("/servers")["servers"] == []
-    volume_becomes(demo, disk, "available")
+    wait_for_volume_status(demo, disk, "available")
 
 
 def test_a_volume_is_attached_and_detached(demo: ComputeClient) -> None:
@@ -108,12 +110,12 @@ def test_a_volume_is_attached_and_detached(demo: ComputeClient) -> None:
     path = f"/servers/{server}/os-volume_attachments"
     made = demo.ok("POST", path, {"volumeAttachment": {"volumeId": disk, "tag": "data"}})["volumeAttachment"]
     assert made["volumeId"] == disk
-    (attachment,) = volume_becomes(demo, disk, "in-use")["attachments"]
+    (attachment,) = wait_for_volume_status(demo, disk, "in-use")["attachments"]
     assert (attachment["server_id"], attachment["device"]) == (server, made["device"])
     assert [row["volumeId"] for row in demo.get(path)["volumeAttachments"]] == [disk]
     assert demo.status("POST", path, {"volumeAttachment": {"volumeId": disk}}) in (400, 409)
     demo.ok("DELETE", f"{path}/{disk}", status=202)
-    assert volume_becomes(demo, disk, "available")["attachments"] == []
+    assert wait_for_volume_status(demo, disk, "available")["attachments"] == []
     wait_until(lambda: demo.get(path)["volumeAttachments"] == [])
 
 
@@ -121,9 +123,9 @@ def test_a_server_that_goes_gives_its_volume_back(demo: ComputeClient) -> None:
     server, disk = boot(demo, networks="none")["id"], volume(demo)
     body = {"volumeAttachment": {"volumeId": disk}}
     demo.ok("POST", f"/servers/{server}/os-volume_attachments", body)
-    volume_becomes(demo, disk, "in-use")
+    wait_for_volume_status(demo, disk, "in-use")
     delete(demo, server)
-    assert volume_becomes(demo, disk, "available")["attachments"] == []
+    assert wait_for_volume_status(demo, disk, "available")["attachments"] == []
 
 
 @pytest.mark.parametrize(
@@ -141,16 +143,16 @@ def test_power_actions_lead_where_they_say_and_back(
 ) -> None:
     server = boot(demo, networks="none")["id"]
     act(demo, server, action, value)
-    becomes(demo, server, status)
+    wait_for_status(demo, server, status)
     if back is not None:
         assert demo.status("POST", f"/servers/{server}/action", {action: value}) == 409
         act(demo, server, back)
-        becomes(demo, server, "ACTIVE")
+        wait_for_status(demo, server, "ACTIVE")
     recorded = {row["action"] for row in demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]}
     assert recorded == {"create", action.removeprefix("os-")} | ({back.removeprefix("os-")} if back else set())
 
 
-def test_a_locked_server_is_left_alone_until_it_is_unlocked(here: Stage, demo: ComputeClient) -> None:
+def test_a_locked_server_is_left_alone_until_it_is_unlocked(here: RunningCloud, demo: ComputeClient) -> None:
     server = boot(demo, networks="none")["id"]
     act(demo, server, "lock", {"locked_reason": "mine"})
     shown = demo.get(f"/servers/{server}")["server"]
@@ -158,10 +160,10 @@ def test_a_locked_server_is_left_alone_until_it_is_unlocked(here: Stage, demo: C
     assert demo.status("POST", f"/servers/{server}/action", {"os-stop": None}) == 409
     assert demo.status("DELETE", f"/servers/{server}") == 409
     act(here.admin.at("2.96"), server, "os-stop")
-    becomes(demo, server, "SHUTOFF")
+    wait_for_status(demo, server, "SHUTOFF")
     act(demo, server, "unlock")
     act(demo, server, "os-start")
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
 
 
 def test_labels_of_a_server(demo: ComputeClient) -> None:

@@ -22,7 +22,7 @@ _LONGEST = 30.0
 
 
 @dataclass(frozen=True)
-class ToPort:
+class RedirectTransport:
     """A socket transport that redirects requests from the default base URL to the cloud's real URL."""
 
     base_url: str
@@ -33,7 +33,7 @@ class ToPort:
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[at.Stage]:
+def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[at.RunningCloud]:
     """A cloud that listens. Tasks take long enough to be seen, and requests wait longer than any task takes."""
     directory = tmp_path_factory.mktemp("waits") / "state"
     config = "[simulated]\n" + "".join(f"{name}_delay = 0.1\n" for name in ("spawn", "destroy", "power", "disk"))
@@ -42,14 +42,14 @@ def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[at.Stage]:
         cloud = all_in_one(at.settings(directory, port=free_port(), config=config))
     try:
         cloud.start()
-        transport: Any = ToPort(cloud.base_url, SocketTransport())
+        transport: Any = RedirectTransport(cloud.base_url, SocketTransport())
         people = login(transport, "admin", "admin"), login(transport, "demo", "demo")
-        yield at.Stage(cloud, directory, transport, *people)
+        yield at.RunningCloud(cloud, directory, transport, *people)
     finally:
         cloud.stop()
 
 
-def waited(here: at.Stage, key: str) -> list[float]:
+def waited(here: at.RunningCloud, key: str) -> list[float]:
     """Return how many seconds each request for a resource waited, and assert that none timed out."""
     found = [re.search(r" time: \S+ waited: (\S+)$", line) for line in here.log(f"/{key}")]
     seconds = [float(one[1]) for one in found if one]
@@ -61,7 +61,7 @@ def status(client: ComputeClient, server: str) -> str:
     return str(client.get(f"/servers/{server}")["server"]["status"])
 
 
-def test_a_new_server_is_active_at_the_first_look_stopped_at_the_next_and_then_gone(here: at.Stage) -> None:
+def test_a_new_server_is_active_at_the_first_look_stopped_at_the_next_and_then_gone(here: at.RunningCloud) -> None:
     server = at.create(here.demo)
     assert status(here.demo, server) == "ACTIVE"
     at.act(here.demo, server, "os-stop")
@@ -71,14 +71,14 @@ def test_a_new_server_is_active_at_the_first_look_stopped_at_the_next_and_then_g
     assert len(waited(here, server)) == 3
 
 
-def test_a_server_without_a_host_is_in_error_at_the_first_look(here: at.Stage) -> None:
+def test_a_server_without_a_host_is_in_error_at_the_first_look(here: at.RunningCloud) -> None:
     giant = here.admin.ok("POST", "/flavors", {"flavor": {"name": "giant", "ram": 64, "vcpus": 1, "disk": 10**5}})
     server = at.create(here.demo, flavorRef=giant["flavor"]["id"])
     assert status(here.demo, server) == "ERROR"
     assert waited(here, server)
 
 
-def test_a_volume_is_in_use_at_the_first_look_after_it_was_attached(here: at.Stage) -> None:
+def test_a_volume_is_in_use_at_the_first_look_after_it_was_attached(here: at.RunningCloud) -> None:
     server, volume = at.create(here.demo), at.volume(here.demo)
     assert status(here.demo, server) == "ACTIVE"
     path = f"/servers/{server}/os-volume_attachments"

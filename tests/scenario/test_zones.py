@@ -8,36 +8,36 @@ from typing import Any
 
 import pytest
 
-from tests.databases import Places
+from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import NOTHING, Stage, becomes, boot, create, delete, image, stage
+from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, boot, create, delete, image, start_cloud, wait_for_status
 from tests.support.waiting import wait_until
 
 VERSION = "2.96"
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: Places) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("zones") / "state", places, hosts=3) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("zones") / "state", places, hosts=3) as made:
         yield made
 
 
 @pytest.fixture
-def hosts(here: Stage) -> Iterator[list[str]]:
+def hosts(here: RunningCloud) -> Iterator[list[str]]:
     """The three hosts; afterwards no server is left."""
     found = here.admin.at(VERSION).get("/os-services?binary=nova-compute")["services"]
     yield sorted(row["host"] for row in found)
     servers = here.demo.get("/servers")["servers"]
     delete(here.demo, *(row["id"] for row in servers))
-    assert here.left() == NOTHING
+    assert here.left() == NO_LEFTOVERS
 
 
-def host_of(here: Stage, server: str) -> str:
+def host_of(here: RunningCloud, server: str) -> str:
     """Where a server is, as an administrator sees it."""
     return str(here.admin.get(f"/servers/{server}")["server"]["OS-EXT-SRV-ATTR:host"])
 
 
-def set_status(here: Stage, host: str, status: str) -> None:
+def set_status(here: RunningCloud, host: str, status: str) -> None:
     """Enable or disable the compute service of a host."""
     admin = here.admin.at(VERSION)
     (row,) = admin.get(f"/os-services?binary=nova-compute&host={host}")["services"]
@@ -45,7 +45,7 @@ def set_status(here: Stage, host: str, status: str) -> None:
     admin.ok("PUT", f"/os-services/{row['id']}", {"status": status} | reason)
 
 
-def test_a_zone_of_an_aggregate_is_where_its_servers_go(here: Stage, hosts: list[str]) -> None:
+def test_a_zone_of_an_aggregate_is_where_its_servers_go(here: RunningCloud, hosts: list[str]) -> None:
     admin, demo = here.admin.at(VERSION), here.demo.at(VERSION)
     body = {"aggregate": {"name": "east", "availability_zone": "east"}}
     made = admin.ok("POST", "/os-aggregates", body)["aggregate"]["id"]
@@ -66,7 +66,7 @@ def test_a_zone_of_an_aggregate_is_where_its_servers_go(here: Stage, hosts: list
     assert {row["zoneName"] for row in demo.get("/os-availability-zone")["availabilityZoneInfo"]} == {"nova"}
 
 
-def test_a_disabled_host_gets_no_server_until_it_is_enabled(here: Stage, hosts: list[str]) -> None:
+def test_a_disabled_host_gets_no_server_until_it_is_enabled(here: RunningCloud, hosts: list[str]) -> None:
     demo = here.demo.at(VERSION)
     for host in hosts[:2]:
         set_status(here, host, "disabled")
@@ -84,19 +84,19 @@ def test_a_disabled_host_gets_no_server_until_it_is_enabled(here: Stage, hosts: 
     assert placed == set(hosts[:2])
 
 
-def test_an_administrator_names_the_host(here: Stage, hosts: list[str]) -> None:
+def test_an_administrator_names_the_host(here: RunningCloud, hosts: list[str]) -> None:
     server = boot(here.admin.at(VERSION), availability_zone=f"nova:{hosts[2]}", networks="none")
     assert server["OS-EXT-SRV-ATTR:host"] == hosts[2]
     delete(here.admin, server["id"])
 
 
 def test_a_server_that_no_host_can_take_is_an_error_with_the_reason_and_can_be_deleted(
-    here: Stage, hosts: list[str]
+    here: RunningCloud, hosts: list[str]
 ) -> None:
     demo = here.demo.at(VERSION)
     huge = {"name": "huge", "ram": 64, "vcpus": 1, "disk": 1_000_000, "id": "huge"}
     here.admin.ok("POST", "/flavors", {"flavor": huge})
-    server = becomes(demo, create(demo, flavorRef="huge", networks="none"), "ERROR")
+    server = wait_for_status(demo, create(demo, flavorRef="huge", networks="none"), "ERROR")
     assert server["fault"]["code"] == 500
     assert server["fault"]["message"].startswith("No valid host was found.")
     assert server["OS-EXT-STS:vm_state"] == "error"
@@ -109,7 +109,7 @@ def test_a_server_that_no_host_can_take_is_an_error_with_the_reason_and_can_be_d
 
 def faulty(tmp_path: Path, faults: str) -> Any:
     """Return a cloud with the given hypervisor faults. It uses SQLite only, as the database is irrelevant here."""
-    return stage(tmp_path / "state", hosts=4, config=f"[simulated]\nfaults = {faults}\n")
+    return start_cloud(tmp_path / "state", hosts=4, config=f"[simulated]\nfaults = {faults}\n")
 
 
 def test_a_host_that_fails_is_replaced_by_another(tmp_path: Path) -> None:
@@ -118,21 +118,21 @@ def test_a_host_that_fails_is_replaced_by_another(tmp_path: Path) -> None:
         (provider,) = here.allocations(server["id"])
         assert provider == here.provider(host_of(here, server["id"]))
         delete(here.demo, server["id"])
-        assert here.left() == NOTHING
+        assert here.left() == NO_LEFTOVERS
 
 
 def test_when_every_host_fails_the_server_is_an_error_and_holds_nothing(tmp_path: Path) -> None:
     with faulty(tmp_path, "spawn@1-9") as here:
         demo: ComputeClient = here.demo.at(VERSION)
-        server = becomes(demo, create(demo), "ERROR")
+        server = wait_for_status(demo, create(demo), "ERROR")
         assert "fault" in server
         assert here.used() == {}
         delete(demo, server["id"])
-        assert here.left() == NOTHING
+        assert here.left() == NO_LEFTOVERS
         assert boots_again(here)
 
 
-def boots_again(here: Stage) -> bool:
+def boots_again(here: RunningCloud) -> bool:
     """Return whether one of the next four servers becomes ACTIVE, using up any remaining injected faults."""
     for _ in range(4):
         made = create(here.demo.at(VERSION))

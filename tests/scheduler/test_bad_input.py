@@ -23,7 +23,7 @@ from kilonova.scheduler.plugins import Filter, RequestFilter, Weigher
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.own_placement import add_host, own_placement
-from tests.scheduler.world import Cloud, spec_of
+from tests.scheduler.world import Cloud, build_request_spec
 
 CONTEXT = Context(overwrite=False)
 
@@ -58,7 +58,9 @@ def flavor(**extra_specs: str) -> FlavorSpec:
 def test_a_hint_that_cannot_be_read_ends_the_request(cloud: Cloud, hints: dict[str, list[str]]) -> None:
     cloud.add_hosts("a")
     with pytest.raises(NoValidHost, match=r"[Hh]int"):
-        ask(cloud, spec_of(scheduler_hints=hints), enabled_filters=("JsonFilter", "SimpleCIDRAffinityFilter"))
+        ask(
+            cloud, build_request_spec(scheduler_hints=hints), enabled_filters=("JsonFilter", "SimpleCIDRAffinityFilter")
+        )
     assert cloud.placement.consumers == {}
 
 
@@ -66,7 +68,7 @@ def test_a_hint_that_cannot_be_read_ends_the_request(cloud: Cloud, hints: dict[s
 @pytest.mark.parametrize("value", [["no uuid"], [""], ["x" * 5000], ["'; DROP TABLE instances; --"]])
 def test_a_hint_that_names_no_server_names_none(cloud: Cloud, hint: str, value: list[str]) -> None:
     cloud.add_hosts("a")
-    asked = spec_of(scheduler_hints={hint: value})
+    asked = build_request_spec(scheduler_hints={hint: value})
     if hint == "different_host":
         assert ask(cloud, asked, enabled_filters=("DifferentHostFilter",)) == ["a"]
     else:
@@ -96,7 +98,7 @@ def test_an_extra_spec_that_makes_no_sense_is_left_out_and_warned_of(
     cloud.add_hosts("a")
     made = FlavorSpec(id=1, flavorid="1", name="f", memory_mb=512, vcpus=2, root_gb=1, extra_specs=extra_specs)
     with caplog.at_level(logging.WARNING):
-        assert ask(cloud, spec_of(made)) == ["a"]
+        assert ask(cloud, build_request_spec(made)) == ["a"]
     (key,) = extra_specs
     ignored = [line for line in caplog.records if "gnoring" in line.getMessage()]
     assert len(ignored) == (1 if key.startswith(("resources:N", "resources:V", "trait", "group_policy")) else 0)
@@ -117,7 +119,7 @@ def test_traits_that_contradict_each_other_find_no_host_and_say_why_once(
             extra_specs={"trait:HW_CPU_HYPERTHREADING": "required", "hw:cpu_thread_policy": "isolate"},
         )
         with pytest.raises(NoValidHost):
-            ask(cloud, spec_of(asked), client)
+            ask(cloud, build_request_spec(asked), client)
         assert client.get_provider_allocations(uuid) == {}
     (line,) = [row for row in caplog.records if row.levelno >= logging.ERROR]
     assert "HW_CPU_HYPERTHREADING" in line.getMessage()
@@ -136,7 +138,7 @@ def test_traits_that_contradict_each_other_find_no_host_and_say_why_once(
 def test_hosts_and_cells_that_are_not_there_find_no_host(cloud: Cloud, asked: dict[str, Any]) -> None:
     cloud.add_hosts("a", "b")
     with pytest.raises(NoValidHost):
-        ask(cloud, spec_of(**asked))
+        ask(cloud, build_request_spec(**asked))
     assert cloud.placement.puts == 0
 
 
@@ -148,7 +150,7 @@ def test_a_zone_with_too_many_colons_is_refused_before_anything_else(zone: str) 
 
 def test_without_hosts_there_is_no_host(cloud: Cloud) -> None:
     with pytest.raises(NoValidHost):
-        ask(cloud, spec_of(), servers=3)
+        ask(cloud, build_request_spec(), servers=3)
 
 
 def test_with_all_cells_down_there_is_no_host_and_each_is_warned_of_once(
@@ -157,7 +159,7 @@ def test_with_all_cells_down_there_is_no_host_and_each_is_warned_of_once(
     cloud.add_hosts("a")
     monkeypatch.setattr(cloud, "database", lambda name: 1 / 0)
     with pytest.raises(NoValidHost):
-        ask(cloud, spec_of())
+        ask(cloud, build_request_spec())
     assert cloud.placement.puts == 0
     assert any("Failed to get the computes of cell" in line.getMessage() for line in caplog.records)
 
@@ -207,7 +209,7 @@ def test_a_plugin_that_fails_ends_its_request_and_is_named_in_the_log_once(
     patch(monkeypatch)
     names = ("Odd",) if kind == "Filter Odd" else DEFAULT_FILTERS
     with pytest.raises(NoValidHost, match=f"{kind} failed"):
-        ask(cloud, spec_of(), enabled_filters=names)
+        ask(cloud, build_request_spec(), enabled_filters=names)
     assert cloud.placement.puts == 0
     (line,) = [row for row in caplog.records if row.levelno >= logging.ERROR]
     assert line.getMessage() == f"{kind} failed"
@@ -221,7 +223,7 @@ CONFLICT = json.dumps({"errors": [{"status": 409, "code": "placement.concurrent_
 FULL = json.dumps({"errors": [{"status": 409, "code": "placement.undefined_code", "detail": "no capacity"}]})
 
 
-class Wire:
+class FaultyTransport:
     """A transport that replaces some of Placement's responses. broken: maps (method, path) to the replacement."""
 
     def __init__(self, inner: Any, broken: Callable[[str, str], Answer | Exception | None]) -> None:
@@ -245,7 +247,7 @@ def wired(cloud: Cloud, tmp_path: Path) -> Iterator[Callable[[Callable[[str, str
             add_host(cloud, client, name)
 
         def made(broken: Callable[[str, str], Any]) -> HttpPlacement:
-            wire: Any = Wire(client._rest._transport, broken)
+            wire: Any = FaultyTransport(client._rest._transport, broken)
             return HttpPlacement(
                 RestClient("placement", "http://here", wire, FixedToken("t"), microversion="placement")
             )
@@ -269,14 +271,14 @@ def test_an_answer_of_placement_that_cannot_be_used_is_no_valid_host(
 ) -> None:
     client = wired(lambda method, url: answer if "allocation_candidates" in url else None)
     with pytest.raises(NoValidHost):
-        ask(cloud, spec_of(), client)
+        ask(cloud, build_request_spec(), client)
     assert len([row for row in caplog.records if row.levelno >= logging.ERROR]) == 1
 
 
 def test_a_placement_that_does_not_answer_is_unavailable_and_the_conductor_asks_again(cloud: Cloud, wired: Any) -> None:
     client = wired(lambda method, url: TransportError("timed out") if "allocation_candidates" in url else None)
     with pytest.raises(RemoteUnavailable, match="timed out"):
-        ask(cloud, spec_of(), client)
+        ask(cloud, build_request_spec(), client)
 
 
 @pytest.mark.parametrize(("status", "body"), [(500, b"boom"), (409, FULL), (503, b""), (404, b"{}")])
@@ -286,7 +288,7 @@ def test_a_claim_that_is_refused_everywhere_is_no_valid_host(
 ) -> None:
     client = wired(lambda method, url: (status, {}, body) if method in ("PUT", "POST") else None)
     with pytest.raises(KilonovaError):
-        ask(cloud, spec_of(num_instances=servers), client, servers)
+        ask(cloud, build_request_spec(num_instances=servers), client, servers)
 
 
 def test_a_provider_that_changes_under_the_claim_is_tried_again_and_then_given_up(
@@ -302,7 +304,7 @@ def test_a_provider_that_changes_under_the_claim_is_tried_again_and_then_given_u
         return 409, {}, CONFLICT
 
     with pytest.raises(NoValidHost):
-        ask(cloud, spec_of(), wired(contended))
+        ask(cloud, build_request_spec(), wired(contended))
     assert len(puts) == 8, "four times for each host"
     assert caplog.text.count("out of retries") == 2
 
@@ -321,5 +323,5 @@ def test_a_failure_of_giving_back_does_not_hide_the_first_one(
         return (500, {}, b"boom") if method == "DELETE" and calls.count("DELETE") == 2 else None
 
     with pytest.raises(RemoteUnavailable, match="gone"):
-        ask(cloud, spec_of(num_instances=2), wired(broken), 2)
+        ask(cloud, build_request_spec(num_instances=2), wired(broken), 2)
     assert calls.count("DELETE") == 2

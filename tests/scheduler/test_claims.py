@@ -23,7 +23,7 @@ from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.world import SMALL, Cloud, recent_traces, spec_of
+from tests.scheduler.world import SMALL, Cloud, build_request_spec, recent_traces
 
 CONTEXT = Context(overwrite=False)
 
@@ -65,7 +65,7 @@ def test_decisions_made_at_the_same_moment_spread_over_equal_hosts(cloud: Cloud)
     made = scheduler(cloud)
     together(cloud, 12)
     with ThreadPoolExecutor(12) as threads:
-        found = [host for (host,) in threads.map(lambda _: winners(ask(made, spec_of())), range(12))]
+        found = [host for (host,) in threads.map(lambda _: winners(ask(made, build_request_spec())), range(12))]
     assert sorted(found) == names
     assert cloud.placement.puts == 12, "nobody was refused"
 
@@ -75,7 +75,7 @@ def test_several_servers_in_each_of_several_decisions_spread_as_well(cloud: Clou
     made = scheduler(cloud)
     together(cloud, 4)
     with ThreadPoolExecutor(4) as threads:
-        found = threads.map(lambda _: winners(ask(made, spec_of(num_instances=4), *several(4))), range(4))
+        found = threads.map(lambda _: winners(ask(made, build_request_spec(num_instances=4), *several(4))), range(4))
         assert set(Counter(host for row in found for host in row).values()) == {2}
 
 
@@ -131,7 +131,7 @@ def test_a_decision_that_begins_later_learns_of_what_is_not_claimed_yet_and_no_m
 def test_servers_of_one_request_are_claimed_by_one_post(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b", "c")
     mine = several(6)
-    found = ask(scheduler(cloud), spec_of(num_instances=6), *mine)
+    found = ask(scheduler(cloud), build_request_spec(num_instances=6), *mine)
     assert Counter(winners(found)) == {"a": 2, "b": 2, "c": 2}
     assert (cloud.placement.posts, set(cloud.placement.consumers)) == (1, set(mine))
 
@@ -142,7 +142,7 @@ def test_more_servers_than_one_post_takes_are_claimed_by_several(cloud: Cloud, m
     cloud.add_hosts("wide", memory_mb=10**6, local_gb=10**4)
     mine = several(10)
     made = scheduler(cloud, ram_weight_multiplier=-1.0, weight_classes=("RAMWeigher",))
-    found = ask(made, spec_of(num_instances=10), *mine)
+    found = ask(made, build_request_spec(num_instances=10), *mine)
     assert Counter(winners(found)) == {"tight": 6, "wide": 4}
     assert (cloud.placement.posts, set(cloud.placement.consumers)) == (3, set(mine)), "no post was refused"
 
@@ -151,7 +151,7 @@ def test_hosts_that_fill_up_within_a_request_are_passed_over_and_the_post_is_not
     cloud.add_hosts("tight", memory_mb=3 * SMALL.memory_mb)
     cloud.add_hosts("wide", memory_mb=10**6, local_gb=10**4)
     made = scheduler(cloud, ram_weight_multiplier=-1.0)
-    found = ask(made, spec_of(num_instances=8), *several(8))
+    found = ask(made, build_request_spec(num_instances=8), *several(8))
     assert Counter(winners(found)) == {"tight": 3, "wide": 5}
     assert (cloud.placement.posts, cloud.placement.puts) == (1, 8)
 
@@ -167,7 +167,7 @@ def test_a_refused_post_is_followed_by_single_claims_that_pass_over_the_full_hos
 
     cloud.placement.before_claim = somebody_is_faster
     made, mine = scheduler(cloud), several(4)
-    found = ask(made, spec_of(num_instances=4), *mine)
+    found = ask(made, build_request_spec(num_instances=4), *mine)
     assert Counter(winners(found)) == {"a": 2, "c": 2}
     assert cloud.placement.posts == 1
     assert set(cloud.placement.consumers) == set(mine)
@@ -196,14 +196,14 @@ def test_what_others_chose_during_a_refused_post_counts_once(cloud: Cloud, monke
     news: list[str] = []
     monkeypatch.setattr(registry, "FILTERS", {"Busy": Filter("Busy", meanwhile, once=False)})
     made = scheduler(cloud, enabled_filters=("Busy",), weight_classes=("RAMWeigher",))
-    found = ask(made, spec_of(num_instances=2), *several(2))
+    found = ask(made, build_request_spec(num_instances=2), *several(2))
     assert winners(found) == ["a", "a"]  # 14 and then 12 GiB are free there; counted twice it were 8
     assert refused == [2]
 
 
 def test_members_of_a_group_are_kept_apart_within_one_post(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b", "c")
-    asked = spec_of(num_instances=3, group=cloud.add_group("anti-affinity"))
+    asked = build_request_spec(num_instances=3, group=cloud.add_group("anti-affinity"))
     assert sorted(winners(ask(scheduler(cloud), asked, *several(3)))) == ["a", "b", "c"]
     assert cloud.placement.posts == 1
 
@@ -218,7 +218,7 @@ def test_a_post_whose_answer_got_lost_leaves_nothing_claimed(cloud: Cloud) -> No
 
     cloud.placement.post_allocations = lost  # type: ignore[method-assign]
     with pytest.raises(RemoteUnavailable):
-        ask(scheduler(cloud), spec_of(num_instances=2), *several(2))
+        ask(scheduler(cloud), build_request_spec(num_instances=2), *several(2))
     assert (cloud.placement.consumers, cloud.placement.used()) == ({}, 0)
 
 
@@ -232,7 +232,7 @@ def test_a_claim_whose_answer_got_lost_leaves_nothing_claimed(cloud: Cloud) -> N
 
     cloud.placement.claim = lost  # type: ignore[method-assign]
     with pytest.raises(RemoteUnavailable):
-        ask(scheduler(cloud), spec_of())
+        ask(scheduler(cloud), build_request_spec())
     assert (cloud.placement.consumers, cloud.placement.used()) == ({}, 0)
 
 
@@ -242,8 +242,8 @@ def test_a_claim_whose_answer_got_lost_leaves_nothing_claimed(cloud: Cloud) -> N
 def test_an_evacuated_server_keeps_what_it_holds_on_its_source(cloud: Cloud) -> None:
     cloud.add_hosts("source", "other")
     made, server = scheduler(cloud), ids.new_uuid()
-    ask(made, spec_of(ignore_hosts=("other",)), server)
-    found = ask(made, spec_of(ignore_hosts=("source",)), server, operation="move", alternates=False)
+    ask(made, build_request_spec(ignore_hosts=("other",)), server)
+    found = ask(made, build_request_spec(ignore_hosts=("source",)), server, operation="move", alternates=False)
     assert winners(found) == ["other"]
     held = cloud.placement.consumers[server]["allocations"]
     assert set(held) == {cloud.uuid_of("source"), cloud.uuid_of("other")}
@@ -252,11 +252,11 @@ def test_an_evacuated_server_keeps_what_it_holds_on_its_source(cloud: Cloud) -> 
 def test_a_failed_move_leaves_the_server_what_it_held_before(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.add_hosts("source", "other")
     made, server = scheduler(cloud), ids.new_uuid()
-    ask(made, spec_of(ignore_hosts=("other",)), server)
+    ask(made, build_request_spec(ignore_hosts=("other",)), server)
     held = dict(cloud.placement.consumers[server]["allocations"])
     monkeypatch.setattr(HostSelector, "build_selections", lambda *_, **__: 1 / 0)
     with pytest.raises(ZeroDivisionError):
-        ask(made, spec_of(ignore_hosts=("source",)), server, operation="move")
+        ask(made, build_request_spec(ignore_hosts=("source",)), server, operation="move")
     assert cloud.placement.consumers[server]["allocations"] == held
     assert cloud.placement.used() == 1
 
@@ -264,9 +264,9 @@ def test_a_failed_move_leaves_the_server_what_it_held_before(cloud: Cloud, monke
 def test_a_server_that_is_built_and_holds_something_is_somebody_elses(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b")
     made, server = scheduler(cloud), ids.new_uuid()
-    ask(made, spec_of(), server)
+    ask(made, build_request_spec(), server)
     with pytest.raises(ConsumerConflict):
-        ask(made, spec_of(), server)
+        ask(made, build_request_spec(), server)
     assert cloud.placement.used() == 1
 
 
@@ -290,10 +290,10 @@ def test_every_kind_of_move_is_a_variant_of_the_request(
     made = scheduler(cloud)
     if expected is None:
         with pytest.raises(NoValidHost):
-            ask(made, spec_of(**asked), operation="move")
+            ask(made, build_request_spec(**asked), operation="move")
         assert cloud.placement.consumers == {}
     else:
-        assert winners(ask(made, spec_of(**asked), operation="move")) == [expected]
+        assert winners(ask(made, build_request_spec(**asked), operation="move")) == [expected]
 
 
 # -- rebuild ---------------------------------------------------------------------------------------------------------
@@ -302,7 +302,9 @@ def test_every_kind_of_move_is_a_variant_of_the_request(
 def rebuilt(cloud: Cloud, properties: dict[str, str], **options: Any) -> Destinations:
     from kilonova.core.scheduling.request_spec import ImageSpec
 
-    asked = spec_of(image=ImageSpec(id="i", properties=properties), force_hosts=("a",), force_nodes=("a.example",))
+    asked = build_request_spec(
+        image=ImageSpec(id="i", properties=properties), force_hosts=("a",), force_nodes=("a.example",)
+    )
     return ask(scheduler(cloud, **options), asked, operation="rebuild", alternates=False)
 
 
@@ -343,7 +345,7 @@ def test_a_policy_that_nothing_keeps_is_refused(
     cloud: Cloud, policy: str, options: dict[str, Any], missing: str
 ) -> None:
     cloud.add_hosts("a")
-    asked = spec_of(group=cloud.add_group(policy))
+    asked = build_request_spec(group=cloud.add_group(policy))
     with pytest.raises(NoValidHost, match=missing):
         ask(scheduler(cloud, **options), asked)
     assert cloud.placement.queries == []
@@ -361,7 +363,7 @@ def test_a_host_that_another_scheduler_gives_to_a_member_meanwhile_is_left_for_t
             group_hosts.reserve(cloud, of.uuid, {ids.new_uuid(): rivals[0]})
 
     cloud.placement.before_claim = meanwhile
-    (winner,) = winners(ask(made, spec_of(group=of)))
+    (winner,) = winners(ask(made, build_request_spec(group=of)))
     assert {winner, *rivals} == {"a", "b"}
     assert len(cloud.placement.consumers) == 1
     assert [trace.outcome.value for trace in recent_traces(made).list_newest_first()] == ["placed", "outdated"]
@@ -378,9 +380,9 @@ def test_pinned_cpus_are_looked_for_a_second_time_as_vcpu_after_those_that_repor
     cloud.add_hosts("old", "new", memory_mb=4096)
     cloud.provider("new").capacity = {"PCPU": 8, "MEMORY_MB": 4096, "DISK_GB": 200}
     made = scheduler(cloud, enabled_filters=())
-    found = ask(made, spec_of(PINNED), *several(1))
+    found = ask(made, build_request_spec(PINNED), *several(1))
     assert {row.host for row in found.selections[0]} == {"old", "new"}
     assert ["PCPU%3A2" in query for query in cloud.placement.queries] == [True, False]
     cloud.placement.queries.clear()
-    ask(scheduler(cloud, enabled_filters=(), disable_fallback_pcpu_query=True), spec_of(PINNED), *several(1))
+    ask(scheduler(cloud, enabled_filters=(), disable_fallback_pcpu_query=True), build_request_spec(PINNED), *several(1))
     assert len(cloud.placement.queries) == 1

@@ -18,12 +18,12 @@ from kilonova.core.scheduling.request_spec import Destination, GroupSpec, ImageS
 from kilonova.scheduler.notifications import DecisionNotifications, build_unversioned_payload, build_versioned_payload
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.world import CELL, SMALL, Cloud, spec_of
+from tests.scheduler.world import CELL, SMALL, Cloud, build_request_spec
 
 CONTEXT = Context(request_id="req-1", overwrite=False)
 
 
-class Heard:
+class RecordingSender:
     """A notification sender that records what it sends."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class Heard:
         return [(row.event_type, row.publisher) for row in self.seen if row.versioned is versioned]
 
 
-def decide(cloud: Cloud, heard: Heard, spec: RequestSpec, server: str) -> None:
+def decide(cloud: Cloud, heard: RecordingSender, spec: RequestSpec, server: str) -> None:
     told = Notifications(lambda: heard)
     made = Scheduler(cloud, cloud.placement, SchedulerSettings(), notifications=DecisionNotifications(told, "h1"))
     told.start()
@@ -50,10 +50,10 @@ def decide(cloud: Cloud, heard: Heard, spec: RequestSpec, server: str) -> None:
         told.stop()
 
 
-def test_start_and_end_of_a_decision_are_told_in_both_formats(cloud: Cloud) -> None:
+def test_start_and_end_of_a_decision_are_notified_in_both_formats(cloud: Cloud) -> None:
     cloud.add_hosts("a")
-    heard, server = Heard(), ids.new_uuid()
-    decide(cloud, heard, spec_of(), server)
+    heard, server = RecordingSender(), ids.new_uuid()
+    decide(cloud, heard, build_request_spec(), server)
     event = "scheduler.select_destinations"
     assert heard.kinds(versioned=True) == [(f"{event}.{word}", "nova-scheduler:h1") for word in ("start", "end")]
     assert heard.kinds(versioned=False) == [(f"{event}.{word}", "scheduler.h1") for word in ("start", "end")]
@@ -64,24 +64,24 @@ def test_start_and_end_of_a_decision_are_told_in_both_formats(cloud: Cloud) -> N
 
 
 def test_of_a_decision_that_fails_there_is_no_end(cloud: Cloud) -> None:
-    heard = Heard()
+    heard = RecordingSender()
     with pytest.raises(NoValidHost):
-        decide(cloud, heard, spec_of(), ids.new_uuid())
+        decide(cloud, heard, build_request_spec(), ids.new_uuid())
     assert {row.event_type for row in heard.seen} == {"scheduler.select_destinations.start"}
 
 
-def test_who_listens_badly_changes_no_decision(cloud: Cloud) -> None:
+def test_a_failing_sender_changes_no_decision(cloud: Cloud) -> None:
     cloud.add_hosts("a")
 
-    class Broken(Heard):
+    class Broken(RecordingSender):
         def send(self, notification: Notification) -> None:
             raise OSError("away")
 
-    decide(cloud, Broken(), spec_of(), server := ids.new_uuid())
+    decide(cloud, Broken(), build_request_spec(), server := ids.new_uuid())
     assert server in cloud.placement.consumers
 
 
-def whole() -> RequestSpec:
+def build_full_request() -> RequestSpec:
     """A request with everything that there may be."""
     return RequestSpec(
         "p",
@@ -118,7 +118,7 @@ def names(found: Any) -> set[tuple[str, str]]:
 
 
 def test_the_versioned_payload_has_the_request_in_novas_fields() -> None:
-    made = build_versioned_payload(whole(), "s")
+    made = build_versioned_payload(build_full_request(), "s")
     assert json.loads(json.dumps(made)) == made, "nothing in it but what JSON has"
     assert names(made) == {
         ("RequestSpecPayload", "1.1"),
@@ -160,21 +160,21 @@ def test_the_versioned_payload_has_the_request_in_novas_fields() -> None:
     }
 
 
-def test_a_guest_with_numa_cells_is_told_with_them() -> None:
-    spec = spec_of(replace(SMALL, extra_specs={"hw:numa_nodes": "1", "hw:cpu_policy": "dedicated"}))
+def test_the_payload_has_the_guests_numa_cells() -> None:
+    spec = build_request_spec(replace(SMALL, extra_specs={"hw:numa_nodes": "1", "hw:cpu_policy": "dedicated"}))
     found = build_versioned_payload(spec, "s")["nova_object.data"]["numa_topology"]
     assert names(found) == {("InstanceNUMATopologyPayload", "1.0"), ("InstanceNUMACellPayload", "1.2")}
     (cell,) = plain(found)["cells"]
     assert (cell["pcpuset"], cell["memory"], cell["cpu_policy"]) == ([0], SMALL.memory_mb, "dedicated")
 
 
-def test_a_flavor_that_contradicts_itself_is_told_without_a_topology() -> None:
-    spec = spec_of(replace(SMALL, extra_specs={"hw:numa_nodes": "many"}))
+def test_the_payload_of_a_contradictory_flavor_has_no_topology() -> None:
+    spec = build_request_spec(replace(SMALL, extra_specs={"hw:numa_nodes": "many"}))
     assert build_versioned_payload(spec, "s")["nova_object.data"]["numa_topology"] is None
 
 
 def test_the_older_payload_has_the_request_as_plain_maps() -> None:
-    found = build_unversioned_payload(whole(), "s")["request_spec"]
+    found = build_unversioned_payload(build_full_request(), "s")["request_spec"]
     assert json.loads(json.dumps(found)) == found
     assert set(found) == {"num_instances", "image", "instance_type", "instance_properties"}
     own = found["instance_properties"]

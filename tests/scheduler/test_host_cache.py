@@ -16,7 +16,7 @@ from kilonova.scheduler.host_cache import CHECK_EVERY, RELOAD_EVERY, UNREPORTED_
 from tests.scheduler.world import CELL, SMALL, Cloud
 
 
-class Hands:
+class ManualClock:
     """A clock that only the test advances."""
 
     def __init__(self) -> None:
@@ -33,8 +33,8 @@ class Hands:
 
 
 @pytest.fixture
-def hands() -> Iterator[Hands]:
-    made = Hands()
+def hands() -> Iterator[ManualClock]:
+    made = ManualClock()
     with clock.use(made):
         yield made
 
@@ -61,7 +61,7 @@ LOADS = ("list_hosts", "list_hosts_changed_since", "list_hosts_by_name", "load_a
 
 
 def test_the_same_snapshot_is_handed_out_while_nothing_changes(
-    cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
@@ -73,7 +73,7 @@ def test_the_same_snapshot_is_handed_out_while_nothing_changes(
     assert called == ["get_host_marker"]
 
 
-def test_a_snapshot_is_never_changed_after_it_was_handed_out(cloud: Cloud, hands: Hands) -> None:
+def test_a_snapshot_is_never_changed_after_it_was_handed_out(cloud: Cloud, hands: ManualClock) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     first = store.get_snapshot()
@@ -86,7 +86,7 @@ def test_a_snapshot_is_never_changed_after_it_was_handed_out(cloud: Cloud, hands
 
 
 def test_a_changed_row_is_read_alone_at_the_next_check(
-    cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
@@ -102,7 +102,7 @@ def test_a_changed_row_is_read_alone_at_the_next_check(
     assert [row.host for row in queries.list_hosts_changed_since(cloud.cell, CELL, hands.utcnow())] == ["b"]
 
 
-def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: Cloud, hands: Hands) -> None:
+def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: Cloud, hands: ManualClock) -> None:
     cloud.add_hosts("a", "b")
     table = cell_schema.compute_nodes
     with cloud.cell.write() as connection:
@@ -116,7 +116,7 @@ def test_a_row_stamped_in_the_future_does_not_hide_the_changes_of_others(cloud: 
     assert store.get_snapshot().hosts[cloud.uuid_of("b")].running_vms == 7
 
 
-def test_a_changed_service_is_noticed_as_well(cloud: Cloud, hands: Hands) -> None:
+def test_a_changed_service_is_noticed_as_well(cloud: Cloud, hands: ManualClock) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     store.get_snapshot()
@@ -126,7 +126,7 @@ def test_a_changed_service_is_noticed_as_well(cloud: Cloud, hands: Hands) -> Non
     assert (row.service_disabled, row.service_disabled_reason) == (True, "why")
 
 
-def test_a_removed_hypervisor_is_gone_at_the_next_check(cloud: Cloud, hands: Hands) -> None:
+def test_a_removed_hypervisor_is_gone_at_the_next_check(cloud: Cloud, hands: ManualClock) -> None:
     cloud.add_hosts("a", "b")
     store = HostCache(cloud)
     store.get_snapshot()
@@ -136,7 +136,7 @@ def test_a_removed_hypervisor_is_gone_at_the_next_check(cloud: Cloud, hands: Han
     assert [row.host for row in store.get_snapshot().hosts.values()] == ["b"]
 
 
-def test_a_hypervisor_without_a_compute_service_is_left_out(cloud: Cloud, hands: Hands) -> None:
+def test_a_hypervisor_without_a_compute_service_is_left_out(cloud: Cloud, hands: ManualClock) -> None:
     cloud.add_hosts("a", "b")
     with cloud.cell.write() as connection:
         connection.execute(sa.delete(cell_schema.services).where(cell_schema.services.c.host == "a"))
@@ -144,7 +144,7 @@ def test_a_hypervisor_without_a_compute_service_is_left_out(cloud: Cloud, hands:
 
 
 def test_of_a_node_without_a_compute_service_is_warned_once(
-    cloud: Cloud, hands: Hands, caplog: pytest.LogCaptureFixture
+    cloud: Cloud, hands: ManualClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     cloud.add_hosts("a", "b")
     with cloud.cell.write() as connection:
@@ -158,7 +158,7 @@ def test_of_a_node_without_a_compute_service_is_warned_once(
 
 
 def test_more_disk_space_than_the_rows_expect_is_warned_of(
-    cloud: Cloud, hands: Hands, caplog: pytest.LogCaptureFixture
+    cloud: Cloud, hands: ManualClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     cloud.add_hosts("a", local_gb=100, disk_available_least=120)
     cloud.add_hosts("b", local_gb=100, disk_available_least=100)
@@ -167,7 +167,9 @@ def test_more_disk_space_than_the_rows_expect_is_warned_of(
     assert said == ["Host a has more disk space than its database expected (120 GB > 100 GB)"]
 
 
-def test_what_is_reloaded_is_read_as_at_the_start(cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_is_reloaded_is_read_as_at_the_start(
+    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     store.get_snapshot()
@@ -178,7 +180,7 @@ def test_what_is_reloaded_is_read_as_at_the_start(cloud: Cloud, hands: Hands, mo
 
 
 def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
-    cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a", "b", "c")
     store = HostCache(cloud)
@@ -194,7 +196,7 @@ def test_named_hosts_are_read_before_the_next_request_and_a_missing_one_is_gone(
 
 
 def test_all_hosts_are_read_again_when_none_is_named(
-    cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
@@ -206,7 +208,7 @@ def test_all_hosts_are_read_again_when_none_is_named(
 
 
 def test_everything_is_read_again_now_and_then_whatever_the_marks_say(
-    cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch
+    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
@@ -222,7 +224,7 @@ def test_everything_is_read_again_now_and_then_whatever_the_marks_say(
     assert called == ["list_hosts"]
 
 
-def test_a_host_with_a_new_node_has_only_that(cloud: Cloud, hands: Hands) -> None:
+def test_a_host_with_a_new_node_has_only_that(cloud: Cloud, hands: ManualClock) -> None:
     """The old and the new row are deleted and added between two checks, so that their number stays the same."""
     cloud.add_hosts("a", "b")
     store, new = HostCache(cloud), ids.new_uuid()
@@ -236,7 +238,7 @@ def test_a_host_with_a_new_node_has_only_that(cloud: Cloud, hands: Hands) -> Non
     assert len(store.get_snapshot().hosts) == 2
 
 
-def test_beats_are_read_with_the_check(cloud: Cloud, hands: Hands) -> None:
+def test_heartbeats_are_read_with_the_check(cloud: Cloud, hands: ManualClock) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     assert store.get_snapshot().seen == {"agent": hands.utcnow()}
@@ -247,7 +249,7 @@ def test_beats_are_read_with_the_check(cloud: Cloud, hands: Hands) -> None:
 
 
 @pytest.mark.parametrize("change", ["add", "metadata", "host", "remove"])
-def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, hands: Hands, change: str) -> None:
+def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, hands: ManualClock, change: str) -> None:
     cloud.add_hosts("a", "b")
     cloud.add_aggregate("one", ("a",), availability_zone="x")
     store = HostCache(cloud)
@@ -269,7 +271,7 @@ def test_a_change_of_aggregates_is_seen_by_the_very_next_request(cloud: Cloud, h
     assert after != before
 
 
-def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, hands: Hands) -> None:
+def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, hands: ManualClock) -> None:
     cloud.add_hosts("a")
     store = HostCache(cloud)
     with cloud.api.write() as connection:
@@ -286,7 +288,7 @@ def test_disabled_cells_and_cell0_have_no_hosts(cloud: Cloud, hands: Hands) -> N
     assert store.get_snapshot().hosts == {}
 
 
-def test_claims_are_remembered_until_the_row_is_newer_or_they_are_old(cloud: Cloud, hands: Hands) -> None:
+def test_claims_are_remembered_until_the_row_is_newer_or_they_are_old(cloud: Cloud, hands: ManualClock) -> None:
     cloud.add_hosts("a")
     uuid = cloud.uuid_of("a")
     store = HostCache(cloud)
@@ -307,7 +309,7 @@ def test_claims_are_remembered_until_the_row_is_newer_or_they_are_old(cloud: Clo
 
 @pytest.mark.parametrize("on_demand", [False, True])
 def test_a_host_that_was_read_before_a_refresh_failed_is_in_the_next_snapshot(
-    cloud: Cloud, hands: Hands, monkeypatch: pytest.MonkeyPatch, on_demand: bool
+    cloud: Cloud, hands: ManualClock, monkeypatch: pytest.MonkeyPatch, on_demand: bool
 ) -> None:
     store = HostCache(cloud)
     first = store.get_snapshot()

@@ -30,7 +30,7 @@ from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.trace import Trace
 from tests.scheduler.own_placement import add_host, own_placement
 from tests.scheduler.states import request, state
-from tests.scheduler.world import Cloud, recent_traces, spec_of
+from tests.scheduler.world import Cloud, build_request_spec, recent_traces
 
 CONTEXT = Context(overwrite=False)
 UNIT = FlavorSpec(id=1, flavorid="1", name="unit", memory_mb=512, vcpus=1, root_gb=1)
@@ -48,12 +48,12 @@ SSD = FlavorSpec(
     id=4, flavorid="4", name="ssd", memory_mb=512, vcpus=1, root_gb=1, extra_specs={"capabilities:disk": "ssd"}
 )
 REQUESTS = (
-    spec_of(UNIT),
-    spec_of(LARGE),
-    spec_of(FAST),
-    spec_of(UNIT, availability_zone="east"),
-    spec_of(UNIT, scheduler_hints={"query": ['["<", "$num_instances", 2]']}),
-    spec_of(SSD),
+    build_request_spec(UNIT),
+    build_request_spec(LARGE),
+    build_request_spec(FAST),
+    build_request_spec(UNIT, availability_zone="east"),
+    build_request_spec(UNIT, scheduler_hints={"query": ['["<", "$num_instances", 2]']}),
+    build_request_spec(SSD),
 )
 FILTERS = (
     *SchedulerSettings().enabled_filters,
@@ -113,11 +113,11 @@ class Region:
 
     def place_for_group(self, _number: int) -> None:
         with suppress(NoValidHost):
-            self.place(spec_of(UNIT, group=self.group))
+            self.place(build_request_spec(UNIT, group=self.group))
 
     def place_several(self, number: int) -> None:
         with suppress(NoValidHost):
-            self.place(spec_of(UNIT, num_instances=2), servers=1 + number % 3)
+            self.place(build_request_spec(UNIT, num_instances=2), servers=1 + number % 3)
 
     def claim_elsewhere(self, number: int) -> None:
         """Another scheduler's claim."""
@@ -262,19 +262,19 @@ def test_a_list_gives_the_host_that_a_look_at_all_hosts_gives(
 
 def test_equal_requests_share_a_list_whoever_makes_them(tmp_path: Path) -> None:
     with region(tmp_path, 5) as made:
-        first = made.place(spec_of(UNIT))
+        first = made.place(build_request_spec(UNIT))
         assert (first.listed_at, len(first.hosts)) == (None, 5)
         second = made.place(RequestSpec("another project", "another user", UNIT, num_instances=1))
         assert second.listed_at is not None
         assert second.looked_at == 1  # the host that got the first server
         assert second.winners.values() != first.winners.values()
-        assert made.place(spec_of(LARGE)).listed_at is None
+        assert made.place(build_request_spec(LARGE)).listed_at is None
 
 
 def test_a_list_serves_requests_for_several_servers(tmp_path: Path) -> None:
     with region(tmp_path, 5) as made:
-        made.place(spec_of(UNIT))
-        trace = made.place(spec_of(UNIT, num_instances=4), servers=4)
+        made.place(build_request_spec(UNIT))
+        trace = made.place(build_request_spec(UNIT, num_instances=4), servers=4)
         assert trace.listed_at is not None
         assert len(set(trace.winners.values())) == 4
 
@@ -282,23 +282,23 @@ def test_a_list_serves_requests_for_several_servers(tmp_path: Path) -> None:
 def test_a_host_whose_service_is_found_late_gets_into_the_list(tmp_path: Path) -> None:
     with region(tmp_path, 20) as made:
         made.add_provider_first(0)
-        assert len(made.place(spec_of(UNIT)).hosts) == 20
+        assert len(made.place(build_request_spec(UNIT)).hosts) == 20
         made.add_provider_first(0)
-        trace = made.place(spec_of(UNIT))
+        trace = made.place(build_request_spec(UNIT))
         assert trace.listed_at is not None
         assert trace.hosts[-1] == "h20"
 
 
 def test_parallel_requests_fill_the_hosts_to_the_last_place(tmp_path: Path) -> None:
     with region(tmp_path, 5) as made:
-        made.place(spec_of(UNIT))
+        made.place(build_request_spec(UNIT))
         with ThreadPoolExecutor(4) as pool:
-            traces = list(pool.map(lambda _: made.place(spec_of(UNIT)), range(23)))
+            traces = list(pool.map(lambda _: made.place(build_request_spec(UNIT)), range(23)))
         assert any(trace.listed_at for trace in traces)
         placed = Counter(host for server in made.servers for host in hosts_of(made, server))
         assert list(map(placed.get, made.uuids.values())) == [4, 5, 6, 4, 5]  # their memory in units of the flavor
         with pytest.raises(NoValidHost):
-            made.place(spec_of(UNIT))
+            made.place(build_request_spec(UNIT))
 
 
 def hosts_of(made: Region, server: str) -> Iterable[str]:
@@ -309,9 +309,9 @@ def hosts_of(made: Region, server: str) -> Iterable[str]:
 def test_a_cut_answer_of_placement_is_asked_for_again_when_its_hosts_fill_up(tmp_path: Path) -> None:
     with region(tmp_path, 5, max_placement_results=2) as made:
         for _ in range(4 + 5 + 6 + 4 + 5):  # their memory in units of the flavor
-            made.place(spec_of(UNIT))
+            made.place(build_request_spec(UNIT))
         with pytest.raises(NoValidHost):
-            made.place(spec_of(UNIT))
+            made.place(build_request_spec(UNIT))
 
 
 def test_lists_are_few_and_have_a_limited_number_of_hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -319,19 +319,19 @@ def test_lists_are_few_and_have_a_limited_number_of_hosts(tmp_path: Path, monkey
     monkeypatch.setattr(host_list_cache, "MAX_HOSTS", 8)
     with region(tmp_path, 4) as made:
         for size in range(1, 5):
-            made.place(spec_of(FlavorSpec(size, str(size), str(size), 64 * size, 1, 1)))
-        assert made.place(spec_of(FlavorSpec(4, "4", "4", 256, 1, 1))).listed_at is not None
-        assert made.place(spec_of(FlavorSpec(3, "3", "3", 192, 1, 1))).listed_at is not None
-        assert made.place(spec_of(FlavorSpec(2, "2", "2", 128, 1, 1))).listed_at is None
+            made.place(build_request_spec(FlavorSpec(size, str(size), str(size), 64 * size, 1, 1)))
+        assert made.place(build_request_spec(FlavorSpec(4, "4", "4", 256, 1, 1))).listed_at is not None
+        assert made.place(build_request_spec(FlavorSpec(3, "3", "3", 192, 1, 1))).listed_at is not None
+        assert made.place(build_request_spec(FlavorSpec(2, "2", "2", 128, 1, 1))).listed_at is None
 
 
 def test_only_a_look_at_all_hosts_says_that_there_is_none(tmp_path: Path) -> None:
     with region(tmp_path, 2) as made:
-        made.place(spec_of(UNIT))
+        made.place(build_request_spec(UNIT))
         for number in range(2):
             made.disable(number)
         with pytest.raises(NoValidHost) as refused:
-            made.place(spec_of(UNIT))
+            made.place(build_request_spec(UNIT))
         assert "ComputeFilter left none of 2 hosts" in refused.value.details["explanation"]
         assert recent_traces(made.scheduler).list_newest_first()[0].listed_at is None
 
@@ -349,10 +349,10 @@ def test_a_host_that_went_down_after_the_list_was_compared_is_not_chosen() -> No
 @pytest.mark.parametrize(
     "spec",
     [
-        spec_of(UNIT, force_hosts=("h1",)),
-        spec_of(UNIT, ignore_hosts=("h1",)),
-        spec_of(UNIT, scheduler_hints={"different_host": ["x"]}),
-        spec_of(FlavorSpec(4, "4", "numa", 512, 2, 1, extra_specs={"hw:numa_nodes": "1"})),
+        build_request_spec(UNIT, force_hosts=("h1",)),
+        build_request_spec(UNIT, ignore_hosts=("h1",)),
+        build_request_spec(UNIT, scheduler_hints={"different_host": ["x"]}),
+        build_request_spec(FlavorSpec(4, "4", "numa", 512, 2, 1, extra_specs={"hw:numa_nodes": "1"})),
     ],
     ids=["forced host", "ignored host", "hint that names servers", "NUMA topology"],
 )

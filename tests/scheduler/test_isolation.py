@@ -143,7 +143,7 @@ def where(made: Scheduler, spec: RequestSpec, hosts: str) -> str:
 
 
 @pytest.mark.parametrize("mechanism", BOARD, ids=str)
-def test_each_mechanism_lets_each_subject_land_where_the_board_says(cloud: Cloud, mechanism: Mechanism) -> None:
+def test_each_mechanism_places_each_subject_on_the_expected_hosts(cloud: Cloud, mechanism: Mechanism) -> None:
     hosts = "abc" if mechanism.other_home else "ab"
     cloud.add_hosts(*hosts)
     cloud.add_aggregate("reserved", ("a",), **mechanism.metadata)

@@ -18,7 +18,7 @@ from kilonova.scheduler import request_context
 from kilonova.scheduler.request_context import ContextLoader, ExternalServices
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.world import SMALL, Cloud, Provider, spec_of
+from tests.scheduler.world import SMALL, Cloud, Provider, build_request_spec
 
 CONTEXT = Context(overwrite=False)
 ROUTED = {"query_placement_for_routed_network_aggregates": True}
@@ -57,7 +57,7 @@ def routed(cloud: Cloud) -> Cloud:
 def landed(cloud: Cloud, networks: Sequence[dict[str, Any]], **options: Any) -> set[str]:
     others = ExternalServices(network=Network(), placement=cloud.placement)
     made = Scheduler(cloud, cloud.placement, SchedulerSettings(**options), services=others)
-    asked = SelectDestinations(spec_of(requested_networks=tuple(networks)), (ids.new_uuid(),))
+    asked = SelectDestinations(build_request_spec(requested_networks=tuple(networks)), (ids.new_uuid(),))
     return {row.host for row in made.select_destinations(CONTEXT, asked).selections[0]}
 
 
@@ -98,7 +98,7 @@ def test_the_lowest_version_is_asked_for_until_it_is_high_enough(cloud: Cloud, m
     loader = ContextLoader(cloud, ExternalServices(), SchedulerSettings(), ())
 
     def lowest() -> int | None:
-        return loader.load(CONTEXT, spec_of()).lowest_compute
+        return loader.load(CONTEXT, build_request_spec()).lowest_compute
 
     assert lowest() == 72
     cloud.change_service("b", version=73)
@@ -109,7 +109,9 @@ def test_the_lowest_version_is_asked_for_until_it_is_high_enough(cloud: Cloud, m
 
 def test_a_cloud_without_hosts_has_no_lowest_version(cloud: Cloud) -> None:
     assert (
-        ContextLoader(cloud, ExternalServices(), SchedulerSettings(), ()).load(CONTEXT, spec_of()).lowest_compute
+        ContextLoader(cloud, ExternalServices(), SchedulerSettings(), ())
+        .load(CONTEXT, build_request_spec())
+        .lowest_compute
         is None
     )
 
@@ -145,7 +147,7 @@ def test_hosts_with_servers_of_like_images_come_first_when_that_is_weighed(cloud
     def first(**options: Any) -> str:
         settings = SchedulerSettings(weight_classes=("ImagePropertiesWeigher",), **options)
         made = Scheduler(cloud, cloud.placement, settings)
-        asked = SelectDestinations(spec_of(image=image), (ids.new_uuid(),))
+        asked = SelectDestinations(build_request_spec(image=image), (ids.new_uuid(),))
         return made.select_destinations(CONTEXT, asked).selections[0][0].host
 
     assert first() == "a"

@@ -21,7 +21,7 @@ from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.destinations import CONTEXT, ask, hosts, scheduler
 from tests.scheduler.refusals import no_valid_host
-from tests.scheduler.world import CELL, SMALL, Cloud, recent_traces, spec_of
+from tests.scheduler.world import CELL, SMALL, Cloud, build_request_spec, recent_traces
 from tests.statements import recorded
 
 
@@ -30,7 +30,7 @@ def test_a_server_gets_a_claimed_host_and_alternates(cloud: Cloud) -> None:
     cloud.add_hosts("large", memory_mb=32768)
     cloud.add_hosts("medium", memory_mb=16384)
     server = ids.new_uuid()
-    found = ask(scheduler(cloud), spec_of(), server)
+    found = ask(scheduler(cloud), build_request_spec(), server)
     assert hosts(found) == [["large", "medium", "small"]]
     winner = found.selections[0][0]
     assert winner.node == "large.example"
@@ -48,7 +48,7 @@ def test_there_are_as_many_alternates_as_attempts_allow(
     cloud: Cloud, attempts: int, alternates: bool, expected: int
 ) -> None:
     cloud.add_hosts("a", "b", "c", "d")
-    found = ask(scheduler(cloud, max_attempts=attempts), spec_of(), alternates=alternates)
+    found = ask(scheduler(cloud, max_attempts=attempts), build_request_spec(), alternates=alternates)
     assert len(found.selections[0]) == expected
 
 
@@ -61,7 +61,7 @@ def test_what_is_claimed_for_a_server_that_is_gone_is_given_back(cloud: Cloud) -
         return [gone]
 
     made = Scheduler(cloud, cloud.placement, SchedulerSettings(), find_deleted)
-    ask(made, spec_of(num_instances=2), there, gone)
+    ask(made, build_request_spec(num_instances=2), there, gone)
     assert asked == [([there, gone], {there, gone})], "asked once, after the claims"
     assert set(cloud.placement.consumers) == {there}
 
@@ -69,13 +69,13 @@ def test_what_is_claimed_for_a_server_that_is_gone_is_given_back(cloud: Cloud) -
 def test_requests_one_after_the_other_spread(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b", "c")
     made = scheduler(cloud)
-    winners = [hosts(ask(made, spec_of()))[0][0] for _ in range(6)]
+    winners = [hosts(ask(made, build_request_spec()))[0][0] for _ in range(6)]
     assert sorted(winners) == ["a", "a", "b", "b", "c", "c"]
 
 
 def test_several_servers_see_each_other_and_alternates_are_no_winners(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b", "c", "d", "e")
-    found = hosts(ask(scheduler(cloud), spec_of(num_instances=3), *(ids.new_uuid() for _ in range(3))))
+    found = hosts(ask(scheduler(cloud), build_request_spec(num_instances=3), *(ids.new_uuid() for _ in range(3))))
     winners = [row[0] for row in found]
     assert sorted(winners) == ["a", "b", "c"]
     assert [sorted(row[1:]) for row in found] == [["d", "e"]] * 3
@@ -85,19 +85,19 @@ def test_without_room_for_all_none_stays_claimed(cloud: Cloud) -> None:
     cloud.add_hosts("a", memory_mb=5000)
     made = scheduler(cloud)
     with no_valid_host("^2 of 3 servers found a host. "):
-        ask(made, spec_of(num_instances=3), *(ids.new_uuid() for _ in range(3)))
+        ask(made, build_request_spec(num_instances=3), *(ids.new_uuid() for _ in range(3)))
     assert (cloud.placement.consumers, cloud.placement.used()) == ({}, 0)
-    assert hosts(ask(made, spec_of(num_instances=2), ids.new_uuid(), ids.new_uuid())) == [["a"], ["a"]]
+    assert hosts(ask(made, build_request_spec(num_instances=2), ids.new_uuid(), ids.new_uuid())) == [["a"], ["a"]]
 
 
 def test_a_conflict_over_a_consumer_gives_back_the_others_and_touches_not_its_own(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b")
     made = scheduler(cloud)
     taken = ids.new_uuid()
-    ask(made, spec_of(), taken)
+    ask(made, build_request_spec(), taken)
     held = dict(cloud.placement.consumers)
     with pytest.raises(ConsumerConflict):
-        ask(made, spec_of(num_instances=3), ids.new_uuid(), ids.new_uuid(), taken)
+        ask(made, build_request_spec(num_instances=3), ids.new_uuid(), ids.new_uuid(), taken)
     assert cloud.placement.consumers == held
     assert cloud.placement.used() == 1
 
@@ -112,7 +112,7 @@ def test_a_host_taken_in_the_meantime_is_passed_over_for_the_next(cloud: Cloud) 
 
     cloud.placement.before_claim = somebody_is_faster
     made = scheduler(cloud)
-    assert hosts(ask(made, spec_of())) == [["second", "first"]]
+    assert hosts(ask(made, build_request_spec())) == [["second", "first"]]
     (trace,) = recent_traces(made).list_newest_first()
     assert [(row.host, row.taken) for row in trace.attempts] == [("first", False), ("second", True)]
 
@@ -121,7 +121,7 @@ def test_when_every_host_is_taken_in_the_meantime_it_is_said(cloud: Cloud) -> No
     cloud.add_hosts("a", memory_mb=2048)
     cloud.placement.before_claim = lambda _c, provider: cloud.placement.providers[provider].used.update(MEMORY_MB=2048)
     with no_valid_host("^Claim: .* taken by somebody else"):
-        ask(scheduler(cloud), spec_of())
+        ask(scheduler(cloud), build_request_spec())
 
 
 def test_a_refused_host_is_tried_last_for_the_next_equal_servers(cloud: Cloud) -> None:
@@ -131,7 +131,7 @@ def test_a_refused_host_is_tried_last_for_the_next_equal_servers(cloud: Cloud) -
         cloud.placement.providers[provider].capacity.update(VCPU=0) if provider == cloud.uuid_of("full") else None
     )
     made = scheduler(cloud)
-    found = hosts(ask(made, spec_of(num_instances=4), *(ids.new_uuid() for _ in range(4))))
+    found = hosts(ask(made, build_request_spec(num_instances=4), *(ids.new_uuid() for _ in range(4))))
     assert [row[0] for row in found] == ["free"] * 4
     assert cloud.placement.puts == 6  # once in the request for all four, once alone, then never again
 
@@ -140,16 +140,16 @@ def test_nothing_fits_is_said_in_the_words_operators_know(cloud: Cloud, caplog: 
     cloud.add_hosts("a")
     huge = FlavorSpec(id=9, flavorid="9", name="huge", memory_mb=10**6, vcpus=1, root_gb=1)
     with caplog.at_level(logging.INFO), no_valid_host("^Candidates: .* needs .* MB of memory, 16384 are free"):
-        ask(scheduler(cloud), spec_of(huge))
+        ask(scheduler(cloud), build_request_spec(huge))
     assert any("no allocation candidates from the Placement API" in line.getMessage() for line in caplog.records)
 
 
 def test_a_zone_is_asked_of_placement_and_named_in_the_selection(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b")
     made = scheduler(cloud)
-    ask(made, spec_of())
+    ask(made, build_request_spec())
     uuid = cloud.add_aggregate("east", ("b",), availability_zone="east")
-    found = ask(made, spec_of(availability_zone="east"))
+    found = ask(made, build_request_spec(availability_zone="east"))
     assert hosts(found) == [["b"]]
     assert found.selections[0][0].availability_zone == "east"
     assert f"member_of=in%3A{uuid}" in cloud.placement.queries[-1]
@@ -158,20 +158,20 @@ def test_a_zone_is_asked_of_placement_and_named_in_the_selection(cloud: Cloud) -
 def test_disabled_hosts_are_left_out_by_placement(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b")
     cloud.provider("a").traits.add("COMPUTE_STATUS_DISABLED")
-    assert hosts(ask(scheduler(cloud), spec_of())) == [["b"]]
+    assert hosts(ask(scheduler(cloud), build_request_spec())) == [["b"]]
 
 
-def test_a_host_disabled_a_moment_ago_is_left_out_once_the_scheduler_is_told(cloud: Cloud) -> None:
+def test_a_newly_disabled_host_is_left_out_once_the_scheduler_is_notified(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b")
     made = scheduler(cloud)
-    ask(made, spec_of())
+    ask(made, build_request_spec())
     cloud.change_service("a", disabled=True)
     made.hosts_changed(CONTEXT, HostsChanged(("a",)))
-    assert hosts(ask(made, spec_of())) == [["b"]]
+    assert hosts(ask(made, build_request_spec())) == [["b"]]
     cloud.change_service("b", disabled=True, disabled_reason="fire")
     made.hosts_changed(CONTEXT, HostsChanged())
     with no_valid_host("^Filters: ComputeFilter left none of 2 hosts. .*fire"):
-        ask(made, spec_of())
+        ask(made, build_request_spec())
     assert recent_traces(made).list_newest_first()[0].failure.startswith("No valid host was found.")
 
 
@@ -180,14 +180,14 @@ def test_a_forced_host_is_taken_without_asking_filters(cloud: Cloud, wanted: dic
     cloud.add_hosts("a", "b")
     cloud.change_service("b", disabled=True)
     made = scheduler(cloud)
-    assert hosts(ask(made, spec_of(**wanted))) == [["b"]]
+    assert hosts(ask(made, build_request_spec(**wanted))) == [["b"]]
     assert f"in_tree={cloud.uuid_of('b')}" in cloud.placement.queries[-1]
 
 
 def test_a_requested_host_must_pass_the_filters(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b")
     made = scheduler(cloud)
-    asked = spec_of(requested_destination=Destination(host="b"))
+    asked = build_request_spec(requested_destination=Destination(host="b"))
     assert hosts(ask(made, asked)) == [["b"]]
     cloud.change_service("b", disabled=True)
     made.hosts_changed(CONTEXT, HostsChanged(("b",)))
@@ -198,24 +198,24 @@ def test_a_requested_host_must_pass_the_filters(cloud: Cloud) -> None:
 def test_a_host_nobody_knows_is_not_found_and_placement_is_not_asked(cloud: Cloud) -> None:
     cloud.add_hosts("a")
     with pytest.raises(NoValidHost, match="No such host - host: nosuch node: None"):
-        ask(scheduler(cloud), spec_of(force_hosts=("nosuch",)))
+        ask(scheduler(cloud), build_request_spec(force_hosts=("nosuch",)))
     assert cloud.placement.queries == []
 
 
 def test_a_forced_host_that_has_just_come_is_found(cloud: Cloud) -> None:
     cloud.add_hosts("a")
     made = scheduler(cloud)
-    ask(made, spec_of())
+    ask(made, build_request_spec())
     cloud.add_hosts("new")
-    assert hosts(ask(made, spec_of(force_hosts=("new",)))) == [["new"]]
+    assert hosts(ask(made, build_request_spec(force_hosts=("new",)))) == [["new"]]
 
 
 def test_ignored_hosts_and_destination_aggregates_are_kept_to(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b", "c")
     fast, slow = cloud.add_aggregate("fast", ("a", "b")), cloud.add_aggregate("slow", ("a",))
     made = scheduler(cloud)
-    assert hosts(ask(made, spec_of(ignore_hosts=("a", "b")))) == [["c"]]
-    asked = spec_of(requested_destination=Destination(aggregates=((fast,),), forbidden_aggregates=(slow,)))
+    assert hosts(ask(made, build_request_spec(ignore_hosts=("a", "b")))) == [["c"]]
+    asked = build_request_spec(requested_destination=Destination(aggregates=((fast,),), forbidden_aggregates=(slow,)))
     assert hosts(ask(made, asked)) == [["b"]]
 
 
@@ -223,14 +223,14 @@ def test_a_destination_cell_holds_unless_cells_may_be_crossed(cloud: Cloud) -> N
     cloud.add_hosts("a")
     made = scheduler(cloud)
     with pytest.raises(NoValidHost):
-        ask(made, spec_of(requested_destination=Destination(cell=ids.new_uuid())))
-    asked = spec_of(requested_destination=Destination(cell=ids.new_uuid(), allow_cross_cell_move=True))
+        ask(made, build_request_spec(requested_destination=Destination(cell=ids.new_uuid())))
+    asked = build_request_spec(requested_destination=Destination(cell=ids.new_uuid(), allow_cross_cell_move=True))
     assert hosts(ask(made, asked)) == [["a"]]
 
 
 def test_anti_affinity_holds_within_and_between_requests(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b", "c")
-    made, apart = scheduler(cloud), spec_of(group=cloud.add_group("anti-affinity"))
+    made, apart = scheduler(cloud), build_request_spec(group=cloud.add_group("anti-affinity"))
     found = hosts(ask(made, apart, ids.new_uuid(), ids.new_uuid()))
     winners = {row[0] for row in found}
     assert len(winners) == 2
@@ -242,7 +242,7 @@ def test_anti_affinity_holds_within_and_between_requests(cloud: Cloud) -> None:
 
 def test_affinity_keeps_all_servers_of_a_request_together(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b", "c")
-    made, together = scheduler(cloud), spec_of(group=cloud.add_group("affinity"))
+    made, together = scheduler(cloud), build_request_spec(group=cloud.add_group("affinity"))
     found = hosts(ask(made, together, *(ids.new_uuid() for _ in range(3))))
     assert len({row[0] for row in found}) == 1
     assert [row[1:] for row in found] == [[]] * 3  # no alternate could hold to the policy
@@ -252,10 +252,10 @@ def test_affinity_keeps_all_servers_of_a_request_together(cloud: Cloud) -> None:
 def test_a_grouped_request_is_never_cut_by_the_limit(cloud: Cloud) -> None:
     cloud.add_hosts("a", "b", "c")
     made = scheduler(cloud, max_placement_results=2)
-    ask(made, spec_of())
+    ask(made, build_request_spec())
     assert "limit=2" in cloud.placement.queries[-1]
-    ask(made, spec_of(group=cloud.add_group("affinity")))
-    ask(made, spec_of(scheduler_hints={"same_host": [ids.new_uuid()]}))
+    ask(made, build_request_spec(group=cloud.add_group("affinity")))
+    ask(made, build_request_spec(scheduler_hints={"same_host": [ids.new_uuid()]}))
     assert not any("limit=" in query for query in cloud.placement.queries[-2:])
 
 
@@ -264,16 +264,16 @@ def test_hosts_that_placement_knows_and_we_do_not_are_looked_for_at_once_and_the
 ) -> None:
     cloud.add_hosts("a")
     made = scheduler(cloud)
-    ask(made, spec_of())
+    ask(made, build_request_spec())
     cloud.add_hosts("huge", memory_mb=10**6)
-    assert hosts(ask(made, spec_of()))[0][0] == "huge"
+    assert hosts(ask(made, build_request_spec()))[0][0] == "huge"
     stranger = cloud.provider("a")
     cloud.placement.providers["stranger"] = type(stranger)("stranger", dict(stranger.capacity))
     monkeypatch.setattr(host_cache, "CHECK_EVERY", 3600)
-    ask(made, spec_of())
+    ask(made, build_request_spec())
     reads: list[str] = []
     monkeypatch.setattr(host_states, "get_host_marker", lambda _database: reads.append("mark"))
-    assert hosts(ask(made, spec_of()))[0][0] == "huge"
+    assert hosts(ask(made, build_request_spec()))[0][0] == "huge"
     assert reads == []
 
 
@@ -283,12 +283,12 @@ def test_a_cell_that_cannot_be_read_gives_no_hosts_and_is_warned_of(
     cloud.add_hosts("a")
     monkeypatch.setattr(cloud, "database", lambda _name: None)
     with no_valid_host("no compute service is known"):
-        ask(scheduler(cloud), spec_of())
+        ask(scheduler(cloud), build_request_spec())
     assert any(f"Failed to get the computes of cell {CELL}" in line.getMessage() for line in caplog.records)
 
 
 def test_no_servers_are_no_selections(cloud: Cloud) -> None:
-    found = scheduler(cloud).select_destinations(CONTEXT, SelectDestinations(spec_of(), ()))
+    found = scheduler(cloud).select_destinations(CONTEXT, SelectDestinations(build_request_spec(), ()))
     assert found == Destinations(())
     assert cloud.placement.queries == []
 
@@ -296,7 +296,7 @@ def test_no_servers_are_no_selections(cloud: Cloud) -> None:
 def test_a_host_with_odd_documents_is_a_host_like_others(cloud: Cloud) -> None:
     cloud.add_hosts("odd", stats='["list"]', cpu_info="{", supported_instances='[3, ["a", "b"]]')
     cloud.add_hosts("odder", stats='{"num_instances": "many", "io_workload": null}', supported_instances="7")
-    assert hosts(ask(scheduler(cloud), spec_of())) == [["odd", "odder"]]
+    assert hosts(ask(scheduler(cloud), build_request_spec())) == [["odd", "odder"]]
 
 
 def test_the_trace_tells_what_was_decided_and_why(cloud: Cloud) -> None:
@@ -304,7 +304,7 @@ def test_the_trace_tells_what_was_decided_and_why(cloud: Cloud) -> None:
     cloud.change_service("off", disabled=True)
     made = scheduler(cloud)
     server = ids.new_uuid()
-    ask(made, spec_of(), server)
+    ask(made, build_request_spec(), server)
     trace = recent_traces(made).find_for_server(server)
     assert trace is not None
     assert trace.hosts == ("off", "a", "b")
@@ -330,9 +330,9 @@ def test_a_decision_in_a_quiet_cloud_is_one_statement_whatever_the_number_of_ser
     monkeypatch.setattr(host_cache, "CHECK_EVERY", 3600)
     cloud.add_hosts(*(f"h{number}" for number in range(20)))
     made = scheduler(cloud)
-    ask(made, spec_of())
+    ask(made, build_request_spec())
     with recorded(cloud.api, cloud.cell) as statements:
-        ask(made, spec_of(num_instances=10), *(ids.new_uuid() for _ in range(10)))
+        ask(made, build_request_spec(num_instances=10), *(ids.new_uuid() for _ in range(10)))
     assert statements.verbs == ["SELECT"]
     assert len(cloud.placement.queries) == 2
 
@@ -341,11 +341,11 @@ def test_a_decision_formats_nothing_for_levels_that_are_off(cloud: Cloud, caplog
     cloud.add_hosts("a", "b")
     made = scheduler(cloud)
     with caplog.at_level(logging.INFO):
-        ask(made, spec_of())
+        ask(made, build_request_spec())
         words = [line.getMessage().split()[0] for line in caplog.records]
         assert words == ["[instance:"] * len(DEFAULT_FILTERS) + ["Server"]  # what each filter left, and where it goes
     with caplog.at_level(logging.DEBUG):
-        ask(made, spec_of())
+        ask(made, build_request_spec())
     text = "\n".join(line.getMessage() for line in caplog.records)
     for expected in (
         "Starting to schedule for instances",
@@ -386,7 +386,7 @@ def test_all_or_none_is_claimed_whoever_else_claims(
 
     cloud.placement.before_claim = race
     try:
-        found = ask(scheduler(cloud), spec_of(num_instances=wanted), *mine)
+        found = ask(scheduler(cloud), build_request_spec(num_instances=wanted), *mine)
     except NoValidHost:
         assert cloud.placement.consumers == {}
         assert wanted > sum(rams) - len(racers)
@@ -410,6 +410,6 @@ def test_a_failure_after_the_claims_gives_them_back(cloud: Cloud, monkeypatch: p
 
     monkeypatch.setattr(host_selector.HostSelector, "build_selections", broken)
     with pytest.raises(RuntimeError, match="broken"):
-        ask(made, spec_of(num_instances=2), ids.new_uuid(), ids.new_uuid())
+        ask(made, build_request_spec(num_instances=2), ids.new_uuid(), ids.new_uuid())
     assert cloud.placement.consumers == {}
     assert recent_traces(made).list_newest_first()[0].failure == "broken"

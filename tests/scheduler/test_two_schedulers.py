@@ -20,7 +20,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, Selecti
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.own_placement import add_host, own_placement
-from tests.scheduler.world import Cloud, spec_of
+from tests.scheduler.world import Cloud, build_request_spec
 
 CONTEXT = Context(overwrite=False)
 WRITERS = 8
@@ -44,7 +44,7 @@ class Region:
     ) -> tuple[tuple[str, ...], tuple[tuple[Selection, ...], ...]]:
         """The servers of one request and where they go; nowhere when there is no room."""
         mine = tuple(ids.new_uuid() for _ in range(servers))
-        call = SelectDestinations(spec_of(UNIT, num_instances=servers, group=group), mine, alternates=False)
+        call = SelectDestinations(build_request_spec(UNIT, num_instances=servers, group=group), mine, alternates=False)
         try:
             return mine, self.schedulers[number % 2].select_destinations(CONTEXT, call).selections
         except NoValidHost:

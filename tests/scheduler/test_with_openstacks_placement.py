@@ -23,7 +23,7 @@ from kilonova.scheduler.settings import SchedulerSettings
 from tests.deploy import peers
 from tests.deploy.processes import end
 from tests.scheduler.own_placement import add_host
-from tests.scheduler.world import SMALL, Cloud, spec_of
+from tests.scheduler.world import SMALL, Cloud, build_request_spec
 
 pytestmark = pytest.mark.integration
 
@@ -37,7 +37,7 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HttpPlacement]:
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = int(free.getsockname()[1])
-    process = peers.placement_alone(directory / "placement", f"sqlite:///{directory}/placement.db", port)
+    process = peers.standalone_placement(directory / "placement", f"sqlite:///{directory}/placement.db", port)
     url = f"http://127.0.0.1:{port}/placement"
     rest = RestClient("placement", url, SocketTransport(), FixedToken("admin"), microversion="placement")
     try:
@@ -69,10 +69,10 @@ def test_one_server_and_several_at_once_hold_what_was_selected(
     cloud: Cloud, client: HttpPlacement, filled: dict[str, str]
 ) -> None:
     one, mine = ids.new_uuid(), [ids.new_uuid() for _ in range(8)]
-    ((winner, *others),) = ask(cloud, client, spec_of(), one)
+    ((winner, *others),) = ask(cloud, client, build_request_spec(), one)
     assert list(client.get_allocations(one)["allocations"]) == [filled[winner]]
     assert len(others) == 2
-    found = ask(cloud, client, spec_of(num_instances=8), *mine)
+    found = ask(cloud, client, build_request_spec(num_instances=8), *mine)
     for server, (host, *_) in zip(mine, found, strict=True):
         assert client.get_allocations(server)["allocations"][filled[host]]["resources"] == {
             "VCPU": 1,
@@ -83,18 +83,26 @@ def test_one_server_and_several_at_once_hold_what_was_selected(
 
 def test_a_request_too_large_in_sum_leaves_nothing(cloud: Cloud, client: HttpPlacement, filled: dict[str, str]) -> None:
     with pytest.raises(NoValidHost):
-        ask(cloud, client, spec_of(num_instances=23), *(ids.new_uuid() for _ in range(23)))
+        ask(cloud, client, build_request_spec(num_instances=23), *(ids.new_uuid() for _ in range(23)))
     assert [client.get_provider_allocations(uuid) for uuid in filled.values()] == [{}] * 4
 
 
 def test_an_answer_that_is_cut_gives_the_hosts_that_are_in_it(
     cloud: Cloud, client: HttpPlacement, filled: dict[str, str]
 ) -> None:
-    assert len(ask(cloud, client, spec_of(), max_placement_results=1)[0]) == 1
-    found = ask(cloud, client, spec_of(num_instances=2), ids.new_uuid(), ids.new_uuid(), max_placement_results=1)
+    assert len(ask(cloud, client, build_request_spec(), max_placement_results=1)[0]) == 1
+    found = ask(
+        cloud, client, build_request_spec(num_instances=2), ids.new_uuid(), ids.new_uuid(), max_placement_results=1
+    )
     assert len({row[0] for row in found}) == 1
     with pytest.raises(NoValidHost):  # more than the one host in the answer takes
-        ask(cloud, client, spec_of(num_instances=9), *(ids.new_uuid() for _ in range(9)), max_placement_results=1)
+        ask(
+            cloud,
+            client,
+            build_request_spec(num_instances=9),
+            *(ids.new_uuid() for _ in range(9)),
+            max_placement_results=1,
+        )
     assert sum(len(client.get_provider_allocations(uuid)) for uuid in filled.values()) == 3
 
 
@@ -103,9 +111,9 @@ def test_a_server_that_holds_something_already_is_a_conflict_and_the_others_get_
     cloud: Cloud, client: HttpPlacement
 ) -> None:
     taken, other = ids.new_uuid(), ids.new_uuid()
-    ask(cloud, client, spec_of(), taken)
+    ask(cloud, client, build_request_spec(), taken)
     with pytest.raises(ConsumerConflict):
-        ask(cloud, client, spec_of(num_instances=2), other, taken)
+        ask(cloud, client, build_request_spec(num_instances=2), other, taken)
     assert client.get_allocations(other)["allocations"] == {}
     assert client.get_allocations(taken)["allocations"] != {}
 
@@ -122,7 +130,7 @@ def test_a_query_it_does_not_take_is_no_valid_host(cloud: Cloud, client: HttpPla
         extra_specs={"trait:CUSTOM_NOBODY_MADE": "required"},
     )
     with pytest.raises(NoValidHost):
-        ask(cloud, client, spec_of(flavor))
+        ask(cloud, client, build_request_spec(flavor))
 
 
 def test_two_schedulers_that_race_for_the_last_room_oversell_nothing(
@@ -133,7 +141,9 @@ def test_two_schedulers_that_race_for_the_last_room_oversell_nothing(
     def place(number: int) -> tuple[str, str] | None:
         server = ids.new_uuid()
         try:
-            found = schedulers[number % 2].select_destinations(CONTEXT, SelectDestinations(spec_of(), (server,)))
+            found = schedulers[number % 2].select_destinations(
+                CONTEXT, SelectDestinations(build_request_spec(), (server,))
+            )
         except NoValidHost:
             return None
         return server, found.selections[0][0].provider_uuid

@@ -17,7 +17,7 @@ from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.own_placement import add_host, own_placement
 from tests.scheduler.refusals import no_valid_host
-from tests.scheduler.world import Cloud, spec_of
+from tests.scheduler.world import Cloud, build_request_spec
 
 CONTEXT = Context(overwrite=False)
 
@@ -42,7 +42,7 @@ def ask(cloud: Cloud, client: HttpPlacement, spec: RequestSpec, *servers: str) -
 def test_servers_are_placed_and_their_allocations_are_what_was_selected(cloud: Cloud, client: HttpPlacement) -> None:
     uuids = {name: add_host(cloud, client, name) for name in ("a", "b", "c")}
     one, two = ids.new_uuid(), ids.new_uuid()
-    found = ask(cloud, client, spec_of(num_instances=2), one, two)
+    found = ask(cloud, client, build_request_spec(num_instances=2), one, two)
     assert found == [["a", "c"], ["b", "c"]]
     held = client.get_allocations(one)
     assert held["allocations"][uuids["a"]]["resources"] == {"VCPU": 1, "MEMORY_MB": 2048, "DISK_GB": 20}
@@ -53,7 +53,7 @@ def test_servers_are_placed_and_their_allocations_are_what_was_selected(cloud: C
 def test_a_request_too_large_in_sum_leaves_nothing_allocated(cloud: Cloud, client: HttpPlacement) -> None:
     uuid = add_host(cloud, client, "a", memory_mb=5000)
     with no_valid_host("^2 of 3 servers found a host. "):
-        ask(cloud, client, spec_of(num_instances=3), *(ids.new_uuid() for _ in range(3)))
+        ask(cloud, client, build_request_spec(num_instances=3), *(ids.new_uuid() for _ in range(3)))
     assert client.get_provider_allocations(uuid) == {}
 
 
@@ -67,7 +67,7 @@ def test_zones_traits_and_forbidden_traits_are_asked_of_placement(cloud: Cloud, 
     for name in ("a", "b", "d"):
         client.set_aggregates(uuids[name], [zone], client.get_aggregates(uuids[name])[1])
     flavor = requiring("HW_CPU_X86_VMX")
-    assert ask(cloud, client, spec_of(flavor, availability_zone="east"), ids.new_uuid()) == [["b"]]
+    assert ask(cloud, client, build_request_spec(flavor, availability_zone="east"), ids.new_uuid()) == [["b"]]
 
 
 def test_threads_share_a_scheduler_and_a_group_is_placed_one_request_at_a_time(
@@ -77,7 +77,7 @@ def test_threads_share_a_scheduler_and_a_group_is_placed_one_request_at_a_time(
     for name in names:
         add_host(cloud, client, name)
     scheduler = Scheduler(cloud, client, SchedulerSettings())
-    asked = spec_of(group=cloud.add_group("anti-affinity"))
+    asked = build_request_spec(group=cloud.add_group("anti-affinity"))
 
     def place(_number: int) -> str:
         found = scheduler.select_destinations(CONTEXT, SelectDestinations(asked, (ids.new_uuid(),), alternates=False))
@@ -90,11 +90,11 @@ def test_threads_share_a_scheduler_and_a_group_is_placed_one_request_at_a_time(
 def test_a_forced_host_is_asked_for_by_its_tree(cloud: Cloud, client: HttpPlacement) -> None:
     for name in ("a", "b"):
         add_host(cloud, client, name)
-    assert ask(cloud, client, spec_of(force_hosts=("b",)), ids.new_uuid()) == [["b"]]
+    assert ask(cloud, client, build_request_spec(force_hosts=("b",)), ids.new_uuid()) == [["b"]]
 
 
 def test_a_query_that_placement_refuses_is_no_valid_host(cloud: Cloud, client: HttpPlacement) -> None:
     add_host(cloud, client, "a")
     flavor = requiring("CUSTOM_NOBODY_MADE")
     with no_valid_host("Placement could not answer the query"):
-        ask(cloud, client, spec_of(flavor), ids.new_uuid())
+        ask(cloud, client, build_request_spec(flavor), ids.new_uuid())

@@ -34,7 +34,7 @@ SMALL = FlavorSpec(id=1, flavorid="1", name="m1.small", memory_mb=2048, vcpus=1,
 COMPUTE = {"binary": "nova-compute", "topic": "compute", "version": SERVICE_VERSION}
 
 
-def spec_of(flavor: FlavorSpec = SMALL, **fields: Any) -> RequestSpec:
+def build_request_spec(flavor: FlavorSpec = SMALL, **fields: Any) -> RequestSpec:
     """A request for this flavor by one project."""
     return RequestSpec(project_id="p" * 32, user_id="u" * 32, flavor=flavor, **fields)
 

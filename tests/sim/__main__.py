@@ -57,12 +57,12 @@ def _run(seed: int, asked: argparse.Namespace) -> bool:
 
 
 def _find_known(seeds: Sequence[int]) -> int:
-    from tests.sim.known_faults import FAULTS, put_back
+    from tests.sim.known_faults import FAULTS, inject_bug
     from tests.sim.run import simulate
 
     missed = 0
     for name in FAULTS:
-        with put_back(name):
+        with inject_bug(name):
             found = next(((seed, error) for seed in seeds if (error := simulate(seed).error) is not None), None)
         missed += found is None
         what = "no seed finds it" if found is None else f"seed {found[0]} finds it: {str(found[1])[:200]}"

@@ -55,10 +55,10 @@ from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.recorder import ServerRecorder
 from tests.sim.hypervisors import EFFECT, Hypervisors
-from tests.sim.turns import Process, SimulatedClock, Turns, caller, current
+from tests.sim.turns import Process, SimulatedClock, ThreadScheduler, caller, current
 from tests.workflows.cloud import DATABASES, HOSTS, PROJECT, ROLES, TOKEN, USER, Cloud, template
 from tests.workflows.cyborg import Cyborg
-from tests.workflows.folders import quick_folder
+from tests.workflows.folders import create_fast_temp_folder
 from tests.workflows.manila import Manila
 from tests.workflows.outside import CloudSources
 
@@ -71,7 +71,7 @@ _POLL_S: Final = 5.0
 
 
 @dataclass
-class Troubles:
+class FaultRates:
     """The probability of each random fault, from 0 to 1.
 
     late_casts, slow_commands: delays of some seconds. away: services that are unreachable.
@@ -111,7 +111,7 @@ class PacedDatabase:
         turns.pause(f"committed {where}", COMMIT)
 
 
-class Wire:
+class PacedTransport:
     """An HTTP transport with yield points before the request and after the response."""
 
     def __init__(self, app: Any, name: str, cloud: SimulatedCloud) -> None:
@@ -139,7 +139,7 @@ class Wire:
 class Executor:
     """Runs each function in a new simulated thread of the submitting process, or of no process for casts."""
 
-    def __init__(self, turns: Turns, name: str, process: Process | None = None) -> None:
+    def __init__(self, turns: ThreadScheduler, name: str, process: Process | None = None) -> None:
         self._turns, self._name, self._process = turns, name, process
 
     def submit(self, function: Callable[..., object], *arguments: Any) -> None:
@@ -215,8 +215,8 @@ class Bus(LocalBus):
 class SimulatedCloud(Cloud):
     """The simulated cloud. Create and use it in a thread of `turns`, in the folder that `restored` returns."""
 
-    turns: Turns = field(kw_only=True)
-    troubles: Troubles = field(default_factory=Troubles)
+    turns: ThreadScheduler = field(kw_only=True)
+    troubles: FaultRates = field(default_factory=FaultRates)
 
     def __post_init__(self) -> None:
         self.context = Context(user_id=USER, project_id=PROJECT, roles=ROLES, auth_token=TOKEN, overwrite=False)
@@ -324,7 +324,7 @@ class SimulatedCloud(Cloud):
         self.shares = HttpShares(self._rest("shared-file-system", self.manila, ""))
 
     def _rest(self, name: str, app: Any, path: str) -> RestClient:
-        way, own = Wire(self._behind(name, app), name, self), FixedToken("token")
+        way, own = PacedTransport(self._behind(name, app), name, self), FixedToken("token")
         return RestClient(name, f"http://{name}{path.rstrip('/')}", way, own, service_tokens=own)
 
     def send(self, events: list[Any]) -> None:
@@ -353,13 +353,13 @@ def opened() -> dict[str, Database]:
 
 @cache
 def _folder() -> Path:
-    return quick_folder() / "cloud"
+    return create_fast_temp_folder() / "cloud"
 
 
 @cache
 def _template() -> Path:
     """The files of a new cloud, made by a run of its own, so that no other run depends on being the first."""
-    turns, found = Turns(0), list[Path]()
+    turns, found = ThreadScheduler(0), list[Path]()
     with simulated_clock(turns):
         turns.run(lambda: found.append(template()))
     return found[0]
@@ -375,7 +375,7 @@ def restored() -> Path:
 
 
 @contextmanager
-def simulated_clock(turns: Turns) -> Iterator[None]:
+def simulated_clock(turns: ThreadScheduler) -> Iterator[None]:
     """Use the simulated time of a run during the block."""
     before = clock.install(SimulatedClock(turns))
     try:

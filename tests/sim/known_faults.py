@@ -62,7 +62,7 @@ def _override_some(connection: Any, tables: Any, server: str, names: Collection[
     return _override(connection, tables, server, names)
 
 
-class _Forgetful:
+class _LeakyPlacement:
     """Placement, as seen by an undo that does not give back what was claimed."""
 
     def __init__(self, placement: Any) -> None:
@@ -77,7 +77,7 @@ def _forget_allocation(step: Step) -> Step:
         return step
 
     def undo(api: ApiContext, run: Any) -> Any:
-        return step.undo(dataclasses.replace(api, placement=_Forgetful(api.placement)), run)
+        return step.undo(dataclasses.replace(api, placement=_LeakyPlacement(api.placement)), run)
 
     return dataclasses.replace(step, undo=undo)
 
@@ -95,7 +95,7 @@ FAULTS: Final[dict[str, Callable[[], AbstractContextManager[Any]]]] = {
 
 
 @contextmanager
-def put_back(name: str) -> Iterator[None]:
+def inject_bug(name: str) -> Iterator[None]:
     """Patch the named bug into the product during the block."""
     with FAULTS[name]():
         yield

@@ -134,10 +134,10 @@ def install() -> None:
         if name.startswith("kilonova.") and getattr(module, "threading", None) is threading:
             module.threading = simulated  # type: ignore[attr-defined]
     threads.start = _start
-    event.listen(sa.pool.Pool, "connect", _tell_time)
+    event.listen(sa.pool.Pool, "connect", _install_simulated_julianday)
 
 
-def _tell_time(connection: Any, _record: object) -> None:
+def _install_simulated_julianday(connection: Any, _record: object) -> None:
     """Leases and deadlines of the journal go by the clock of the database, which is SQLite's `julianday`."""
     connection.create_function("julianday", 1, lambda _now: _JULIAN_START + current().turns.seconds / 86400.0)
 

@@ -20,12 +20,12 @@ from kilonova.core import states
 from kilonova.core.context import preserved, service_context
 from kilonova.core.server import Server
 from kilonova.db import api_schema, cell_schema
-from tests.sim.cloud import SimulatedCloud, Troubles, restored, simulated_clock
-from tests.sim.scenario import OUTSIDE, Plan, Users, arrange, plan_of
-from tests.sim.turns import Turns
+from tests.sim.cloud import FaultRates, SimulatedCloud, restored, simulated_clock
+from tests.sim.scenario import OUTSIDE, Plan, Users, build_plan, schedule_faults
+from tests.sim.turns import ThreadScheduler
 from tests.workflows.harness import live_rows
-from tests.workflows.invariants import assert_stable, living
-from tests.workflows.scenarios import order, own_volumes, volume
+from tests.workflows.invariants import assert_stable, get_live_servers
+from tests.workflows.scenarios import own_volumes, request_action, volume
 
 REST_S: Final = 3600.0
 """Within so much time after the last fault every workflow is over."""
@@ -49,16 +49,16 @@ class Outcome:
     """
 
     plan: Plan
-    turns: Turns
+    turns: ThreadScheduler
     journal: str
     error: BaseException | None
 
 
 def simulate(seed: int, *, is_traced: bool = False, lost_answers: float = 0.0) -> Outcome:
     """Run a seed."""
-    plan = plan_of(seed, lost_answers)
+    plan = build_plan(seed, lost_answers)
     folder = restored()
-    turns = Turns(seed, restless=plan.restless, is_traced=is_traced)
+    turns = ThreadScheduler(seed, restless=plan.restless, is_traced=is_traced)
     found: list[str] = []
     error: BaseException | None = None
     with simulated_clock(turns):
@@ -71,7 +71,7 @@ def simulate(seed: int, *, is_traced: bool = False, lost_answers: float = 0.0) -
     return Outcome(plan, turns, found[0] if found else "", error)
 
 
-def _run(turns: Turns, plan: Plan, folder: Path, found: list[str]) -> None:
+def _run(turns: ThreadScheduler, plan: Plan, folder: Path, found: list[str]) -> None:
     cloud = SimulatedCloud(folder, turns=turns)
     try:
         for name in ("api", "scheduler", *plan.conductors, "agent"):
@@ -80,26 +80,26 @@ def _run(turns: Turns, plan: Plan, folder: Path, found: list[str]) -> None:
         cloud.own_volumes = frozenset(volume(cloud) for _ in range(2))
         users = Users(cloud, plan.seed)
         _wait_for_workflows(cloud)
-        arrange(cloud, plan)
+        schedule_faults(cloud, plan)
         for worker in [turns.start("user", partial(users.behave, requests), OUTSIDE) for requests in plan.users]:
             worker.join()
-        _come_to_rest(cloud, plan)
-        _take_stock(cloud)
+        _settle(cloud, plan)
+        _check_invariants(cloud)
     finally:
         found.append(_journal(cloud))
         cloud.close()
 
 
-def _come_to_rest(cloud: SimulatedCloud, plan: Plan) -> None:
+def _settle(cloud: SimulatedCloud, plan: Plan) -> None:
     """Faults end, every process runs, workflows end, and reconcilers find nothing more."""
     turns = cloud.turns
     turns.at.clear()
-    cloud.troubles = Troubles()
+    cloud.troubles = FaultRates()
     for name in ("api", "scheduler", *plan.conductors, "agent"):
         cloud.start(name)
     _wait_for_workflows(cloud)
     for server in _left_reset(cloud):
-        order(cloud, server, "reboot-hard")
+        request_action(cloud, server, "reboot-hard")
     _wait_for_workflows(cloud)
     _reconcile(cloud)
     _wait_for_workflows(cloud)
@@ -139,18 +139,18 @@ def _left_reset(cloud: SimulatedCloud) -> list[str]:
     """Return the servers left in a state set by reset-state, which the administrator then restarts."""
     return [
         uuid
-        for uuid, (name, server) in living(cloud).items()
+        for uuid, (name, server) in get_live_servers(cloud).items()
         if _last_action(cloud, name, uuid)[0] == "resetState" and server.vm_state in ROWS["reboot-hard"].vm_states
     ]
 
 
-def _take_stock(cloud: SimulatedCloud) -> None:
+def _check_invariants(cloud: SimulatedCloud) -> None:
     """Assert that, without reconcilers, resources match the surviving servers and their last requests."""
-    alive = living(cloud)
+    alive = get_live_servers(cloud)
     broken = frozenset(uuid for uuid, (_, one) in alive.items() if one.vm_state == "error" and one.launched_at)
     assert_stable(cloud, kept_volumes=own_volumes(cloud), broken=broken)
     for name, server in alive.values():
-        _assert_obeyed(cloud, name, server)
+        _assert_requested_state(cloud, name, server)
         if server.uuid not in broken and server.host:
             has = {disk.volume_id for disk in cloud.hypervisors.disks(server.host, server.uuid) if disk.volume_id}
             needs = {entry["id"] for entry in server.attachments}
@@ -162,7 +162,7 @@ def _take_stock(cloud: SimulatedCloud) -> None:
     assert not leaks, f"workflows left this to reconcilers: {leaks}"
 
 
-def _assert_obeyed(cloud: SimulatedCloud, name: str, server: Server) -> None:
+def _assert_requested_state(cloud: SimulatedCloud, name: str, server: Server) -> None:
     """Assert that a server is in the state of its last accepted request, if that request succeeded."""
     action, message = _last_action(cloud, name, server.uuid)
     if message is None and action != "resetState":  # a move that has switched hosts ends in spite of a reset

@@ -16,12 +16,12 @@ from kilonova.core import ids
 from kilonova.core.context import Context, from_message, preserved, service_context
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.workflows.moves.live_migration_steps import CONTROL_EVENTS
-from tests.sim.cloud import COMMIT, CONDUCTORS, SimulatedCloud, Troubles
+from tests.sim.cloud import COMMIT, CONDUCTORS, FaultRates, SimulatedCloud
 from tests.sim.hypervisors import EFFECT
 from tests.sim.turns import Process, Worker
 from tests.workflows import moving
 from tests.workflows.image_requests import create_backup, create_image
-from tests.workflows.live_migration_scenarios import migrate_live, steer
+from tests.workflows.live_migration_scenarios import control_migration, migrate_live
 from tests.workflows.scenarios import (
     attach,
     attach_interface,
@@ -29,9 +29,9 @@ from tests.workflows.scenarios import (
     detach,
     detach_interface,
     from_volume,
-    order,
     rebuild,
     remove,
+    request_action,
     restore,
     server_group,
     soft_delete,
@@ -52,7 +52,7 @@ class ApiDown(Unavailable):
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class FaultTiming:
     """The time of a fault, as the n-th yield point of a kind in the scenario, and its duration in seconds."""
 
     kind: str
@@ -72,9 +72,9 @@ class Plan:
     conductors: tuple[str, ...]
     restless: float
     users: tuple[tuple[tuple[str, float], ...], ...]
-    troubles: Troubles
-    kills: tuple[Moment, ...] = ()
-    stalls: tuple[Moment, ...] = ()
+    troubles: FaultRates
+    kills: tuple[FaultTiming, ...] = ()
+    stalls: tuple[FaultTiming, ...] = ()
     away: tuple[tuple[str, float, float], ...] = ()
 
 
@@ -97,7 +97,7 @@ _MOST: Final = {COMMIT: 120, EFFECT: 8}
 """So many points of each kind most stories have."""
 
 
-def plan_of(seed: int, lost_answers: float = 0.0) -> Plan:
+def build_plan(seed: int, lost_answers: float = 0.0) -> Plan:
     """Return the scenario of a seed. A third of the seeds inject no faults and test only interleavings.
 
     Each seed uses only a few kinds of requests, so that they collide more often.
@@ -119,16 +119,16 @@ def plan_of(seed: int, lost_answers: float = 0.0) -> Plan:
     restless = chance.choice((0.1, 0.3, 0.6, 0.9))
     slow = chance.choice((0.0, 0.5, 0.5))
     if seed % 3 == 0:
-        return Plan(seed, conductors, restless, users, Troubles(slow_commands=slow, late_casts=slow))
+        return Plan(seed, conductors, restless, users, FaultRates(slow_commands=slow, late_casts=slow))
 
-    def moments(most: int) -> tuple[Moment, ...]:
+    def moments(most: int) -> tuple[FaultTiming, ...]:
         found = []
         for _ in range(chance.randint(0, most)):
             kind = chance.choice((COMMIT, EFFECT, EFFECT))
-            found.append(Moment(kind, chance.randint(1, _MOST[kind]), chance.uniform(0.1, 40.0)))
+            found.append(FaultTiming(kind, chance.randint(1, _MOST[kind]), chance.uniform(0.1, 40.0)))
         return tuple(found)
 
-    troubles = Troubles(
+    troubles = FaultRates(
         lost_casts=chance.choice((0.0, 0.0, 0.2)),
         doubled_casts=chance.choice((0.0, 0.0, 0.2)),
         late_casts=slow,
@@ -190,7 +190,7 @@ class Users:
             "image": lambda: create_image(self._cloud, server),
             "backup": lambda: create_backup(self._cloud, server),
             "live": lambda: migrate_live(self._cloud, server),
-            "steer": lambda: steer(self._cloud, server, self._chance.choice(CONTROL_EVENTS)),
+            "steer": lambda: control_migration(self._cloud, server, self._chance.choice(CONTROL_EVENTS)),
             "move": lambda: self._move(server),
             "plug": lambda: attach_interface(self._cloud, server),
             "unplug": lambda: detach_interface(self._cloud, server),
@@ -227,7 +227,7 @@ class Users:
         able = [name for name in POWER if found.vm_state in ROWS[name].vm_states]
         if found.task_state is not None:
             able = [name for name in able if found.task_state in ROWS[name].tasks]
-        order(self._cloud, server, self._chance.choice(able or POWER))
+        request_action(self._cloud, server, self._chance.choice(able or POWER))
 
 
 def _request(cloud: SimulatedCloud) -> Context:
@@ -260,7 +260,7 @@ def _reset(cloud: SimulatedCloud, server: str, state: str) -> None:
 # -- what breaks -------------------------------------------------------------------------------------------------------
 
 
-def arrange(cloud: SimulatedCloud, plan: Plan) -> None:
+def schedule_faults(cloud: SimulatedCloud, plan: Plan) -> None:
     """Schedule the plan's faults."""
     cloud.troubles = plan.troubles
     for moments, fault in ((plan.kills, _kill), (plan.stalls, _stall)):
@@ -268,7 +268,7 @@ def arrange(cloud: SimulatedCloud, plan: Plan) -> None:
             number = cloud.turns.counts[moment.kind] + moment.number
             cloud.turns.at[moment.kind, number] = partial(fault, cloud, moment)
     for service, after, seconds in plan.away:
-        cloud.turns.start("trouble", partial(_take_away, cloud, service, after, seconds), OUTSIDE)
+        cloud.turns.start("trouble", partial(_start_outage, cloud, service, after, seconds), OUTSIDE)
 
 
 def _running(cloud: SimulatedCloud, worker: Worker) -> str | None:
@@ -276,7 +276,7 @@ def _running(cloud: SimulatedCloud, worker: Worker) -> str | None:
     return next((one.name for one in reversed(worker.processes) if cloud.processes.get(one.name) is one), None)
 
 
-def _kill(cloud: SimulatedCloud, moment: Moment, worker: Worker) -> None:
+def _kill(cloud: SimulatedCloud, moment: FaultTiming, worker: Worker) -> None:
     name = _running(cloud, worker)
     if name is None:
         return
@@ -290,14 +290,14 @@ def _kill(cloud: SimulatedCloud, moment: Moment, worker: Worker) -> None:
     cloud.turns.start("restart", come_back, OUTSIDE)
 
 
-def _stall(cloud: SimulatedCloud, moment: Moment, worker: Worker) -> None:
+def _stall(cloud: SimulatedCloud, moment: FaultTiming, worker: Worker) -> None:
     name = _running(cloud, worker)
     if name is not None:
         cloud.turns.note(worker, f"STALL {name} for {moment.seconds:.1f} s")
         cloud.processes[name].stalled_until = cloud.turns.seconds + moment.seconds
 
 
-def _take_away(cloud: SimulatedCloud, service: str, after: float, seconds: float) -> None:
+def _start_outage(cloud: SimulatedCloud, service: str, after: float, seconds: float) -> None:
     away = cloud.troubles.away  # not that of the time after the story
     cloud.turns.sleep(after)
     away.add(service)

@@ -24,7 +24,7 @@ def run(*options: object) -> str:
 
 
 @pytest.mark.parametrize(("first", "count"), [(0, 10), pytest.param(10, 90, marks=pytest.mark.full)])
-def test_whatever_happens_at_once_and_breaks_all_is_as_the_surviving_servers_need_it(first, count):
+def test_invariants_hold_under_concurrent_requests_and_faults(first, count):
     assert f"0 of {count} seeds failed" in run("--first", first, "--seeds", count)
 
 
@@ -34,7 +34,7 @@ def test_no_image_of_a_server_is_left_half_made() -> None:
 
 
 @pytest.mark.full
-def test_servers_that_can_be_restored_are_as_the_last_order_says() -> None:
+def test_restorable_servers_end_in_their_last_requested_state() -> None:
     assert "0 of 15 seeds failed" in run("--first", KEEPING, "--seeds", 15)
 
 
@@ -44,7 +44,7 @@ def test_a_live_migration_leaves_everything_on_one_host() -> None:
 
 
 @pytest.mark.full
-def test_servers_that_move_are_as_the_last_order_says() -> None:
+def test_moved_servers_end_in_their_last_requested_state() -> None:
     assert "0 of 15 seeds failed" in run("--first", MOVING.start, "--seeds", 15)
 
 

@@ -32,7 +32,7 @@ class Killed(BaseException):
     """Ends a thread whose process was killed."""
 
 
-class Stuck(Exception):
+class Deadlock(Exception):
     """Raised when every thread waits for another thread."""
 
 
@@ -60,7 +60,7 @@ class Process:
 class Worker(threading.Thread):
     """A thread that runs only when the scheduler picks it. open: its open write transactions."""
 
-    def __init__(self, turns: Turns, name: str, run: Callable[[], object], processes: list[Process]) -> None:
+    def __init__(self, turns: ThreadScheduler, name: str, run: Callable[[], object], processes: list[Process]) -> None:
         super().__init__(name=name, daemon=True)
         self.turns, self._function = turns, run
         self.number = next(turns.numbers)
@@ -100,7 +100,7 @@ class Worker(threading.Thread):
 
 
 @dataclass(eq=False)
-class Turns:
+class ThreadScheduler:
     """The thread scheduler and clock of one run.
 
     restless: the probability of a thread switch at a yield point. errors: uncaught exceptions, with the names of their
@@ -139,7 +139,7 @@ class Turns:
         self._ready.remove(main)
         main.gate.release()
         if not self._finished.wait(patience):
-            raise Stuck("a thread blocks on something that is not simulated")
+            raise Deadlock("a thread blocks on something that is not simulated")
         for name, error in self.errors:
             if name == "main":
                 raise error
@@ -296,7 +296,7 @@ class Turns:
         if self._deadlines:
             moments.append(self._deadlines[0][0])
         if not moments:
-            self.errors.append(("main", Stuck(f"all wait for each other: {[worker.name for worker in self._all]}")))
+            self.errors.append(("main", Deadlock(f"all wait for each other: {[worker.name for worker in self._all]}")))
             self.is_over = True
             self._end_doomed()
             return
@@ -321,7 +321,7 @@ def current() -> Worker:
 class SimulatedClock:
     """A `core.clock.Clock` on the simulated time of a run. No two readings are equal."""
 
-    def __init__(self, turns: Turns) -> None:
+    def __init__(self, turns: ThreadScheduler) -> None:
         self._turns = turns
 
     def utcnow(self) -> datetime:

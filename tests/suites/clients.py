@@ -37,7 +37,7 @@ def output(cloud: Command, *command: str | Path, given: str = "", seconds: int =
     return done.stdout
 
 
-def answers(cloud: Command, commands: Sequence[str]) -> list[tuple[int, str]]:
+def run_openstack_commands(cloud: Command, commands: Sequence[str]) -> list[tuple[int, str]]:
     """Exit code and output of each command of the openstack client; see `openstack_runner`."""
     runner = Path(__file__).with_name("openstack_runner.py")
     lines = output(cloud, client() / "python", runner, given="\n".join(commands), seconds=20 * len(commands))

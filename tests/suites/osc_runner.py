@@ -17,7 +17,7 @@ from urllib.request import Request, urlopen
 _FIXTURES = "placement.tests.functional.fixtures"
 
 
-class Emptied:
+class ResetServiceFixture:
     """A fixture that resets the service's data for each test."""
 
     endpoint, token = "", "admin"
@@ -31,13 +31,13 @@ class Emptied:
         return {}
 
 
-class Quiet(Emptied):
+class NoLogFixture(ResetServiceFixture):
     """A replacement for the fixture that captures the service's log, since the service is another process."""
 
     def setUp(self) -> None: ...
 
 
-class Lines(unittest.TestResult):
+class LinePerTestResult(unittest.TestResult):
     """One line for each test."""
 
     def addSuccess(self, test: unittest.TestCase) -> None:
@@ -67,9 +67,9 @@ def _stand_in() -> None:
     parts = _FIXTURES.split(".")
     for count in range(1, len(parts) + 1):
         sys.modules[".".join(parts[:count])] = ModuleType(parts[count - 1])
-    fixtures: dict[str, dict[str, type[Emptied]]] = {
-        "placement": {"PlacementFixture": Emptied},
-        "capture": {"Logging": Quiet},
+    fixtures: dict[str, dict[str, type[ResetServiceFixture]]] = {
+        "placement": {"PlacementFixture": ResetServiceFixture},
+        "capture": {"Logging": NoLogFixture},
     }
     for name, members in fixtures.items():
         module = ModuleType(name)
@@ -80,12 +80,12 @@ def _stand_in() -> None:
 
 def main() -> None:
     """Run them all."""
-    Emptied.endpoint = sys.argv[1]
+    ResetServiceFixture.endpoint = sys.argv[1]
     _stand_in()
     import osc_placement.tests.functional as package
 
     folder = Path(package.__path__[0])
-    unittest.TestLoader().discover(str(folder), top_level_dir=str(folder.parents[2])).run(Lines())
+    unittest.TestLoader().discover(str(folder), top_level_dir=str(folder.parents[2])).run(LinePerTestResult())
 
 
 if __name__ == "__main__":

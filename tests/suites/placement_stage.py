@@ -29,7 +29,7 @@ _UNTYPED: Final = "1.37"  # from 1.38 on a consumer has a type, and theirs have 
 
 
 @dataclass
-class Stage:
+class PlacementService:
     """The service with the settings that were made before its first request. folder: for its configuration."""
 
     room: Database
@@ -80,7 +80,7 @@ class _Sentinels:
 
 @dataclass(frozen=True)
 class _Provider:
-    stage: Stage
+    stage: PlacementService
     uuid: str
 
     def generation(self) -> int:
@@ -96,7 +96,7 @@ class _Provider:
 
 
 @dataclass(frozen=True)
-class _Named:
+class _NamedObject:
     """A user, a project or a resource class. Only the last has to be made before it is used."""
 
     context: Any
@@ -108,10 +108,10 @@ class _Named:
             self.context.request("PUT", f"/resource_classes/{self.name}")
 
 
-class _Making:
+class _DataFactory:
     """The functions with which the upstream fixtures create database records."""
 
-    def __init__(self, stage: Stage, uuids: _Sentinels) -> None:
+    def __init__(self, stage: PlacementService, uuids: _Sentinels) -> None:
         self._stage, self._uuids = stage, uuids
 
     def create_provider(
@@ -136,10 +136,10 @@ class _Making:
                 self._stage.request("PUT", f"/traits/{name}")
         provider.put("traits", list(names))
 
-    def create_user_and_project(self, _: Any, prefix: str) -> tuple[_Named, _Named]:
-        return _Named(_, f"{prefix}-user"), _Named(_, f"{prefix}-project")
+    def create_user_and_project(self, _: Any, prefix: str) -> tuple[_NamedObject, _NamedObject]:
+        return _NamedObject(_, f"{prefix}-user"), _NamedObject(_, f"{prefix}-project")
 
-    def ensure_consumer(self, _: Any, user: _Named, project: _Named) -> Any:
+    def ensure_consumer(self, _: Any, user: _NamedObject, project: _NamedObject) -> Any:
         return SimpleNamespace(uuid=ids.new_uuid(), user=user.external_id, project=project.external_id)
 
     def set_allocation(self, _: Any, provider: _Provider, consumer: Any, amounts: dict[str, int]) -> None:
@@ -155,7 +155,7 @@ class _Making:
         )
 
 
-def _in_the_place_of(stage: Stage) -> dict[str, Any]:
+def _build_replacements(stage: PlacementService) -> dict[str, Any]:
     uuids = _Sentinels()
     rules = [SimpleNamespace(name=name) for name in sorted({op.policy for op in OPS if op.policy})]
     return {
@@ -163,11 +163,11 @@ def _in_the_place_of(stage: Stage) -> dict[str, Any]:
         "oslo_utils.fixture.uuidsentinel": uuids,
         "oslo_utils.uuidutils": SimpleNamespace(generate_uuid=ids.new_uuid),
         "placement.context": SimpleNamespace(RequestContext=lambda: stage),
-        "placement.objects.project": SimpleNamespace(Project=_Named),
-        "placement.objects.resource_class": SimpleNamespace(ResourceClass=_Named),
-        "placement.objects.user": SimpleNamespace(User=_Named),
+        "placement.objects.project": SimpleNamespace(Project=_NamedObject),
+        "placement.objects.resource_class": SimpleNamespace(ResourceClass=_NamedObject),
+        "placement.objects.user": SimpleNamespace(User=_NamedObject),
         "placement.policies": SimpleNamespace(list_rules=lambda: rules),
-        "placement.tests.functional.db.test_base": _Making(stage, uuids),
+        "placement.tests.functional.db.test_base": _DataFactory(stage, uuids),
         "placement.tests.unit.policy_fixture": SimpleNamespace(
             PolicyFixture=lambda _: mock.MagicMock(set_rules=stage.rule)
         ),
@@ -175,9 +175,9 @@ def _in_the_place_of(stage: Stage) -> dict[str, Any]:
 
 
 @contextmanager
-def fixtures(source: Path, stage: Stage) -> Iterator[Any]:
+def fixtures(source: Path, stage: PlacementService) -> Iterator[Any]:
     """The module of the fixtures, for this stage. The environment variables that they set are gone afterwards."""
-    ours = _in_the_place_of(stage)
+    ours = _build_replacements(stage)
 
     def find(
         name: str, globals: Any = None, locals: Any = None, wanted: tuple[str, ...] | None = (), level: int = 0

@@ -15,7 +15,7 @@ import requests
 
 from tests.http.compute.cloud import PASSWORD
 from tests.ports import free_port
-from tests.scenario.stage import Stage, image, network, serving, stage
+from tests.scenario.stage import RunningCloud, create_http_server, image, network, start_cloud
 from tests.suites.tempest.__main__ import PROGRAMS, ROOT
 from tests.support.waiting import wait_until
 
@@ -69,16 +69,16 @@ class Browser:
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    with stage(tmp_path_factory.mktemp("horizon") / "state", port=free_port()) as made:
-        server = serving(made.cloud)
+def here(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("horizon") / "state", port=free_port()) as made:
+        server = create_http_server(made.cloud)
         server.start()
         yield made
         server.stop()
 
 
 @pytest.fixture(scope="module")
-def dashboard(here: Stage, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+def dashboard(here: RunningCloud, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The address of a Horizon."""
     folder, port = tmp_path_factory.mktemp("settings"), free_port()
     found = re.search(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
@@ -123,7 +123,7 @@ def test_an_administrator_opens_every_panel(dashboard: str) -> None:
         list(threads.map(admin.open, panels))
 
 
-def test_a_user_makes_stops_and_deletes_a_server_with_a_volume(dashboard: str, here: Stage) -> None:
+def test_a_user_makes_stops_and_deletes_a_server_with_a_volume(dashboard: str, here: RunningCloud) -> None:
     demo = login(dashboard, "demo")
     demo.submit("/project/volumes/create/", name="data", size="1")
     (volume,) = here.demo.get("/volumes", service="/volume/v3")["volumes"]

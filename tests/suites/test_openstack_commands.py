@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.scenario.cloud_command import Command
-from tests.suites.clients import answers, cloud
+from tests.suites.clients import cloud, run_openstack_commands
 
 __all__ = ["cloud"]
 
@@ -34,6 +34,6 @@ kilonova project cleanup --auto-approve --auth-project
 
 def test_a_script_gets_through_and_leaves_nothing(cloud: Command) -> None:
     commands = COMMANDS.strip().splitlines()
-    ran = dict(zip(commands, answers(cloud, commands), strict=True))
+    ran = dict(zip(commands, run_openstack_commands(cloud, commands), strict=True))
     assert {command: output for command, (code, output) in ran.items() if code} == {}
     assert [ran[command][1].strip() for command in LEFT.splitlines()] == ["", ""]

@@ -17,7 +17,7 @@ from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.schema import metadata
 from kilonova.wiring.placement import create_placement_app
 from kilonova.wiring.process_components import WsgiApp
-from tests.databases import Shared
+from tests.databases import DatabasePool
 from tests.deploy.peers import ENVIRONMENT
 from tests.ports import free_port
 
@@ -25,10 +25,10 @@ RUNNER = Path(__file__).with_name("osc_runner.py")
 PACKAGE = next(iter(ENVIRONMENT.glob("lib/python3*/site-packages/osc_placement/tests/functional")), None)
 
 
-class Emptied:
+class ResettableService:
     """The Placement service, with a `POST /empty` route that deletes all its data."""
 
-    def __init__(self, shared: Shared) -> None:
+    def __init__(self, shared: DatabasePool) -> None:
         self._shared = shared
         self._app: WsgiApp = self._made()
 
@@ -45,8 +45,8 @@ class Emptied:
 
 
 @pytest.fixture
-def service(shared: Shared) -> Iterator[str]:
-    server = HttpServer(Emptied(shared), "127.0.0.1", port := free_port())
+def service(shared: DatabasePool) -> Iterator[str]:
+    server = HttpServer(ResettableService(shared), "127.0.0.1", port := free_port())
     server.start()
     yield f"http://127.0.0.1:{port}"
     server.stop()

@@ -15,10 +15,10 @@ from gabbi import handlers, suitemaker, utils
 from kilonova.http.server.server import HttpServer
 from kilonova.placement.store.db_sync import prepare
 from kilonova.placement.store.schema import metadata
-from tests.databases import KINDS, Shared
+from tests.databases import KINDS, DatabasePool
 from tests.deploy.peers import ENVIRONMENT
 from tests.ports import free_port
-from tests.suites.placement_stage import Stage, fixtures
+from tests.suites.placement_stage import PlacementService, fixtures
 
 FILES: Final = sorted(ENVIRONMENT.glob("lib/python3*/site-packages/placement/tests/functional/gabbits/*.yaml"))
 
@@ -35,8 +35,8 @@ _ABSENT = pytest.param(None, marks=pytest.mark.skip("the peers are not installed
 
 @pytest.mark.parametrize("file", FILES or [_ABSENT], ids=lambda file: file.stem)
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_file_of_the_suite(kind: str, file: Path, shared: Shared, tmp_path: Path) -> None:
-    stage = Stage(shared.empty(kind, "placement", metadata, prepare), tmp_path)
+def test_a_file_of_the_suite(kind: str, file: Path, shared: DatabasePool, tmp_path: Path) -> None:
+    stage = PlacementService(shared.empty(kind, "placement", metadata, prepare), tmp_path)
     server = HttpServer(stage, "127.0.0.1", port := free_port())
     server.start()
     try:

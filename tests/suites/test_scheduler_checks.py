@@ -73,7 +73,7 @@ def checked(cloud: Command, server: str) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
-def test_of_a_server_that_runs_every_stage_is_found(cloud: Command) -> None:
+def test_every_scheduling_stage_is_found_for_a_running_server(cloud: Command) -> None:
     server = created(cloud)
     assert server["status"] == "ACTIVE", server
     host = server["OS-EXT-SRV-ATTR:host"]
@@ -96,7 +96,7 @@ def test_of_a_server_that_runs_every_stage_is_found(cloud: Command) -> None:
         assert words in text, f"{words} is not in:\n{text}"
 
 
-def test_of_a_server_without_a_host_the_culprit_names_itself(cloud: Command) -> None:
+def test_the_cause_is_named_for_a_server_without_a_host(cloud: Command) -> None:
     server = created(cloud, same_host=ids.new_uuid())
     assert server["status"] == "ERROR"
     code, text = checked(cloud, server["id"])
@@ -111,7 +111,7 @@ def test_of_a_server_without_a_host_the_culprit_names_itself(cloud: Command) -> 
         assert words in text, f"{words} is not in:\n{text}"
 
 
-def test_a_server_that_is_not_there_is_bad_usage(cloud: Command) -> None:
+def test_an_unknown_server_is_a_usage_error(cloud: Command) -> None:
     code, text = checked(cloud, ids.new_uuid())
     assert code == 2
     assert "There is no server" in text

@@ -15,7 +15,7 @@ import pytest
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import format_version
 from tests.ports import free_port
-from tests.scenario.stage import serving, stage
+from tests.scenario.stage import create_http_server, start_cloud
 from tests.suites.tempest.__main__ import PROGRAMS
 
 SECONDS: Final = int(os.environ.get("KILONOVA_TEST_OPENAPI_SECONDS", "30"))
@@ -34,9 +34,9 @@ not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", 501]
 @pytest.mark.parametrize("mode", CHECKS)
 def test_generated_requests_get_the_responses_of_the_document(tmp_path: Path, mode: str) -> None:
     (tmp_path / "schemathesis.toml").write_text(SETTINGS)
-    with stage(tmp_path / "cloud", port=free_port()) as here:
+    with start_cloud(tmp_path / "cloud", port=free_port()) as here:
         compute = f"{here.cloud.base_url}/compute"
-        server = serving(here.cloud)
+        server = create_http_server(here.cloud)
         server.start()
         try:
             ran = subprocess.run(

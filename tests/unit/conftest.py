@@ -6,7 +6,7 @@ import pytest
 
 from kilonova.db import api_schema, cell_schema
 from kilonova.sql.engine import Database
-from tests.databases import KINDS, Shared
+from tests.databases import KINDS, DatabasePool
 
 CELL = "11111111-1111-1111-1111-111111111111"
 
@@ -18,13 +18,13 @@ def kind(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def cell(shared: Shared, kind: str) -> Database:
+def cell(shared: DatabasePool, kind: str) -> Database:
     """An empty cell database."""
     return shared.empty(kind, "cell", cell_schema.metadata)
 
 
 @pytest.fixture
-def api(shared: Shared, kind: str) -> Database:
+def api(shared: DatabasePool, kind: str) -> Database:
     """An API database with nothing but one cell on record."""
     made = shared.empty(kind, "api", api_schema.metadata)
     with made.write() as connection:

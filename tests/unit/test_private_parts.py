@@ -48,7 +48,7 @@ BOUNDED = ("keystonemiddleware", "oslo.context", "oslo.messaging", "oslo.policy"
 
 
 @pytest.mark.parametrize("module", PARTS)
-def test_the_parts_are_there(module: str) -> None:
+def test_the_private_apis_exist(module: str) -> None:
     found = importlib.import_module(module)
     missing = [name for name in PARTS[module] if not hasattr(found, name)]
     assert not missing, f"{module} has no {', '.join(missing)} any more: adapt {USERS[module]}"

@@ -31,14 +31,14 @@ from tests.scenario.stage import (
     NETWORK,
     VOLUME,
     act,
-    becomes,
     boot,
     create,
     delete,
     image,
     network,
     volume,
-    volume_becomes,
+    wait_for_status,
+    wait_for_volume_status,
 )
 from tests.support.waiting import wait_until
 from tools.released import RELEASES, environment_of, export
@@ -107,12 +107,12 @@ def furnish(admin: ComputeClient, demo: ComputeClient) -> dict[str, str]:
     made["disk"] = volume(demo, name="disk")
     attachment = {"volumeAttachment": {"volumeId": made["disk"]}}
     demo.ok("POST", f"/servers/{made['running']}/os-volume_attachments", attachment)
-    volume_becomes(demo, made["disk"], "in-use")
+    wait_for_volume_status(demo, made["disk"], "in-use")
     made["off"] = boot(demo, name="off")["id"]
     act(demo, made["off"], "os-stop")
-    becomes(demo, made["off"], "SHUTOFF")
+    wait_for_status(demo, made["off"], "SHUTOFF")
     made["nowhere"] = create(demo, name="nowhere", flavorRef="huge")
-    becomes(demo, made["nowhere"], "ERROR")
+    wait_for_status(demo, made["nowhere"], "ERROR")
     made |= _neighbours(demo, made["running"])
     return made
 
@@ -121,7 +121,7 @@ def _in_group(demo: ComputeClient, name: str, group: str) -> str:
     server = {"name": name, "flavorRef": "42", "imageRef": image(demo), "networks": "none"}
     body = {"server": server, "os:scheduler_hints": {"group": group}}
     made = str(demo.ok("POST", "/servers", body, status=202)["server"]["id"])
-    becomes(demo, made, "ACTIVE")
+    wait_for_status(demo, made, "ACTIVE")
     return made
 
 
@@ -187,7 +187,7 @@ def begin_work(demo: ComputeClient) -> dict[str, str]:
     names = ("doomed", "given", "halting", "resized", "unconfirmed", "shelved", "rebuilt", "imaged", "migrated")
     work = {name: boot(demo, name=name)["id"] for name in names} | {"spare": volume(demo, name="spare")}
     act(demo, work["unconfirmed"], "resize", {"flavorRef": "84"})
-    becomes(demo, work["unconfirmed"], "VERIFY_RESIZE")
+    wait_for_status(demo, work["unconfirmed"], "VERIFY_RESIZE")
     return work
 
 

@@ -11,7 +11,7 @@ from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import Cells
 from kilonova.cmd.main import main
 from kilonova.sql.engine import Database
-from tests.scenario.stage import becomes, delete, image, network, stage
+from tests.scenario.stage import delete, image, network, start_cloud, wait_for_status
 from tools.distribution import ROOT
 
 DERIVED = {
@@ -44,13 +44,13 @@ def contents(state):
 def damaged(tmp_path):
     """A stopped cloud whose derived tables are all wrong, and their right contents."""
     state = tmp_path / "state"
-    with stage(state) as cloud:
+    with start_cloud(state) as cloud:
         demo = cloud.demo.at("2.96")
         group = demo.ok("POST", "/os-server-groups", {"server_group": {"name": "g", "policy": "anti-affinity"}})
         server = {"name": "s", "flavorRef": "42", "imageRef": image(demo), "networks": [{"uuid": network(demo)}]}
         body = {"server": server, "os:scheduler_hints": {"group": group["server_group"]["id"]}}
         made = [demo.ok("POST", "/servers", body, status=202)["server"]["id"] for _ in range(2)]
-        assert all(becomes(demo, one, "ACTIVE") for one in made)
+        assert all(wait_for_status(demo, one, "ACTIVE") for one in made)
         delete(demo, made[0])
     for database in ("api", "cell1"):  # their last checkpoints may be missing, and busy servers are not compared
         execute(state, database, "DELETE FROM workflows")
@@ -84,7 +84,7 @@ def test_db_version_names_wrong_tables_and_db_sync_corrects_them(damaged, capsys
 
 def test_the_start_corrects_them(damaged):
     state, right = damaged
-    with stage(state):
+    with start_cloud(state):
         assert contents(state) == right
 
 

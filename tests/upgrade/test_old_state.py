@@ -13,7 +13,7 @@ import pytest
 
 from kilonova.cmd.main import main
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import IMAGE, NETWORK, VOLUME, act, becomes, delete, image, volume_becomes
+from tests.scenario.stage import IMAGE, NETWORK, VOLUME, act, delete, image, wait_for_status, wait_for_volume_status
 from tests.support.waiting import wait_until
 from tests.upgrade.keep import SNAPSHOT, people, seen, up
 from tests.upgrade.released_state import unpack
@@ -50,18 +50,18 @@ def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 
 def test_work_that_was_under_way_is_finished(old: Opened) -> None:
     work = old.expected["work"]
-    becomes(old.demo, work["built"], "ACTIVE", 60)
-    becomes(old.demo, work["halting"], "SHUTOFF", 60)
-    volume_becomes(old.demo, work["spare"], "in-use")
+    wait_for_status(old.demo, work["built"], "ACTIVE", 60)
+    wait_for_status(old.demo, work["halting"], "SHUTOFF", 60)
+    wait_for_volume_status(old.demo, work["spare"], "in-use")
     wait_until(lambda: old.demo.status("GET", f"/servers/{work['doomed']}") == 404, 60)
     for name in OUTCOMES.keys() & work.keys():
-        becomes(old.demo, work[name], OUTCOMES[name], 60)
+        wait_for_status(old.demo, work[name], OUTCOMES[name], 60)
     if "resized" in work:
         wait_until(lambda: old.demo.get(f"/images/{work['copy']}", service=IMAGE)["status"] == "active", 60)
         (move,) = old.admin.get(f"/os-migrations?instance_uuid={work['migrated']}")["migrations"]
         assert move["status"] == "completed"
         act(old.demo, work["unconfirmed"], "revertResize")
-        assert becomes(old.demo, work["unconfirmed"], "ACTIVE", 60)["flavor"]["original_name"] == "m1.nano"
+        assert wait_for_status(old.demo, work["unconfirmed"], "ACTIVE", 60)["flavor"]["original_name"] == "m1.nano"
 
 
 def test_users_see_what_they_had(old: Opened) -> None:
@@ -123,9 +123,9 @@ def test_everything_can_be_used_and_deleted(old: Opened) -> None:
     )
     assert (status, data) == (200, b"image" * 2000)
     act(demo, made["off"], "os-start")
-    becomes(demo, made["off"], "ACTIVE")
+    wait_for_status(demo, made["off"], "ACTIVE")
     demo.ok("DELETE", f"/servers/{made['running']}/os-volume_attachments/{made['disk']}", status=202)
-    volume_becomes(demo, made["disk"], "available")
+    wait_for_volume_status(demo, made["disk"], "available")
     delete(demo, *(server["id"] for server in demo.get("/servers")["servers"]))
     demo.ok("DELETE", f"/snapshots/{made['snapshot']}", service=VOLUME)
     ports = old.admin.get("/ports", service=NETWORK)["ports"]
@@ -153,7 +153,7 @@ def test_a_backup_is_restored(release, tmp_path):
         demo = people(state)[1]
         assert_seen(demo, expected)
         act(demo, expected["made"]["off"], "os-start")
-        becomes(demo, expected["made"]["off"], "ACTIVE", 60)
+        wait_for_status(demo, expected["made"]["off"], "ACTIVE", 60)
 
 
 @pytest.mark.parametrize("release", release_names())

@@ -15,7 +15,7 @@ from kilonova.scheduler.request import SchedulingContext
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.destinations import ask, hosts, scheduler
 from tests.scheduler.states import aggregate, request, state
-from tests.scheduler.world import Cloud, spec_of
+from tests.scheduler.world import Cloud, build_request_spec
 from tests.unit.scheduler.numa_hosts import BUSY, CELLS, GPUS, flavor, gpus, host
 from tests.unit.scheduler.plugin_packages import installed
 from tools.released import release_names
@@ -56,7 +56,7 @@ def place(settings, tmp_path):
     made = scheduler(cloud, soft_anti_affinity_weight_multiplier=10.0, **settings | {"enabled_filters": filters})
 
     def schedule(policy, *counts, **rules):
-        spec = spec_of(group=cloud.add_group(policy, **rules))
+        spec = build_request_spec(group=cloud.add_group(policy, **rules))
         return [row[0] for count in counts for row in hosts(ask(made, spec, *(ids.new_uuid() for _ in range(count))))]
 
     yield schedule

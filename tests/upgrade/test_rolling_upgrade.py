@@ -10,10 +10,19 @@ import pytest
 
 from kilonova.cmd.main import main
 from tests.deploy.deployment import HOSTS, POOL, deployment
-from tests.deploy.people import FLAVOR, People, quiet
+from tests.deploy.people import FLAVOR, DeploymentUsers, wait_until_consistent
 from tests.deploy.processes import command, end
 from tests.deploy.servers import databases
-from tests.scenario.stage import act, becomes, create, image, network, server_gone, volume, volume_becomes
+from tests.scenario.stage import (
+    act,
+    create,
+    image,
+    network,
+    server_gone,
+    volume,
+    wait_for_status,
+    wait_for_volume_status,
+)
 from tests.upgrade.keep import people, up
 from tools.released import environment_of, release_names
 
@@ -33,7 +42,9 @@ def use_release(patch, code):
 def boot(user, flavor, group=None):
     server = {"name": "s", "flavorRef": flavor, "imageRef": image(user), "networks": [{"uuid": network(user)}]}
     body = {"server": server, "os:scheduler_hints": {"group": group} if group else {}}
-    return becomes(user, user.ok("POST", "/servers", body, status=202)["server"]["id"], "ACTIVE", PATIENCE)["id"]
+    return wait_for_status(user, user.ok("POST", "/servers", body, status=202)["server"]["id"], "ACTIVE", PATIENCE)[
+        "id"
+    ]
 
 
 def delete(user, server):
@@ -125,13 +136,13 @@ class Users:
         self.members.append(self.add_member())
         disk = volume(demo)
         demo.ok("POST", f"/servers/{oldest}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
-        volume_becomes(demo, disk, "in-use")
+        wait_for_volume_status(demo, disk, "in-use")
         act(demo, oldest, "os-stop")
-        becomes(demo, oldest, "SHUTOFF", PATIENCE)
+        wait_for_status(demo, oldest, "SHUTOFF", PATIENCE)
         act(demo, oldest, "reboot", {"type": "HARD"})
-        becomes(demo, oldest, "ACTIVE", PATIENCE)
+        wait_for_status(demo, oldest, "ACTIVE", PATIENCE)
         delete(demo, oldest)
-        volume_becomes(demo, disk, "available")
+        wait_for_volume_status(demo, disk, "available")
         demo.ok("DELETE", f"/volumes/{disk}", service="/volume/v3", status=202)
 
 
@@ -141,7 +152,7 @@ def test_processes_are_replaced_one_by_one_while_users_work(release, kind, code_
         with pytest.MonkeyPatch.context() as patch:
             use_release(patch, code_of(release))
             made = stack.enter_context(deployment(kind, tmp_path))
-        cloud = People(made)
+        cloud = DeploymentUsers(made)
         cloud.settle_in(2 * HOSTS)
         users = Users(cloud)
         assert main(["db", "sync", "--config-file", str(made.config)]) == 0
@@ -153,7 +164,7 @@ def test_processes_are_replaced_one_by_one_while_users_work(release, kind, code_
                 waiting = create(cloud.demo)
                 for process in processes:
                     start(process)
-                delete(cloud.demo, becomes(cloud.demo, waiting, "ACTIVE", PATIENCE)["id"])
+                delete(cloud.demo, wait_for_status(cloud.demo, waiting, "ACTIVE", PATIENCE)["id"])
                 continue
             for process in processes:
                 users.work()
@@ -166,4 +177,4 @@ def test_processes_are_replaced_one_by_one_while_users_work(release, kind, code_
         users.members += [users.add_member() for _ in range(3)]
         assert len({server["OS-EXT-SRV-ATTR:host"] for server in cloud.servers()}) == 2 * HOSTS
         assert_derived_data(cloud.admin, cloud.demo, 6)
-        quiet(cloud)
+        wait_until_consistent(cloud)

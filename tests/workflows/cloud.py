@@ -64,7 +64,7 @@ from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Workflow
 from kilonova.workflows.recorder import ServerRecorder
 from tests.workflows.cyborg import Cyborg
-from tests.workflows.folders import quick_folder
+from tests.workflows.folders import create_fast_temp_folder
 from tests.workflows.harness import (
     Change,
     Faults,
@@ -81,11 +81,11 @@ from tests.workflows.manila import Manila
 from tests.workflows.outside import (
     CloudSources,
     ComputeForVolumes,
-    Effects,
+    FaultyDriver,
+    FaultyTransport,
     LossyBus,
     SlowNetwork,
-    TroubledDriver,
-    mortal,
+    wrap_with_agent_kill,
 )
 
 PROJECT, USER, SERVICE = "d" * 32, "u" * 32, "5" * 32
@@ -122,7 +122,7 @@ class Process:
     timers: ManualTimers | None = None
 
 
-def behind(app: Any, script: str, users: dict[str, Context] | None = None) -> Any:
+def wrap_with_fake_auth(app: Any, script: str, users: dict[str, Context] | None = None) -> Any:
     """Wrap a WSGI application with fake authentication middleware.
 
     users: request contexts by valid token. Without it, every request comes from the service user.
@@ -216,10 +216,10 @@ class Cloud:
         return images.make_context(self.files["images"], self.folder / "pictures")
 
     def _behind(self, name: str, app: Any) -> Any:
-        return behind(app, "", self.users if name in ("volume", "images") else None)
+        return wrap_with_fake_auth(app, "", self.users if name in ("volume", "images") else None)
 
     def _rest(self, name: str, app: Any, path: str) -> RestClient:
-        way, own = Effects(self._behind(name, app), name, self), FixedToken("token")
+        way, own = FaultyTransport(self._behind(name, app), name, self), FixedToken("token")
         return RestClient(name, f"http://{name}{path.rstrip('/')}", way, own, service_tokens=own)
 
     def _process(self) -> Process:
@@ -256,16 +256,16 @@ class Cloud:
         return Process(pool, bus, api, directory, scheduler)
 
     def _faulty(self, name: str) -> FaultyDatabase:
-        return _Counted(self.files[name], self)
+        return _CloudFaultyDatabase(self.files[name], self)
 
     def start_agent(self) -> None:
         """Start the agent, which then accepts commands and sends heartbeats."""
-        driver = TroubledDriver(str(self.folder / "guests.db"), hosts=HOSTS, sources=CloudSources(self))
+        driver = FaultyDriver(str(self.folder / "guests.db"), hosts=HOSTS, sources=CloudSources(self))
         driver.cloud = self
         self.driver = driver
         settings = AgentSettings(periodic_enable=False)
         agent = Agent("agent-1", self.process.bus, driver, self.placement, settings, self.folder)
-        agent._state.store_result = mortal(self, agent._state.store_result)  # type: ignore[method-assign]
+        agent._state.store_result = wrap_with_agent_kill(self, agent._state.store_result)  # type: ignore[method-assign]
         agent._stop_serving = self.process.bus.serve("agent", agent.handlers(), address="agent-1")
         self.process.agent = agent
 
@@ -437,7 +437,7 @@ class Cloud:
         return [self.process.api.database(name) for name in self.process.api.databases()]
 
 
-class _Counted(FaultyDatabase):
+class _CloudFaultyDatabase(FaultyDatabase):
     """A faulty database that reads the cloud's current faults at each write, since a test may replace them."""
 
     def __init__(self, database: Database, cloud: Cloud) -> None:
@@ -455,7 +455,7 @@ class _Counted(FaultyDatabase):
 @cache
 def template() -> Path:
     """Return a folder with the databases of a cloud whose hosts are all registered; built once per process."""
-    folder = quick_folder() / "template"
+    folder = create_fast_temp_folder() / "template"
     folder.mkdir()
     files = {name: Database(f"sqlite:///{folder}/{name}.db") for name in DATABASES}
     prepare(files["api"], api_schema.metadata, "kilonova.db.migrations.api")
@@ -473,7 +473,7 @@ def template() -> Path:
     )
     volumes.make_app(files["volumes"], images=lambda _ctx, _image: {})
     prepare_placement(files["placement"])
-    way = WsgiTransport(behind(placement.make_app(files["placement"]), ""))
+    way = WsgiTransport(wrap_with_fake_auth(placement.make_app(files["placement"]), ""))
     client = HttpPlacement(RestClient("placement", "http://placement", way, FixedToken("token")))
     bus = LocalBus()
     directory = AgentDirectory(lambda: [files["cell1"]], 60)

@@ -12,8 +12,8 @@ import pytest
 from kilonova.core import ids
 from tests.support.seeds import RANDOM
 from tests.workflows.cloud import Cloud, new_cloud
-from tests.workflows.folders import quick_folder
-from tests.workflows.walk import Walk
+from tests.workflows.folders import create_fast_temp_folder
+from tests.workflows.walk import ScenarioRunner
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def clouds() -> Iterator[Callable[..., Cloud]]:
     print(f"ids.seed({seed})")
     ids.seed(seed)
     made: list[Cloud] = []
-    folder = quick_folder()
+    folder = create_fast_temp_folder()
 
     def make(**options: Any) -> Cloud:
         made.append(new_cloud(folder / f"cloud-{len(made)}", **options))
@@ -43,10 +43,10 @@ def cloud(clouds: Callable[..., Cloud]) -> Cloud:
 
 
 @pytest.fixture(scope="module")
-def walk() -> Iterator[Walk]:
+def walk() -> Iterator[ScenarioRunner]:
     """One cloud shared by all scenarios. Interfaces are not plugged until the network service reports it."""
-    folder = quick_folder()
+    folder = create_fast_temp_folder()
     cloud = new_cloud(folder / "cloud", slow_plug=True)
-    yield Walk(cloud)
+    yield ScenarioRunner(cloud)
     cloud.close()
     shutil.rmtree(folder, ignore_errors=True)

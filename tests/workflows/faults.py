@@ -20,19 +20,19 @@ from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import NOTHING, Alternates, AnyStep, AnyWorkflow, Done
 from tests.workflows.checkpoint import Checkpoint, save
 from tests.workflows.cloud import Cloud
-from tests.workflows.harness import Injected, _flat, expire_leases
-from tests.workflows.scenarios import again, order, remove
-from tests.workflows.walk import Places, Told, Walk, callers
-from tests.workflows.workflow_scenarios import BY_NAME, Story
+from tests.workflows.harness import InjectedFailure, _flat, expire_leases
+from tests.workflows.scenarios import remove, repeat_step, request_action
+from tests.workflows.walk import FaultPoints, ScenarioResult, ScenarioRunner, callers
+from tests.workflows.workflow_scenarios import BY_NAME, Scenario
 
-_ENOUGH = 5
+_MAX_FINDINGS = 5
 """The number of findings after which a test stops."""
 
 
 class Findings:
     """Collects the errors of a scenario, each with the fault that caused it."""
 
-    def __init__(self, story: Story) -> None:
+    def __init__(self, story: Scenario) -> None:
         self._story = story
         self._found: list[str] = []
 
@@ -43,7 +43,7 @@ class Findings:
             yield
         except Exception as error:
             self._found.append(f"{self._story.name}, {fault}: {error or type(error).__name__}")
-            if len(self._found) == _ENOUGH:
+            if len(self._found) == _MAX_FINDINGS:
                 self.report()
 
     def report(self) -> None:
@@ -55,25 +55,25 @@ class Findings:
 # -- allowed end states ------------------------------------------------------------------------------------------------
 
 
-def _carried_out(told: Told, plain: Told) -> None:
+def _assert_carried_out(told: ScenarioResult, plain: ScenarioResult) -> None:
     if told.answered is not None:
         assert told.after == plain.after, f"{told.after} is not {plain.after}"
     else:
         assert told.after in (plain.before, plain.after), f"{told.after} is neither {plain.before} nor {plain.after}"
 
 
-def _gone(told: Told, _plain: Told) -> None:
+def _assert_deleted(told: ScenarioResult, _plain: ScenarioResult) -> None:
     assert told.after.vm_state is None, "the server is still there"
     if "delete" in told.runs:  # else it had no host yet
         assert told.runs[-1] == "delete", f"the deletion did not wait for {told.runs[-1]}"
 
 
-def _ended_as(vm_state: str | None, told: Told, plain: Told) -> None:
+def _assert_vm_state(vm_state: str | None, told: ScenarioResult, plain: ScenarioResult) -> None:
     expected = plain.after._replace(vm_state=vm_state)
     assert told.after == expected, f"{told.after} is not {expected}"
 
 
-def _failed(story: Story, told: Told) -> None:
+def _assert_allowed_failure_state(story: Scenario, told: ScenarioResult) -> None:
     allowed = (told.before.vm_state, story.ends, *story.fails)
     assert told.after.vm_state in allowed, f"{told.after.vm_state} is none of {allowed}"
 
@@ -92,7 +92,7 @@ class Disturbance:
 
     name: str
     act: Callable[[Cloud, str], None]
-    end: Callable[[Told, Told], None]
+    end: Callable[[ScenarioResult, ScenarioResult], None]
     of_server: bool = True
     before_effects: bool = False
 
@@ -118,7 +118,7 @@ def _delete(cloud: Cloud, server: str) -> None:
 
 
 def _override(action: str, cloud: Cloud, server: str) -> None:
-    order(cloud, server, action)
+    request_action(cloud, server, action)
     _work(cloud)
 
 
@@ -128,19 +128,19 @@ def _work(cloud: Cloud) -> None:
         cloud.work()
 
 
-TAKE_OVER: Final = Disturbance("taken over", _take_over, _carried_out, of_server=False, before_effects=True)
+TAKE_OVER: Final = Disturbance("taken over", _take_over, _assert_carried_out, of_server=False, before_effects=True)
 """Another conductor takes over and runs until idle. Then the first resumes the step function in which it stalled, and
 exits. Other services cannot reject its late requests, because they do not know about conductors."""
-DELETE: Final = Disturbance("deleted", _delete, _gone)
+DELETE: Final = Disturbance("deleted", _delete, _assert_deleted)
 """The owner deletes the server, and the deletion goes as far as it can before the scenario resumes."""
 
 
-def overrides_of(story: Story) -> list[Disturbance]:
+def overrides_of(story: Scenario) -> list[Disturbance]:
     """Return a disturbance for each action that is allowed to override the scenario's running action."""
     task = ROWS[story.name].task_state if story.name in ROWS else None
     return [
         Disturbance(
-            f"overridden by {row.name}", partial(_override, row.name), partial(_ended_as, BY_NAME[row.name].ends)
+            f"overridden by {row.name}", partial(_override, row.name), partial(_assert_vm_state, BY_NAME[row.name].ends)
         )
         for row in ACTIONS
         if row.workflow and isinstance(row.tasks, tuple) and task in row.tasks
@@ -154,13 +154,13 @@ def spread(items: list[Any], most: int | None) -> list[Any]:
     return [items[(2 * index + 1) * len(items) // (2 * most)] for index in range(most)]
 
 
-def disturb(walk: Walk, story: Story, how: Disturbance, most: int | None = None) -> int:
+def disturb(walk: ScenarioRunner, story: Scenario, how: Disturbance, most: int | None = None) -> int:
     """Run a scenario with the disturbance at each fault point, or at `most` of them. Return the number of runs."""
     plain, findings = walk.plain(story), Findings(story)
-    places = spread(_places(walk, story, plain, how), most)
+    places = spread(_select_points(walk, story, plain, how), most)
     for number in places:
         with findings.after(f"{how.name} {plain.places[number - 1]}"):
-            faults = Places(number, lambda: how.act(walk.cloud, walk.server), repaired=how.before_effects)
+            faults = FaultPoints(number, lambda: how.act(walk.cloud, walk.server), repaired=how.before_effects)
             told = walk.tell(story, faults)
             assert faults.fired, "the fault was not made"
             assert told.places == plain.places[:number], f"the fault was made {told.places[-1]}"
@@ -169,7 +169,7 @@ def disturb(walk: Walk, story: Story, how: Disturbance, most: int | None = None)
     return len(places)
 
 
-def _places(walk: Walk, story: Story, plain: Told, how: Disturbance) -> list[int]:
+def _select_points(walk: ScenarioRunner, story: Scenario, plain: ScenarioResult, how: Disturbance) -> list[int]:
     """Return the numbers of the fault points to test: of two with only reads between them, the second."""
     kinds = [place.startswith("before") for place in plain.places]
     if how.before_effects:
@@ -180,7 +180,7 @@ def _places(walk: Walk, story: Story, plain: Told, how: Disturbance) -> list[int
     return [number for number, before in enumerate(kinds, 1) if number > known and not before]
 
 
-def kill(walk: Walk, story: Story, failure: StepFailure | None = None, most: int | None = None) -> int:
+def kill(walk: ScenarioRunner, story: Scenario, failure: StepFailure | None = None, most: int | None = None) -> int:
     """Kill the process at each fault point of a scenario, or at `most` of them. Return the number of points.
 
     failure: a step failure to inject as well.
@@ -191,13 +191,13 @@ def kill(walk: Walk, story: Story, failure: StepFailure | None = None, most: int
         if faults.passed[-1].startswith("after"):
             checkpoints[len(faults.passed)] = save(walk.cloud)
 
-    faults, findings = Places(each=keep), Findings(story)
+    faults, findings = FaultPoints(each=keep), Findings(story)
     plain = walk.tell(story, faults, change=failure.change if failure else None, failed=failure is not None)
     for number in spread(list(checkpoints), most):
         checkpoint = checkpoints[number]
         with findings.after(f"killed {plain.places[number - 1]}{f', {failure}' if failure else ''}"):
             told = walk.survive(story, plain, number, checkpoint, change=failure.change if failure else None)
-            _failed(story, told) if failure else _carried_out(told, plain)
+            _assert_allowed_failure_state(story, told) if failure else _assert_carried_out(told, plain)
     findings.report()
     return len(checkpoints)
 
@@ -225,17 +225,17 @@ class StepFailure:
 
     def twice(self, step: AnyStep) -> AnyStep:
         """Like `change`, but also call every do and undo twice."""
-        return again(self.change(step))
+        return repeat_step(self.change(step))
 
     def _do(self, api: Any, run: Any) -> Any:
         outcome = self.step.do(api, run) if self.late else None
         if outcome is None or isinstance(outcome, Done):
             self.made.append(run.id)
-            raise Injected("injected", retriable=self.retriable)
+            raise InjectedFailure("injected", retriable=self.retriable)
         return outcome
 
 
-def failures_of(walk: Walk, story: Story) -> list[StepFailure]:
+def failures_of(walk: ScenarioRunner, story: Scenario) -> list[StepFailure]:
     """Return every possible failure of every step of the workflows that a scenario runs."""
     found = []
     for workflow in WORKFLOWS:
@@ -247,32 +247,34 @@ def failures_of(walk: Walk, story: Story) -> list[StepFailure]:
     return found
 
 
-def fail(walk: Walk, story: Story, most: int | None = None) -> int:
+def fail(walk: ScenarioRunner, story: Scenario, most: int | None = None) -> int:
     """Run a scenario with each step failure, or with `most` of them. Return the number of runs."""
     failures = spread(failures_of(walk, story), most)
     return _fail(walk, story, [(str(failure), failure, failure.change) for failure in failures])
 
 
-def repeat(walk: Walk, story: Story, most: int | None = None) -> int:
+def repeat(walk: ScenarioRunner, story: Scenario, most: int | None = None) -> int:
     """Run a scenario with every step done twice, then also with failures of the steps that have an undo.
 
     most: the maximum number of failures. Returns the number of runs.
     """
     findings = Findings(story)
     with findings.after("with every step done twice"):
-        _carried_out(walk.tell(story, Places(), change=again), walk.plain(story))
+        _assert_carried_out(walk.tell(story, FaultPoints(), change=repeat_step), walk.plain(story))
     findings.report()
     failures = [one for one in failures_of(walk, story) if one.late and not one.retriable]
     undone = spread([one for one in failures if one.step.undo is not NOTHING], most)
     return 1 + _fail(walk, story, [(f"with every step done and undone twice, {one}", one, one.twice) for one in undone])
 
 
-def _fail(walk: Walk, story: Story, failures: list[tuple[str, StepFailure, Callable[[AnyStep], AnyStep]]]) -> int:
+def _fail(
+    walk: ScenarioRunner, story: Scenario, failures: list[tuple[str, StepFailure, Callable[[AnyStep], AnyStep]]]
+) -> int:
     findings = Findings(story)
     for name, failure, change in failures:
         with findings.after(name):
-            told = walk.tell(story, Places(), change=change, failed=True)
+            told = walk.tell(story, FaultPoints(), change=change, failed=True)
             assert failure.made, "the step did not fail"
-            _failed(story, told)
+            _assert_allowed_failure_state(story, told)
     findings.report()
     return len(failures)

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 
-def quick_folder() -> Path:
+def create_fast_temp_folder() -> Path:
     """Create a temporary folder, in /dev/shm if available, so that frequent fsyncs are cheap."""
     memory = Path("/dev/shm")
     folder = Path(tempfile.mkdtemp(prefix="kilonova-test-", dir=memory if memory.is_dir() else None))

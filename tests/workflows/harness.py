@@ -192,7 +192,7 @@ class ManualTimers:
 
 
 @dataclass
-class Stage:
+class WorkflowSetup:
     """The setup of one crash test: API context, workflows, and callbacks that start and check the run.
 
     pump: lets external services act once when nothing else can run; returns False if they are idle.
@@ -210,14 +210,14 @@ class Stage:
     settings: EngineSettings = field(default_factory=EngineSettings)
 
 
-Make = Callable[[Faults, Path], Stage]
+Make = Callable[[Faults, Path], WorkflowSetup]
 Change = Callable[[Step], Step]
 
 
-class Driver:
+class ConductorRunner:
     """Runs the workflows of a setup to completion, starting a new conductor after each crash."""
 
-    def __init__(self, stage: Stage, jumping: JumpingClock, change: Change | None = None) -> None:
+    def __init__(self, stage: WorkflowSetup, jumping: JumpingClock, change: Change | None = None) -> None:
         self.stage, self._clock, self._number = stage, jumping, 0
         self._workflows = [_changed(workflow, change) for workflow in stage.workflows] if change else stage.workflows
         self._stop: Callable[[], None] = lambda: None
@@ -237,7 +237,7 @@ class Driver:
             timers=self.timers,
             settings=self.stage.settings,
         )
-        handlers = Conductor.handlers(_Holder(self.engine))  # type: ignore[arg-type]
+        handlers = Conductor.handlers(_ConductorStub(self.engine))  # type: ignore[arg-type]
         self._stop = self.stage.bus.serve("conductor", handlers, address=me)
 
     def crash(self, *, same_id: bool) -> None:
@@ -275,7 +275,7 @@ class Driver:
         return False
 
 
-class _Holder:
+class _ConductorStub:
     """A conductor stub with only the attributes that `Conductor.handlers` needs."""
 
     _told = None
@@ -327,12 +327,14 @@ def jumping_clock() -> Iterator[JumpingClock]:
         yield jumping
 
 
-def drive(make: Make, folder: Path, faults: Faults, *, same_id: bool = True, change: Change | None = None) -> Stage:
+def drive(
+    make: Make, folder: Path, faults: Faults, *, same_id: bool = True, change: Change | None = None
+) -> WorkflowSetup:
     """Build a setup, start its workflow, run it to completion through the fault, and check the result."""
     folder.mkdir(parents=True)
     with jumping_clock() as jumping:
         stage = make(faults, folder)
-        driver = Driver(stage, jumping, change)
+        driver = ConductorRunner(stage, jumping, change)
         stage.begin()
         faults.commits = faults.effects = 0
         faults.armed = True
@@ -402,7 +404,7 @@ def failing(name: str | None, *, after: bool, retriable: bool = False) -> Change
         def do(api: Any, run: Any) -> Any:
             outcome = step.do(api, run) if after else None
             if outcome is None or isinstance(outcome, Done):
-                raise Injected(f"injected into {name}", retriable=retriable)
+                raise InjectedFailure(f"injected into {name}", retriable=retriable)
             return outcome
 
         return dataclasses.replace(step, do=do)
@@ -425,7 +427,7 @@ def twice(step: Step) -> Step:
     return dataclasses.replace(step, do=repeat(step.do), undo=repeat(step.undo))
 
 
-class Injected(Exception):
+class InjectedFailure(Exception):
     """A step failure injected by the harness."""
 
     def __init__(self, text: str, *, retriable: bool) -> None:

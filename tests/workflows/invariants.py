@@ -39,7 +39,7 @@ STABLE: Final[dict[str, tuple[int, ...]]] = {
 """The vm_states in which a server may stay, with the power states that its guest may have then. ERROR allows any."""
 
 
-def living(cloud: Cloud) -> dict[str, tuple[str, Server]]:
+def get_live_servers(cloud: Cloud) -> dict[str, tuple[str, Server]]:
     """Return the servers that are not deleted, as {uuid: (cell database name, server)}."""
     found = {}
     for name in ("cell0", "cell1"):
@@ -72,7 +72,7 @@ def providers(cloud: Cloud) -> tuple[int, int]:
     return len(_rows(cloud, "placement", sa.select(every.c.id))), len(_rows(cloud, "placement", sa.select(joined)))
 
 
-def used_up(cloud: Cloud) -> bool:
+def is_usage_consistent(cloud: Cloud) -> bool:
     """Return whether Placement's usage counters agree with its allocations."""
     a, i = placement.allocations.c, placement.inventories.c
     total = sa.select(sa.func.coalesce(sa.func.sum(a.used), 0)).scalar_subquery()
@@ -142,7 +142,7 @@ def assert_stable(
     guest but kept everything else. failed: servers with a failed action, whose guest may have changed. broken: servers
     in ERROR, which may have lost their guest.
     """
-    alive = living(cloud)
+    alive = get_live_servers(cloud)
     assert live_rows(cloud.api) == []
     for name, server in alive.values():
         _assert_settled(cloud, name, server, any_power=server.uuid in guestless | failed)
@@ -156,7 +156,7 @@ def assert_stable(
         server.uuid for server in on_hosts if get_profile_name(server.flavor.get("extra_specs") or {})
     }
     assert all(arq["state"] == "Bound" for arq in cloud.cyborg.arqs.values())
-    assert used_up(cloud)
+    assert is_usage_consistent(cloud)
     members = set(_rows(cloud, "api", sa.select(api_schema.instance_group_member.c.instance_uuid)))
     used = left | {(server.uuid, server.host) for server in on_hosts}
     assert group_hosts(cloud) == {(server, host) for server, host in used if (server,) in members}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.workflows.cloud import Cloud
 
 
-def rob(cloud: Cloud) -> None:
+def take_over_workflows(cloud: Cloud) -> None:
     """Raise the epoch of all running workflows, as if another conductor had adopted and released them."""
     for database, tables in cloud.databases():
         with database.write() as connection:

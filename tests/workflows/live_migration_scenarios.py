@@ -24,7 +24,7 @@ def migrate_live(cloud: Cloud, server: str, host: str | None = None, **how: Any)
     return server
 
 
-def steer(cloud: Cloud, server: str, how: Steering) -> None:
+def control_migration(cloud: Cloud, server: str, how: Steering) -> None:
     """Abort the server's live migration or force it to complete, if it has one."""
     with preserved():
         ctx = _request(cloud)

@@ -18,13 +18,13 @@ from kilonova.core.context import preserved
 from kilonova.db import cell_schema
 from kilonova.db.queries import cross_cell_copy, requests
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import living
+from tests.workflows.invariants import get_live_servers
 from tests.workflows.scenarios import _request, booted, from_volume, guaranteed_port, server_group
 
 TINY = "1"
 
 
-def asking(use_case: Callable[..., object], *arguments: Any, **named: Any) -> Callable[[Cloud, str], str]:
+def build_requester(use_case: Callable[..., object], *arguments: Any, **named: Any) -> Callable[[Cloud, str], str]:
     """Return a function that calls `use_case(api, ctx, found, …)` for a server in a new request context."""
 
     def ask(cloud: Cloud, server: str) -> str:
@@ -41,17 +41,17 @@ def _resize_on_its_host(api: Any, ctx: Any, found: Any) -> None:
     resizing.resize(dataclasses.replace(api, settings=settings), ctx, found, TINY, None)
 
 
-resize = asking(resizing.resize, TINY, None)
-resize_on_its_host = asking(_resize_on_its_host)
-migrate = asking(resizing.migrate, None)
-confirm = asking(resizing.confirm)
-confirm_after_reset = asking(resizing.confirm, "confirm-after-reset")
-revert = asking(resizing.revert)
-reset = asking(lock_and_reset.reset, "active")
-shelve = asking(shelving.shelve)
-offload = asking(shelving.offload)
-unshelve = asking(shelving.unshelve, {})
-evacuate = asking(evacuating.evacuate, {}, forced=False, stopped=False)
+resize = build_requester(resizing.resize, TINY, None)
+resize_on_its_host = build_requester(_resize_on_its_host)
+migrate = build_requester(resizing.migrate, None)
+confirm = build_requester(resizing.confirm)
+confirm_after_reset = build_requester(resizing.confirm, "confirm-after-reset")
+revert = build_requester(resizing.revert)
+reset = build_requester(lock_and_reset.reset, "active")
+shelve = build_requester(shelving.shelve)
+offload = build_requester(shelving.offload)
+unshelve = build_requester(shelving.unshelve, {})
+evacuate = build_requester(evacuating.evacuate, {}, forced=False, stopped=False)
 
 
 def migrate_to_an_alternate(cloud: Cloud, server: str) -> str:
@@ -83,7 +83,7 @@ def server_bound_to_its_host(cloud: Cloud) -> str:
 def server_on_a_dead_host(cloud: Cloud) -> str:
     """An ACTIVE server whose host is forced down."""
     server = server_with_bandwidth(cloud)
-    force_down(cloud, living(cloud)[server][1].host)
+    force_down(cloud, get_live_servers(cloud)[server][1].host)
     return server
 
 
@@ -111,6 +111,6 @@ def server_in_the_wrong_cell(cloud: Cloud) -> str:
 
 def change_cell(cloud: Cloud, server: str) -> str:
     """Move a server's database rows to the cell of its host, unless they are there already."""
-    if living(cloud)[server][0] == "cell1":
+    if get_live_servers(cloud)[server][0] == "cell1":
         return server
-    return asking(start_action, "change-cell", ChangeCell(cloud.cell1))(cloud, server)
+    return build_requester(start_action, "change-cell", ChangeCell(cloud.cell1))(cloud, server)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from tests.workflows.cloud import Cloud
 
 
-class Effects:
+class FaultyTransport:
     """A transport to a service that records successful calls. Services listed in `away` are unreachable."""
 
     def __init__(self, app: Any, name: str, cloud: Cloud) -> None:
@@ -72,7 +72,7 @@ class LossyBus(LocalBus):
             super().cast(row, request, to=to, ctx=ctx)
 
 
-def mortal(cloud: Cloud, keep_result: Callable[[CommandReport], None]) -> Callable[..., None]:
+def wrap_with_agent_kill(cloud: Cloud, keep_result: Callable[[CommandReport], None]) -> Callable[..., None]:
     """Wrap the agent's `store_result`, so the agent can be killed after a command but before storing its result."""
 
     def restart() -> None:
@@ -119,7 +119,7 @@ class CloudSources(AgentSources):
         return {}
 
 
-class TroubledDriver(SimulatedDriver):
+class FaultyDriver(SimulatedDriver):
     """A simulated driver that fails on chosen hosts and reports each side effect as a crash point."""
 
     cloud: Cloud

@@ -7,7 +7,7 @@ from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 
 
-def by_hand(cloud, name, **choices):
+def reconcile_manually(cloud, name, **choices):
     """Run `kilonova reconcile NAME`, wait for the workflows that it starts, and return its response."""
     response = cloud.rounds.handlers()["reconcile"](cloud.context, Reconcile(name, **choices))
     cloud.run()
@@ -16,7 +16,7 @@ def by_hand(cloud, name, **choices):
 
 def pending(cloud, name):
     """The findings of a reconciler that wait for an operator."""
-    return [one for one in by_hand(cloud, name, dry_run=True).left if one.reason]
+    return [one for one in reconcile_manually(cloud, name, dry_run=True).left if one.reason]
 
 
 def run_twice(cloud, *names):
@@ -31,9 +31,9 @@ def run_twice(cloud, *names):
     return count
 
 
-def applied(cloud, name):
+def apply_findings(cloud, name):
     """Check that a reconciler repairs nothing by itself, then apply its findings. Returns their number."""
     assert run_twice(cloud, name) == 0
     chosen = tuple(one.id for one in pending(cloud, name))
     assert chosen
-    return len(by_hand(cloud, name, apply=chosen).done)
+    return len(reconcile_manually(cloud, name, apply=chosen).done)

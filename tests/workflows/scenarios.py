@@ -88,7 +88,7 @@ def restore(cloud: Cloud, uuid: str) -> None:
         start_restore(cloud.api, ctx, find(cloud.api, ctx, uuid))
 
 
-def order(cloud: Cloud, uuid: str, action: str) -> None:
+def request_action(cloud: Cloud, uuid: str, action: str) -> None:
     """Request a server action, given by its name in the action table, in a new request context."""
     with preserved():
         ctx = _request(cloud)
@@ -211,7 +211,7 @@ def server_group(cloud: Cloud, policy: str = "anti-affinity", **rules: int) -> s
         return server_groups.create(cloud.api, cloud.context, "g", policy, rules).uuid
 
 
-def equip(cloud: Cloud) -> Cloud:
+def add_accelerators(cloud: Cloud) -> Cloud:
     """Every host gets two cards, a fast one with FPGAs and another with a GPU; flavor `fpga` asks for both."""
     placement = cloud.placement
     placement.ensure_trait("CUSTOM_FAST")
@@ -269,7 +269,7 @@ def from_volume(made: bool = True, *, flagged: bool = True, volume_id: str = "")
     ]
 
 
-def tell(
+def run_scenario(
     cloud: Cloud,
     begin: Begin,
     *,
@@ -296,7 +296,7 @@ def tell(
     return alive
 
 
-def tidy(cloud: Cloud) -> None:
+def delete_all_servers(cloud: Cloud) -> None:
     """Delete every server and assert that nothing remains."""
     cloud.faults = Faults()
     for uuid in assert_stable(cloud, kept_volumes=own_volumes(cloud)):
@@ -310,7 +310,7 @@ def own_volumes(cloud: Cloud) -> frozenset[str]:
     return cloud.own_volumes & volumes(cloud).keys()
 
 
-def tell_through_kills(
+def run_with_kills(
     cloud: Cloud,
     begin: Begin,
     *,
@@ -329,8 +329,8 @@ def tell_through_kills(
         cloud.faults = Faults()
         if before is not None:
             before(cloud)
-        tell(cloud, begin, faults=faults, whole=whole, expect=expect)
-        tidy(cloud)
+        run_scenario(cloud, begin, faults=faults, whole=whole, expect=expect)
+        delete_all_servers(cloud)
 
     plain = Faults()
     one(plain, True)
@@ -352,7 +352,7 @@ def tell_through_kills(
     return told
 
 
-class _Adopted:
+class _AdoptedRun:
     """A workflow run as a repeated step sees it after a takeover: with a higher epoch."""
 
     def __init__(self, run: Any) -> None:
@@ -362,7 +362,7 @@ class _Adopted:
         return getattr(self._run, name)
 
 
-def again(step: Step) -> Step:
+def repeat_step(step: Step) -> Step:
     """Make do and undo run a second time when they are done, as after a crash before the commit.
 
     `at_once` has no effects that a second call could double. Without it, `do` is called in each case.
@@ -371,7 +371,7 @@ def again(step: Step) -> Step:
     def repeat(function: Any) -> Any:
         def repeated(api: Any, run: Any) -> Any:
             outcome = function(api, run)
-            return function(api, _Adopted(run)) if outcome is None or isinstance(outcome, Done) else outcome
+            return function(api, _AdoptedRun(run)) if outcome is None or isinstance(outcome, Done) else outcome
 
         return repeated
 
@@ -392,7 +392,7 @@ class Interruption(Faults):
             self._action()
 
 
-def tell_with_interruptions(
+def run_with_interruptions(
     cloud: Cloud,
     begin: Callable[[Cloud], list[str]],
     action: Callable[[Cloud, list[str]], object],
@@ -415,8 +415,8 @@ def tell_with_interruptions(
             uuids = begin(cloud)
             faults = Interruption(at, when, lambda: action(cloud, uuids))  # noqa: B023
             try:
-                tell(cloud, lambda _cloud: None, faults=faults, expect=expect)
-                tidy(cloud)
+                run_scenario(cloud, lambda _cloud: None, faults=faults, expect=expect)
+                delete_all_servers(cloud)
             except Exception as error:
                 raise AssertionError(f"interrupted after {when} {at}: {error!r}") from error
             if not faults.fired:

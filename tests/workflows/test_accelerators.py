@@ -23,17 +23,17 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.steps.accelerators import ABANDONED_AFTER_S
 from tests.workflows.cloud import QUOTAS, Cloud
 from tests.workflows.harness import Crash
-from tests.workflows.invariants import allocations, assert_stable, living
-from tests.workflows.lease_takeover import rob
+from tests.workflows.invariants import allocations, assert_stable, get_live_servers
+from tests.workflows.lease_takeover import take_over_workflows
 from tests.workflows.scenarios import (
     PROFILE,
+    add_accelerators,
     boot,
     booted,
-    equip,
+    delete_all_servers,
     remove,
-    tell,
-    tell_through_kills,
-    tidy,
+    run_scenario,
+    run_with_kills,
 )
 
 
@@ -53,7 +53,7 @@ def fault(cloud: Cloud, uuid: str) -> str:
 
 
 def test_a_server_gets_the_devices_of_its_profile_on_its_host(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
-    equip(cloud)
+    add_accelerators(cloud)
     given: list[GuestSpec] = []
     spawn = SimulatedDriver.start
 
@@ -72,12 +72,12 @@ def test_a_server_gets_the_devices_of_its_profile_on_its_host(cloud: Cloud, monk
     assert {one[1:] for one in allocations(cloud) if one[1] in (fpga, gpu)} == {(fpga, "FPGA", 2), (gpu, "PGPU", 1)}
     assert cloud.cyborg.projects == {server.project_id}
     assert [one["attach_handle_info"] for one in given[0].accelerators] == [{"bus": "3b"}] * 3
-    tidy(cloud)
+    delete_all_servers(cloud)
     assert cloud.cyborg.arqs == {}
 
 
 def test_a_request_has_the_groups_of_the_profile_by_their_numbers(cloud: Cloud) -> None:
-    (uuid,) = accelerated(equip(cloud))
+    (uuid,) = accelerated(add_accelerators(cloud))
     first, second = requests.get_specs(cloud.api.cells.api, [uuid])[uuid].requested_resources
     assert (first.requester, first.resources, first.required) == ("device_profile_0", {"FPGA": 2}, ("CUSTOM_FAST",))
     assert (second.requester, second.resources, second.forbidden) == (
@@ -102,7 +102,7 @@ def test_a_request_has_the_groups_of_the_profile_by_their_numbers(cloud: Cloud) 
 def test_a_profile_that_cannot_be_used_is_refused_at_the_request(
     cloud: Cloud, profiles: list[dict[str, Any]], why: str
 ) -> None:
-    equip(cloud).cyborg.profiles = profiles
+    add_accelerators(cloud).cyborg.profiles = profiles
     with pytest.raises(DeviceProfileUnusable, match=f"^Device profile crypto of the flavor cannot be used: {why}.$"):
         accelerated(cloud)
     cloud.run()
@@ -117,22 +117,22 @@ def test_without_an_accelerator_service_in_the_catalogue_the_flavor_is_refused(c
     endpoint = build_endpoint_lookup(Catalogue(), ("accelerator",))  # type: ignore[arg-type]
     nothing: Any = None
     client = HttpAccelerators(RestClient("accelerator", endpoint, nothing, FixedToken("token")))
-    equip(cloud).process.api = replace(cloud.api, accelerators=client)
+    add_accelerators(cloud).process.api = replace(cloud.api, accelerators=client)
     with pytest.raises(DeviceProfileUnusable, match="this cloud has no accelerator service"):
         accelerated(cloud)
     assert booted(cloud)
 
 
-def test_an_accelerator_service_that_is_away_refuses_only_what_needs_it(cloud: Cloud) -> None:
-    equip(cloud).away = {"accelerator"}
+def test_an_unreachable_accelerator_service_fails_only_requests_that_need_it(cloud: Cloud) -> None:
+    add_accelerators(cloud).away = {"accelerator"}
     with pytest.raises(RemoteUnavailable):
         accelerated(cloud)
     assert len(booted(cloud)) == len(assert_stable(cloud)) == 1
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_simulations_and_capacities_ask_for_the_devices_too(cloud: Cloud) -> None:
-    equip(cloud)
+    add_accelerators(cloud)
     scheduler = cloud.process.scheduler
     cloud.process.bus.serve(
         "scheduler",
@@ -154,27 +154,27 @@ def test_simulations_and_capacities_ask_for_the_devices_too(cloud: Cloud) -> Non
 
 
 def test_a_binding_that_fails_ends_the_build_without_another_host(cloud: Cloud) -> None:
-    equip(cloud)
+    add_accelerators(cloud)
     hosts = [row["uuid"] for row in cloud.placement.list_providers()]
     cloud.cyborg.refuses = {ids.derived_uuid(host, "PGPU") for host in hosts}
-    (server,) = tell(cloud, accelerated).values()
+    (server,) = run_scenario(cloud, accelerated).values()
     assert (server.vm_state, cloud.spawns) == ("error", [])
     assert "could not be bound" in fault(cloud, server.uuid)
     assert sum(call.startswith("accelerator POST") for call in cloud.calls) == 1
 
 
 def test_a_binding_that_never_ends_is_waited_for_as_long_as_set(clouds: Callable[..., Cloud]) -> None:
-    cloud = equip(clouds(settings=ComputeSettings(quotas=QUOTAS, arq_binding_timeout=100)))
+    cloud = add_accelerators(clouds(settings=ComputeSettings(quotas=QUOTAS, arq_binding_timeout=100)))
     cloud.hold_events = True
     begun = cloud.clock.seconds
-    (server,) = tell(cloud, accelerated).values()
+    (server,) = run_scenario(cloud, accelerated).values()
     assert server.vm_state == "error"
     assert 99.9 <= cloud.clock.seconds - begun < 130
     assert "were not bound within 100 seconds" in fault(cloud, server.uuid)
 
 
-def test_an_event_that_is_lost_is_made_up_for_by_asking(cloud: Cloud) -> None:
-    equip(cloud).hold_events = True
+def test_polling_makes_up_for_a_lost_event(cloud: Cloud) -> None:
+    add_accelerators(cloud).hold_events = True
     accelerated(cloud)
     cloud.work()
     assert states(cloud) == ["BindStarted"] * 3
@@ -186,7 +186,7 @@ def test_an_event_that_is_lost_is_made_up_for_by_asking(cloud: Cloud) -> None:
 
 
 def test_a_server_that_waits_for_its_devices_holds_no_thread_and_is_deleted(cloud: Cloud) -> None:
-    equip(cloud).hold_events = True
+    add_accelerators(cloud).hold_events = True
     (uuid,) = accelerated(cloud)
     cloud.work()
     assert not cloud.process.pool.tasks
@@ -196,7 +196,7 @@ def test_a_server_that_waits_for_its_devices_holds_no_thread_and_is_deleted(clou
 
 
 def test_the_next_host_gets_devices_of_its_own(cloud: Cloud) -> None:
-    equip(cloud).hold_events = True
+    add_accelerators(cloud).hold_events = True
     (uuid,) = accelerated(cloud)
     cloud.work()
     (first,) = {arq["hostname"] for arq in cloud.cyborg.arqs.values()}
@@ -209,15 +209,15 @@ def test_the_next_host_gets_devices_of_its_own(cloud: Cloud) -> None:
 
 
 def test_a_profile_that_was_changed_meanwhile_ends_the_build(cloud: Cloud) -> None:
-    (uuid,) = accelerated(equip(cloud))
+    (uuid,) = accelerated(add_accelerators(cloud))
     cloud.cyborg.profiles = [PROFILE | {"groups": [*PROFILE["groups"], {"resources:FPGA": "1"}]}]
     cloud.run()
     assert assert_stable(cloud)[uuid].vm_state == "error"
     assert "the device profile was changed" in fault(cloud, uuid)
 
 
-def test_a_service_that_is_away_for_a_moment_is_asked_again(cloud: Cloud) -> None:
-    accelerated(equip(cloud))
+def test_a_briefly_unreachable_service_is_retried(cloud: Cloud) -> None:
+    accelerated(add_accelerators(cloud))
     cloud.away = {"accelerator"}
     cloud.run(until=lambda: cloud.clock.seconds > 0.5)
     cloud.away = set()
@@ -225,13 +225,13 @@ def test_a_service_that_is_away_for_a_moment_is_asked_again(cloud: Cloud) -> Non
     assert [server.vm_state for server in assert_stable(cloud).values()] == ["active"]
 
 
-def test_a_delete_while_the_service_is_away_ends_in_error_and_is_done_when_asked_again(cloud: Cloud) -> None:
-    (uuid,) = accelerated(equip(cloud))
+def test_a_delete_during_an_outage_ends_in_error_and_succeeds_on_retry(cloud: Cloud) -> None:
+    (uuid,) = accelerated(add_accelerators(cloud))
     cloud.run()
     cloud.away = {"accelerator"}
     remove(cloud, uuid)
     cloud.run()
-    assert living(cloud)[uuid][1].vm_state == "error"
+    assert get_live_servers(cloud)[uuid][1].vm_state == "error"
     cloud.away = set()
     remove(cloud, uuid)
     cloud.run()
@@ -249,10 +249,10 @@ def test_a_delete_killed_anywhere_deletes_the_devices(cloud: Cloud) -> None:
         made[:] = accelerated(cloud)
         cloud.run()
 
-    tell_through_kills(equip(cloud), lambda cloud: remove(cloud, made[0]), before=before, stride=2)
+    run_with_kills(add_accelerators(cloud), lambda cloud: remove(cloud, made[0]), before=before, stride=2)
 
 
-def test_requests_of_which_a_killed_build_could_not_note_anything_are_removed_and_those_of_others_left(
+def test_unjournaled_arqs_of_a_killed_build_are_removed_and_other_arqs_stay(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made: list[str] = []
@@ -265,7 +265,7 @@ def test_requests_of_which_a_killed_build_could_not_note_anything_are_removed_an
             raise Crash
         return found
 
-    others = [arq["uuid"] for arq in equip(cloud).accelerators.create_requests("crypto")]
+    others = [arq["uuid"] for arq in add_accelerators(cloud).accelerators.create_requests("crypto")]
     monkeypatch.setattr(HttpAccelerators, "create_requests", killed)
     accelerated(cloud)
     cloud.run()
@@ -285,15 +285,15 @@ def test_requests_that_a_conductor_makes_after_it_was_taken_over_are_taken_back(
     def late(accelerators: Any, profile: str) -> list[dict[str, Any]]:
         if not stalled:
             stalled.append(True)
-            rob(cloud)
+            take_over_workflows(cloud)
         return create(accelerators, profile)
 
     monkeypatch.setattr(HttpAccelerators, "create_requests", late)
-    begun = equip(cloud).clock.seconds
-    alive = tell(cloud, accelerated)
+    begun = add_accelerators(cloud).clock.seconds
+    alive = run_scenario(cloud, accelerated)
     assert [server.vm_state for server in alive.values()] == ["active"]
     assert cloud.clock.seconds - begun < ABANDONED_AFTER_S  # nothing was left that the other had to wait for
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_requests_that_another_conductor_has_bound_in_this_moment_are_taken_as_bound(
@@ -306,7 +306,7 @@ def test_requests_that_another_conductor_has_bound_in_this_moment_are_taken_as_b
         bind(accelerators, bindings)
 
     monkeypatch.setattr(HttpAccelerators, "bind", late)
-    assert [server.vm_state for server in tell(equip(cloud), accelerated).values()] == ["active"]
+    assert [server.vm_state for server in run_scenario(add_accelerators(cloud), accelerated).values()] == ["active"]
 
 
 def test_a_conductor_that_was_taken_over_leaves_noted_requests_to_the_other(
@@ -319,9 +319,9 @@ def test_a_conductor_that_was_taken_over_leaves_noted_requests_to_the_other(
         bind(accelerators, bindings)
         if not stalled:
             stalled.append(True)
-            rob(cloud)
+            take_over_workflows(cloud)
 
     monkeypatch.setattr(HttpAccelerators, "bind", late)
-    assert [server.vm_state for server in tell(equip(cloud), accelerated).values()] == ["active"]
+    assert [server.vm_state for server in run_scenario(add_accelerators(cloud), accelerated).values()] == ["active"]
     assert stalled
     assert not [call for call in cloud.calls if call.startswith("accelerator DELETE")]

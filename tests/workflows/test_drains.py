@@ -10,7 +10,7 @@ from kilonova.core.context import Context
 from kilonova.db.queries.hosts import COMPUTE
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable
-from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host, set_enabled, steer
+from tests.workflows.live_migration_scenarios import HOST, control_migration, migrate_live, on_host, set_enabled
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.scenarios import booted, server_group
 
@@ -82,7 +82,7 @@ def test_a_drain_waits_for_a_busy_server_and_for_one_that_is_on_its_way_there(cl
     move_batches.start(cloud.api, ADMIN, HOST, "drain")
     wait(cloud, 5)
     assert statuses(cloud) == ["running", "waiting"]
-    steer(cloud, busy, "force_complete")
+    control_migration(cloud, busy, "force_complete")
     cloud.run(until=lambda: status(cloud, busy) == "completed")
     wait(cloud, 5)
     assert statuses(cloud) == ["running", "gone"]

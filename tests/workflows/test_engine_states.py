@@ -24,11 +24,11 @@ from tests.workflows.harness import (
     JumpingClock,
     ManualPool,
     ManualTimers,
-    _Holder,
+    _ConductorStub,
     expire_leases,
     live_rows,
 )
-from tests.workflows.toy import CELL, SERVER, begin, check_end, kept_events, make_world, toy
+from tests.workflows.toy import CELL, SERVER, begin, check_end, kept_events, make_toy_context, toy
 
 pytestmark = pytest.mark.integration
 
@@ -44,7 +44,7 @@ class Process:
     def __init__(self, api: Any, me: str, jumping: JumpingClock) -> None:
         self.me, self.pool, self.timers = me, ManualPool(), ManualTimers(jumping)
         self.engine = Engine(api, [toy()], NullRecorder(), me=me, pool=self.pool, timers=self.timers)
-        handlers = Conductor.handlers(_Holder(self.engine))  # type: ignore[arg-type]
+        handlers = Conductor.handlers(_ConductorStub(self.engine))  # type: ignore[arg-type]
         self.stop = api.bus.serve("conductor", handlers, address=me)
 
 
@@ -63,7 +63,7 @@ class Interleavings(RuleBasedStateMachine):
 
     @initialize(hosts=st.integers(1, 3), bad=st.sets(st.integers(1, 3)), away=st.integers(0, 4))
     def new_world(self, hosts: int, bad: set[int], away: int) -> None:
-        self.api, self.bus_pool = make_world(self.folder, self.faults)
+        self.api, self.bus_pool = make_toy_context(self.folder, self.faults)
         self.api.outside.bad_hosts = {f"host-{n}" for n in bad}
         self.api.outside.unavailable = away
         for id_, subject in SUBJECTS.items():

@@ -12,11 +12,11 @@ from kilonova.workflows.catalogue import WORKFLOWS
 from tests.workflows import faults, transport_faults
 from tests.workflows.faults import DELETE, TAKE_OVER, disturb, failures_of, overrides_of
 from tests.workflows.harness import _flat
-from tests.workflows.workflow_scenarios import STORIES, without_story
+from tests.workflows.workflow_scenarios import SCENARIOS, list_missing_scenarios
 
 SAMPLE = 2
 """How many faults of each kind the integration tier injects into a scenario."""
-ONE_PER_WORKFLOW = list({story.runs: story for story in reversed(STORIES)}.values())
+ONE_PER_WORKFLOW = list({story.runs: story for story in reversed(SCENARIOS)}.values())
 
 
 def cases(stories, *, fast=(), sampled=None):
@@ -35,8 +35,8 @@ def cases(stories, *, fast=(), sampled=None):
     )
 
 
-def test_every_workflow_and_every_action_has_its_story() -> None:
-    assert without_story(WORKFLOWS, (CREATE, *ACTIONS)) == []
+def test_every_workflow_and_every_action_has_a_scenario() -> None:
+    assert list_missing_scenarios(WORKFLOWS, (CREATE, *ACTIONS)) == []
 
 
 def test_workflows_that_override_others_wait_for_them_first() -> None:
@@ -45,7 +45,7 @@ def test_workflows_that_override_others_wait_for_them_first() -> None:
     assert without == [], 'the first step must be Step("settle", others_end(), NOTHING, why=…)'
 
 
-@pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
+@pytest.mark.parametrize("story", SCENARIOS, ids=lambda story: story.name)
 def test_undisturbed(walk, story):
     told = walk.plain(story)
     assert told.after.vm_state == story.ends
@@ -54,7 +54,7 @@ def test_undisturbed(walk, story):
     assert bool(told.server) == story.has_server
 
 
-@cases(STORIES, fast=ONE_PER_WORKFLOW)
+@cases(SCENARIOS, fast=ONE_PER_WORKFLOW)
 def test_killed_anywhere(walk, story, most):
     assert faults.kill(walk, story, most=most) > 0
 
@@ -65,32 +65,32 @@ def test_killed_anywhere_while_its_last_step_fails(walk, story, most):
     assert faults.kill(walk, story, [one for one in own if one.late and not one.retriable][-1], most) > 0
 
 
-@cases(STORIES, sampled=ONE_PER_WORKFLOW)
+@cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
 def test_taken_over_by_another_conductor_anywhere(walk, story, most):
     assert disturb(walk, story, TAKE_OVER, most) > 0
 
 
-@cases([story for story in STORIES if story.has_server], sampled=[one for one in ONE_PER_WORKFLOW if one.has_server])
+@cases([story for story in SCENARIOS if story.has_server], sampled=[one for one in ONE_PER_WORKFLOW if one.has_server])
 def test_deleted_anywhere(walk, story, most):
     assert disturb(walk, story, DELETE, most) > 0
 
 
-@cases([story for story in STORIES if overrides_of(story)])
+@cases([story for story in SCENARIOS if overrides_of(story)])
 def test_overridden_anywhere(walk, story, most):
     for other in overrides_of(story):
         assert disturb(walk, story, other, most) > 0
 
 
-@cases(STORIES, fast=ONE_PER_WORKFLOW)
+@cases(SCENARIOS, fast=ONE_PER_WORKFLOW)
 def test_failing_at_each_step(walk, story, most):
     assert faults.fail(walk, story, most) >= min(2, most or 2)
 
 
-@cases(STORIES, sampled=ONE_PER_WORKFLOW)
+@cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
 def test_every_do_and_undo_twice(walk, story, most):
     assert faults.repeat(walk, story, most) >= 1
 
 
-@cases(STORIES, sampled=ONE_PER_WORKFLOW)
-def test_with_a_mishap(walk, story, most):
-    assert transport_faults.suffer(walk, story, everywhere=most is None) > 0
+@cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
+def test_with_a_transport_fault(walk, story, most):
+    assert transport_faults.inject_transport_faults(walk, story, everywhere=most is None) > 0

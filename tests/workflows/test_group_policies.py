@@ -16,11 +16,11 @@ from tests.workflows.invariants import assert_stable
 from tests.workflows.scenarios import (
     boot,
     booted,
+    delete_all_servers,
     remove,
+    run_scenario,
+    run_with_kills,
     server_group,
-    tell,
-    tell_through_kills,
-    tidy,
 )
 
 EVERYWHERE = {f"sim-000{n}" for n in range(1, HOSTS + 1)}
@@ -49,7 +49,7 @@ def test_of_two_servers_that_need_the_same_alternate_one_is_in_error_and_says_wh
     cloud = clouds(max_attempts=2)
     fail_first(cloud, 2)
     of = server_group(cloud)
-    alive = tell(cloud, lambda cloud: boot(cloud, 2, hints={"group": [of]}))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, 2, hints={"group": [of]}))
     (there,) = (server for server in alive.values() if server.vm_state == "active")
     (lost,) = (server for server in alive.values() if server.vm_state == "error")
     fault = servers.get_faults(cloud.files["cell1"], [lost.uuid])[lost.uuid]
@@ -69,18 +69,18 @@ def test_of_two_servers_that_need_the_same_alternate_one_is_in_error_and_says_wh
         ("build", 2, 1),
         ("server group policy anti-affinity", 1, 0),
     ]
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_forbidden_host_is_passed_over_for_the_next_alternate_and_has_failed_no_build(cloud: Cloud) -> None:
     fail_first(cloud, 2)
     of = server_group(cloud)
-    alive = tell(cloud, lambda cloud: boot(cloud, 2, hints={"group": [of]}))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, 2, hints={"group": [of]}))
     hosts = {server.host for server in alive.values()}
     assert {server.vm_state for server in alive.values()} == {"active"}
     assert len(hosts) == 2
     assert failed_builds(cloud) == dict.fromkeys(EVERYWHERE - hosts, 1)
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_server_whose_host_fails_does_not_leave_those_it_is_to_be_with(cloud: Cloud) -> None:
@@ -90,20 +90,20 @@ def test_a_server_whose_host_fails_does_not_leave_those_it_is_to_be_with(cloud: 
     cloud.bad_hosts = {str(home)}
     (second,) = (
         server
-        for uuid, server in tell(cloud, lambda cloud: boot(cloud, hints={"group": [of]})).items()
+        for uuid, server in run_scenario(cloud, lambda cloud: boot(cloud, hints={"group": [of]})).items()
         if uuid != first
     )
     assert (second.vm_state, len(cloud.spawns)) == ("error", 2)
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_preference_gives_way_to_a_host_that_works(cloud: Cloud) -> None:
     of = server_group(cloud, "soft-affinity")
     (first,) = booted(cloud, hints={"group": [of]})
     cloud.bad_hosts = {str(assert_stable(cloud)[first].host)}
-    alive = tell(cloud, lambda cloud: boot(cloud, hints={"group": [of]}))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, hints={"group": [of]}))
     assert len({server.host for server in alive.values()}) == 2
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_server_without_a_group_costs_no_statement_about_groups(cloud: Cloud) -> None:
@@ -128,4 +128,4 @@ def test_boots_of_a_group_killed_anywhere_while_they_go_to_alternates_keep_apart
         hosts = [server.host for server in alive.values() if server.host]
         assert len(set(hosts)) == len(hosts)
 
-    tell_through_kills(cloud, begin, expect=expect, whole=(True,), stride=3)
+    run_with_kills(cloud, begin, expect=expect, whole=(True,), stride=3)

@@ -10,14 +10,14 @@ from kilonova.db.queries import hosts as host_rows
 from kilonova.db.queries.hosts import COMPUTE
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Crash, Faults
-from tests.workflows.scenarios import tell_through_kills
+from tests.workflows.scenarios import run_with_kills
 
 HOST = "sim-0001"
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("joins", [True, False], ids=["joins", "leaves"])
-def test_placement_knows_the_aggregates_of_a_host_that(cloud: Cloud, joins: bool) -> None:
+def test_an_aggregate_membership_change_reaches_placement_after_any_kill(cloud: Cloud, joins: bool) -> None:
     made = aggregates.create(cloud.api, "some", None)
 
     def before(cloud: Cloud) -> None:
@@ -36,7 +36,7 @@ def test_placement_knows_the_aggregates_of_a_host_that(cloud: Cloud, joins: bool
         mirrored, _ = cloud.placement.get_aggregates(node.uuid)
         assert (made.uuid in mirrored) == (HOST in aggregates.find(cloud.api, made.id).hosts)
 
-    assert tell_through_kills(cloud, begin, before=before, expect=expect, whole=(True,)) > 3
+    assert run_with_kills(cloud, begin, before=before, expect=expect, whole=(True,)) > 3
 
 
 @pytest.mark.parametrize("at", [1, 2, 3])

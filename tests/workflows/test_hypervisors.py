@@ -15,8 +15,8 @@ from kilonova.db.queries import servers
 from kilonova.embedded.volumes.tables import ATTACHMENTS
 from kilonova.virt.driver import GuestState, GuestUnharmed, HypervisorUnreachable
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import assert_stable, attachments, living
-from tests.workflows.scenarios import attach, booted, order, volume
+from tests.workflows.invariants import assert_stable, attachments, get_live_servers
+from tests.workflows.scenarios import attach, booted, request_action, volume
 
 
 @pytest.fixture
@@ -27,7 +27,7 @@ def disk(cloud: Cloud) -> str:
 
 
 def server_of(cloud: Cloud, uuid: str) -> Server:
-    return living(cloud)[uuid][1]
+    return get_live_servers(cloud)[uuid][1]
 
 
 def spec_of(cloud: Cloud, uuid: str) -> GuestSpec:
@@ -37,7 +37,7 @@ def spec_of(cloud: Cloud, uuid: str) -> GuestSpec:
     return found.spec
 
 
-def test_a_host_says_itself_how_it_reaches_a_volume(cloud: Cloud, disk: str) -> None:
+def test_the_host_provides_its_own_volume_connector(cloud: Cloud, disk: str) -> None:
     (uuid,) = booted(cloud)
     attach(cloud, uuid, disk)
     cloud.run()
@@ -58,7 +58,7 @@ def test_an_attachment_waits_for_an_agent_that_is_being_restarted(cloud: Cloud, 
     assert list(attachments(cloud).values()) == [(disk, uuid)]
 
 
-def test_an_attachment_to_a_host_that_stays_silent_leaves_the_volume_free(cloud: Cloud, disk: str) -> None:
+def test_an_attachment_to_an_unreachable_host_leaves_the_volume_free(cloud: Cloud, disk: str) -> None:
     (uuid,) = booted(cloud)
     cloud.stop_agent()
     cloud.clock.seconds += 100
@@ -72,11 +72,11 @@ def test_an_attachment_to_a_host_that_stays_silent_leaves_the_volume_free(cloud:
 def test_a_guest_that_is_started_gets_its_interfaces_as_they_are_bound_now(cloud: Cloud, action: str) -> None:
     (uuid,) = booted(cloud)
     if action == "os-start":
-        order(cloud, uuid, "os-stop")
+        request_action(cloud, uuid, "os-stop")
         cloud.run()
     (vif,) = spec_of(cloud, uuid).vifs
     cloud.network.update_port(vif.id, {"binding:profile": {"pci_slot": "0000:05:00.1"}})
-    order(cloud, uuid, action)
+    request_action(cloud, uuid, action)
     cloud.run()
     assert assert_stable(cloud)[uuid].vm_state == states.ACTIVE
     assert spec_of(cloud, uuid).vifs[0].profile["pci_slot"] == "0000:05:00.1"
@@ -91,7 +91,7 @@ def test_a_refusal_that_leaves_the_guest_unharmed_keeps_the_servers_state(
 
     (uuid,) = booted(cloud)
     monkeypatch.setattr(cloud.driver, "power", refuse)
-    order(cloud, uuid, "suspend")
+    request_action(cloud, uuid, "suspend")
     cloud.run()
     server = server_of(cloud, uuid)
     assert (server.vm_state, server.task_state) == (state, None)
@@ -101,7 +101,7 @@ def test_a_refusal_that_leaves_the_guest_unharmed_keeps_the_servers_state(
 def test_a_hard_reboot_that_reaches_no_agent_leaves_the_server_as_it_is(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     cloud.away.add("network")
-    order(cloud, uuid, "reboot-hard")
+    request_action(cloud, uuid, "reboot-hard")
     cloud.run()
     cloud.away.clear()
     assert assert_stable(cloud)[uuid].vm_state == states.ACTIVE
@@ -116,7 +116,7 @@ def changes_of(cloud: Cloud, uuid: str) -> PowerStateReporter:
 
 def test_a_server_follows_its_guest_as_soon_as_nothing_is_being_done_to_it(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    order(cloud, uuid, "pause")
+    request_action(cloud, uuid, "pause")
     cloud.driver.power(str(server_of(cloud, uuid).host), uuid, "shutdown", 0)
     changes = changes_of(cloud, uuid)
     assert changes.send() is not None
@@ -126,7 +126,9 @@ def test_a_server_follows_its_guest_as_soon_as_nothing_is_being_done_to_it(cloud
     assert server_of(cloud, uuid).vm_state == states.STOPPED
 
 
-def test_a_change_is_told_when_the_hypervisor_answers_again(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_change_is_reported_when_the_hypervisor_is_reachable_again(
+    cloud: Cloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def silent(*_: object) -> None:
         raise HypervisorUnreachable
 
@@ -143,7 +145,7 @@ def test_a_change_is_told_when_the_hypervisor_answers_again(cloud: Cloud, monkey
 def test_a_late_report_does_not_overwrite_a_newer_state(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     before, changes = server_of(cloud, uuid), changes_of(cloud, uuid)
-    order(cloud, uuid, "reboot-hard")
+    request_action(cloud, uuid, "reboot-hard")
     cloud.run()
     sync_power_state(
         cloud.files["cell1"], GuestChanged(uuid, str(before.host), states.SHUTDOWN, version=before.version)

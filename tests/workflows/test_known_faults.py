@@ -21,13 +21,13 @@ from kilonova.workflows.create import build
 from kilonova.workflows.engine.step import NOTHING, NoParams, NoState, Step, Workflow
 from tests.workflows import faults
 from tests.workflows.faults import DELETE, disturb, overrides_of
-from tests.workflows.walk import Walk
-from tests.workflows.workflow_scenarios import BY_NAME, without_story
+from tests.workflows.walk import ScenarioRunner
+from tests.workflows.workflow_scenarios import BY_NAME, list_missing_scenarios
 
 pytestmark = pytest.mark.integration
 
 
-def test_an_undo_that_forgets_the_allocation(walk: Walk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_undo_that_forgets_the_allocation(walk: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
     def forgetful(api: Any, run: Any) -> None:
         return None
 
@@ -36,14 +36,16 @@ def test_an_undo_that_forgets_the_allocation(walk: Walk, monkeypatch: pytest.Mon
         faults.fail(walk, BY_NAME["build_with_accelerators"])
 
 
-def test_a_workflow_that_a_delete_does_not_cancel(walk: Walk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_workflow_that_a_delete_does_not_cancel(walk: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
     others = {row.workflow for row in ACTIONS}
     monkeypatch.setattr(actions, "get_overridden_workflows", lambda _row: others)
     with pytest.raises(AssertionError, match="build_with_accelerators, deleted after"):
         disturb(walk, BY_NAME["build_with_accelerators"], DELETE)
 
 
-def test_a_volume_that_is_reserved_before_anything_is_journaled(walk: Walk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_volume_that_is_reserved_before_anything_is_journaled(
+    walk: ScenarioRunner, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def attach(api: ApiContext, ctx: Context, found: FoundServer, volume_id: str, **_options: Any) -> None:
         server, cell = require_cell(found)
         reserved = api.volumes.create_attachment(ctx, volume_id, server.uuid)["id"]
@@ -64,7 +66,7 @@ def test_a_volume_that_is_reserved_before_anything_is_journaled(walk: Walk, monk
         faults.kill(walk, BY_NAME["attach-volume"])
 
 
-def test_a_pause_that_ends_after_a_later_hard_reboot(walk: Walk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pause_that_ends_after_a_later_hard_reboot(walk: ScenarioRunner, monkeypatch: pytest.MonkeyPatch) -> None:
     pause = BY_NAME["pause"]
     (reboot,) = overrides_of(pause)
     monkeypatch.setattr(actions, "get_overridden_workflows", lambda _row: ())
@@ -72,9 +74,9 @@ def test_a_pause_that_ends_after_a_later_hard_reboot(walk: Walk, monkeypatch: py
         disturb(walk, pause, reboot)
 
 
-def test_a_workflow_or_an_action_without_a_story() -> None:
+def test_a_workflow_or_an_action_without_a_scenario() -> None:
     new = Workflow("new", NoParams, NoState, (Step("work", NOTHING, NOTHING),))
-    first, second = without_story((*WORKFLOWS, new), (*ACTIONS, Action("newer", "newer", workflow="power")))
+    first, second = list_missing_scenarios((*WORKFLOWS, new), (*ACTIONS, Action("newer", "newer", workflow="power")))
     assert first.startswith('No scenario runs the action newer: add Scenario("newer", ')
     assert second.startswith('No scenario runs the workflow new: add Scenario("new", ')
     assert "tests/workflows/workflow_scenarios.py" in first

@@ -18,12 +18,12 @@ from kilonova.embedded.network.ports import _SIMULATED
 from kilonova.virt.simulated.faults import FaultPlan, parse
 from kilonova.virt.simulated.settings import MigrationLink
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import assert_stable, living, ports
-from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host, steer
+from tests.workflows.invariants import assert_stable, get_live_servers, ports
+from tests.workflows.live_migration_scenarios import HOST, control_migration, migrate_live, on_host
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
 from tests.workflows.moving import evacuate, force_down
-from tests.workflows.scenarios import from_volume, guaranteed_port, order, remove
-from tests.workflows.walk import Places, _reconcile
+from tests.workflows.scenarios import from_volume, guaranteed_port, remove, request_action
+from tests.workflows.walk import FaultPoints, _reconcile
 
 
 def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:
@@ -59,7 +59,7 @@ def switch_to_post_copy(cloud: Cloud, server: str) -> None:
     assert cloud.process.agent is not None
     part = cloud.process.agent._migrations
     part._settings = replace(part._settings, live_migration_permit_post_copy=True)
-    steer(cloud, server, "force_complete")
+    control_migration(cloud, server, "force_complete")
     cloud.run(until=lambda: status(cloud, server) == "running (post-copy)")
 
 
@@ -72,10 +72,10 @@ def test_a_cut_network_rolls_the_migration_back(cloud: Cloud, moving: str) -> No
 def test_the_server_shows_the_progress_until_the_end(cloud: Cloud, server: str) -> None:
     cloud.driver._migrations._link = MigrationLink(speed=8, dirty_rate=1)
     migrate_live(cloud, server, OTHER)
-    cloud.run(until=lambda: living(cloud)[server][1].progress > 0)
-    assert 0 < living(cloud)[server][1].progress < 100
+    cloud.run(until=lambda: get_live_servers(cloud)[server][1].progress > 0)
+    assert 0 < get_live_servers(cloud)[server][1].progress < 100
     cloud.run()
-    assert living(cloud)[server][1].progress == 0
+    assert get_live_servers(cloud)[server][1].progress == 0
 
 
 def test_ports_follow_the_guest_when_post_copy_begins(cloud: Cloud, moving: str) -> None:
@@ -89,12 +89,12 @@ def test_a_cut_during_post_copy_loses_the_guest_until_a_hard_reboot(cloud: Cloud
     switch_to_post_copy(cloud, moving)
     cut_network(cloud)
     assert end(cloud, moving) == ("error", OTHER, states.ERROR)
-    order(cloud, moving, "reboot-hard")
+    request_action(cloud, moving, "reboot-hard")
     assert end(cloud, moving) == ("error", OTHER, states.ACTIVE)
 
 
 def test_an_abort_survives_the_death_of_conductor_and_hosts(cloud: Cloud, moving: str) -> None:
-    steer(cloud, moving, "abort")
+    control_migration(cloud, moving, "abort")
     cloud.kill(whole=True)
     assert end(cloud, moving) == ("cancelled", HOST, states.ACTIVE)
 
@@ -194,9 +194,9 @@ def test_a_hard_reboot_follows_a_guest_that_left_while_its_state_was_reset(cloud
     def take_over() -> None:
         if places.passed[-1] == "after migrate":
             lock_and_reset.reset(cloud.api, cloud.context, find(cloud.api, cloud.context, server), "active")
-            order(cloud, server, "reboot-hard")
+            request_action(cloud, server, "reboot-hard")
 
-    cloud.faults = places = Places(each=take_over)
+    cloud.faults = places = FaultPoints(each=take_over)
     places.armed = True
     migrate_live(cloud, server, OTHER)
     assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
@@ -233,7 +233,9 @@ def test_a_port_gets_its_bandwidth_from_the_destination(cloud: Cloud) -> None:
     migrate_live(cloud, server, OTHER)
     assert end(cloud, server) == ("completed", OTHER, states.ACTIVE)
     (provider,) = set(cloud.network.show_port(port)["binding:profile"]["allocation"].values())
-    assert cloud.placement.show_provider(provider)["root_provider_uuid"] == living(cloud)[server][1].compute_id
+    assert (
+        cloud.placement.show_provider(provider)["root_provider_uuid"] == get_live_servers(cloud)[server][1].compute_id
+    )
 
 
 def test_an_evacuation_spares_a_guest_that_has_just_arrived_elsewhere(cloud: Cloud, moving: str) -> None:
@@ -241,6 +243,6 @@ def test_an_evacuation_spares_a_guest_that_has_just_arrived_elsewhere(cloud: Clo
     force_down(cloud, HOST)
     evacuate(cloud, moving)
     cloud.run()
-    _, found = living(cloud)[moving]
+    _, found = get_live_servers(cloud)[moving]
     assert (found.host, found.task_state) == (OTHER, None)
     assert "needs no evacuation" in fault(cloud, moving)

@@ -20,11 +20,11 @@ from kilonova.db.queries import servers
 from tests.workflows import moving
 from tests.workflows.cloud import Cloud
 from tests.workflows.image_requests import create_image
-from tests.workflows.invariants import assert_stable, guests, living, running_twice
+from tests.workflows.invariants import assert_stable, get_live_servers, guests, running_twice
 from tests.workflows.manila import share
-from tests.workflows.repairs import applied
-from tests.workflows.scenarios import attach_share, booted, equip, order, server_group, soft_delete
-from tests.workflows.walk import Places, Walk
+from tests.workflows.repairs import apply_findings
+from tests.workflows.scenarios import add_accelerators, attach_share, booted, request_action, server_group, soft_delete
+from tests.workflows.walk import FaultPoints, ScenarioRunner
 from tests.workflows.workflow_scenarios import BY_NAME
 
 HOSTS = {f"sim-000{number}" for number in range(1, 5)}
@@ -36,7 +36,7 @@ def after(cloud: Cloud, server: str, *requests: Callable[[Cloud, str], object]) 
         request(cloud, server)
         cloud.run()
         assert_stable(cloud)
-    return living(cloud)[server][1]
+    return get_live_servers(cloud)[server][1]
 
 
 def later(cloud: Cloud, seconds: float, *reconcilers: str) -> None:
@@ -53,9 +53,9 @@ def configure(cloud: Cloud, **options: int) -> None:
 
 
 @pytest.mark.parametrize("story", ["resize", "revertResize", "evacuate"])
-def test_two_guests_of_a_server_never_run(walk: Walk, story: str) -> None:
+def test_two_guests_of_a_server_never_run(walk: ScenarioRunner, story: str) -> None:
     twice: list[str] = []
-    walk.tell(BY_NAME[story], Places(each=lambda: twice.extend(running_twice(walk.cloud))))
+    walk.tell(BY_NAME[story], FaultPoints(each=lambda: twice.extend(running_twice(walk.cloud))))
     assert twice == []
 
 
@@ -71,7 +71,7 @@ def test_a_server_that_cannot_start_anywhere_is_in_error_until_a_hard_reboot(clo
     cloud.bad_hosts = HOSTS
     assert after(cloud, server, moving.resize).vm_state == states.ERROR
     cloud.bad_hosts = set()
-    assert after(cloud, server, partial(order, action="reboot-hard")).vm_state == states.ACTIVE
+    assert after(cloud, server, partial(request_action, action="reboot-hard")).vm_state == states.ACTIVE
 
 
 def test_a_revert_keeps_the_copy_if_the_source_has_lost_the_original(cloud: Cloud) -> None:
@@ -102,9 +102,9 @@ def test_the_only_member_of_an_affinity_group_can_move(cloud: Cloud) -> None:
 def test_shares_are_mounted_where_the_server_is(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cloud.driver, "connector", lambda host: {"host": host, "ip": f"127.0.0.{host[-1]}"})
     (server,), cloud.manila.shares = booted(cloud), [share()]
-    after(cloud, server, partial(order, action="os-stop"))
+    after(cloud, server, partial(request_action, action="os-stop"))
     after(cloud, server, partial(attach_share, share=cloud.manila.shares[0]["id"]))
-    after(cloud, server, partial(order, action="os-start"))
+    after(cloud, server, partial(request_action, action="os-start"))
     for request in (moving.migrate, moving.revert):
         host = str(after(cloud, server, request).host)
         assert [rule["access_to"] for rule in cloud.manila.rules.values() if rule["state"] == "active"] == [
@@ -113,7 +113,7 @@ def test_shares_are_mounted_where_the_server_is(cloud: Cloud, monkeypatch: pytes
 
 
 def test_accelerators_are_bound_anew_after_shelving_and_an_evacuation(cloud: Cloud) -> None:
-    (server,) = booted(equip(cloud), flavor_ref="fpga", networks="none")
+    (server,) = booted(add_accelerators(cloud), flavor_ref="fpga", networks="none")
     moving.force_down(cloud, after(cloud, server, moving.shelve, moving.offload, moving.unshelve).host)
     assert after(cloud, server, moving.evacuate).vm_state == states.ACTIVE
 
@@ -142,15 +142,15 @@ def test_nothing_confirms_a_resize_while_its_destination_is_down(cloud: Cloud) -
 def test_a_snapshot_ends_when_its_host_dies(cloud: Cloud) -> None:
     (server,) = booted(cloud)
     cloud.stop_agent()
-    moving.force_down(cloud, living(cloud)[server][1].host)
+    moving.force_down(cloud, get_live_servers(cloud)[server][1].host)
     create_image(cloud, server)
     began = cloud.clock.seconds
     cloud.run()
-    assert living(cloud)[server][1].task_state is None
+    assert get_live_servers(cloud)[server][1].task_state is None
     assert cloud.clock.seconds - began < 300
 
 
-def test_a_resize_is_confirmed_after_a_reset_and_keeps_other_moves_away_until_then(cloud: Cloud) -> None:
+def test_a_resize_is_confirmed_after_a_reset_and_blocks_other_moves_until_then(cloud: Cloud) -> None:
     server = moving.server_reset_after_a_resize(cloud)
     for request in (moving.migrate, moving.shelve):
         with pytest.raises(ResizeUnconfirmed):
@@ -189,7 +189,7 @@ def test_a_host_that_returns_switches_evacuated_guests_off_with_its_first_heartb
     assert running_twice(cloud) == []
 
 
-def test_a_late_order_to_remove_a_leftover_spares_a_guest_that_has_moved_there(cloud: Cloud) -> None:
+def test_a_late_cleanup_command_spares_a_guest_that_has_moved_to_that_host(cloud: Cloud) -> None:
     (server,) = booted(cloud)
     listed = cloud.api.bus.call(list_guests, ListGuests(tuple(HOSTS)), to="agent-1").guests
     after(cloud, server, moving.migrate, moving.revert)
@@ -208,7 +208,7 @@ def test_a_port_on_the_source_of_a_move_is_bound_to_the_host_of_its_server(cloud
 def test_a_port_on_a_host_that_no_move_explains_is_bound_again_only_by_an_operator(cloud: Cloud) -> None:
     server = after(cloud, booted(cloud)[0])
     cloud.network.update_port(server.network_info[0]["id"], {"binding:host_id": min(HOSTS - {str(server.host)})})
-    assert applied(cloud, "ports") == 1
+    assert apply_findings(cloud, "ports") == 1
     assert_stable(cloud)
 
 
@@ -221,16 +221,16 @@ def test_a_server_in_the_wrong_cell_keeps_its_guest_and_changes_its_cell(cloud: 
 
 
 @pytest.mark.integration
-def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: Walk) -> None:
+def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: ScenarioRunner) -> None:
     story, refused = BY_NAME["change-cell"], []
 
     def lock() -> None:
         try:
-            moving.asking(lock_and_reset.lock, None)(walk.cloud, walk.server)
+            moving.build_requester(lock_and_reset.lock, None)(walk.cloud, walk.server)
         except servers.ChangingCell:
             refused.append(number)
 
     for number in range(1, len(walk.plain(story).places) + 1):
-        walk.tell(story, Places(number, lock))
-        assert bool(living(walk.cloud)[walk.server][1].locked_by) == (number not in refused)
+        walk.tell(story, FaultPoints(number, lock))
+        assert bool(get_live_servers(walk.cloud)[walk.server][1].locked_by) == (number not in refused)
     assert refused

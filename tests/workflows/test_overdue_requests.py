@@ -6,7 +6,7 @@ from kilonova.compute import journaled_call
 from kilonova.compute.journaled_call import JournaledCall, RequestHoldTimeout
 from tests.workflows.invariants import assert_stable
 from tests.workflows.scenarios import attach_interface, booted, port
-from tests.workflows.walk import Places
+from tests.workflows.walk import FaultPoints
 from tests.workflows.workflow_scenarios import BY_NAME
 
 CLEAN_AT_ONCE = (
@@ -42,7 +42,7 @@ def stall_next_request(monkeypatch, cloud, meanwhile):
 
 @pytest.mark.parametrize("name", CLEAN_AT_ONCE + RECONCILED)
 def test_nothing_changes_and_nothing_is_left(walk, name, monkeypatch):
-    story, faults = BY_NAME[name], Places(repaired=name in RECONCILED)
+    story, faults = BY_NAME[name], FaultPoints(repaired=name in RECONCILED)
     walk.begin(story)
     stall_next_request(monkeypatch, walk.cloud, lambda: setattr(faults, "fired", True))
     told = walk.tell(story, faults)

@@ -15,8 +15,8 @@ from kilonova.core.context import preserved, service_context
 from kilonova.core.server import Server
 from kilonova.db.queries import requests, servers
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import assert_stable, guests, living
-from tests.workflows.scenarios import boot, booted, order, remove, rescue, soft_delete
+from tests.workflows.invariants import assert_stable, get_live_servers, guests
+from tests.workflows.scenarios import boot, booted, remove, request_action, rescue, soft_delete
 
 
 def loop(cloud: Cloud, **settings: Any) -> ReconcilerLoop:
@@ -40,7 +40,7 @@ def twice(cloud: Cloud, rounds: ReconcilerLoop, name: str) -> int:
 
 
 def here(cloud: Cloud, uuid: str) -> Server:
-    return living(cloud)[uuid][1]
+    return get_live_servers(cloud)[uuid][1]
 
 
 def power_of(cloud: Cloud, uuid: str) -> int:
@@ -83,7 +83,7 @@ def test_a_server_that_an_administrator_has_brought_back_is_counted_and_never_de
     with preserved():
         ctx = service_context()
         lock_and_reset.reset(cloud.api, ctx, find(cloud.api, ctx, uuid), "active")
-    order(cloud, uuid, "reboot-hard")
+    request_action(cloud, uuid, "reboot-hard")
     cloud.run()
     assert_stable(cloud)
     with cloud.files["api"].write() as connection:  # a process that stood still since the deletion goes on
@@ -97,7 +97,7 @@ def test_a_server_that_an_administrator_has_brought_back_is_counted_and_never_de
 
 def test_the_guest_of_a_stopped_or_deleted_server_does_not_run(cloud: Cloud) -> None:
     stopped, deleted = booted(cloud, 2)
-    order(cloud, stopped, "os-stop")
+    request_action(cloud, stopped, "os-stop")
     cloud.run()
     soft_delete(cloud, deleted)
     cloud.stop_agent()
@@ -147,7 +147,7 @@ def test_guests_of_deleted_servers_are_removed_or_switched_off_or_left_alone(clo
 def test_a_build_that_takes_too_long_ends_in_error_and_leaves_nothing(cloud: Cloud) -> None:
     (uuid,) = boot(cloud)
     cloud.stop_agent()
-    cloud.run(until=lambda: uuid in living(cloud))
+    cloud.run(until=lambda: uuid in get_live_servers(cloud))
     rounds = loop(cloud, instance_build_timeout=30)
     rounds.run("timeouts")
     assert here(cloud, uuid).vm_state == states.BUILDING
@@ -173,7 +173,7 @@ def test_a_rescue_that_takes_too_long_ends(cloud: Cloud) -> None:
 
 def test_a_soft_reboot_that_takes_too_long_becomes_a_hard_one(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    order(cloud, uuid, "reboot-soft")
+    request_action(cloud, uuid, "reboot-soft")
     cloud.clock.seconds += 61
     loop(cloud, reboot_timeout=60).run("timeouts")
     assert here(cloud, uuid).task_state == "rebooting_hard"

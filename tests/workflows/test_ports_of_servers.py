@@ -5,11 +5,11 @@ import pytest
 from kilonova.core import states
 from kilonova.db.queries import servers
 from kilonova.embedded.network import ports as embedded_ports
-from tests.workflows.invariants import assert_stable, living, ports
+from tests.workflows.invariants import assert_stable, get_live_servers, ports
 from tests.workflows.live_migration_scenarios import HOST, on_host
 from tests.workflows.moving import confirm, migrate
 from tests.workflows.network_changes import change_network
-from tests.workflows.scenarios import attach_interface, booted, detach_interface, order, port, rebuild, remove
+from tests.workflows.scenarios import attach_interface, booted, detach_interface, port, rebuild, remove, request_action
 
 
 def settled(cloud, server):
@@ -79,7 +79,7 @@ def test_a_guest_gets_the_current_mtu_when_it_starts_or_moves(cloud):
     (server,) = booted(cloud)
     change_network(cloud, mtu=1400)
     assert mtus() == (1500, 1500)
-    order(cloud, server, "reboot-hard")
+    request_action(cloud, server, "reboot-hard")
     assert mtus() == (1400, 1400)
     change_network(cloud, mtu=1300)
     migrate(cloud, server)
@@ -101,7 +101,7 @@ def test_a_hard_reboot_leaves_the_guest_alone_if_its_port_cannot_be_bound(cloud,
     (server,) = on_host(cloud)
     unbindable.add(HOST)
     cloud.calls.clear()
-    order(cloud, server, "reboot-hard")
+    request_action(cloud, server, "reboot-hard")
     assert settled(cloud, server).vm_state == states.ACTIVE
     assert "Binding failed for port" in fault(cloud, server)
     assert any(call.startswith("network PUT") for call in cloud.calls), "the binding was not tried again"
@@ -116,4 +116,4 @@ def test_a_server_moves_to_a_host_on_which_a_failed_migration_has_left_a_binding
     cloud.run()
     confirm(cloud, server)
     assert settled(cloud, server).host != HOST
-    assert living(cloud)[server][1].vm_state == states.ACTIVE
+    assert get_live_servers(cloud)[server][1].vm_state == states.ACTIVE

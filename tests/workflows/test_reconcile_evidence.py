@@ -25,8 +25,8 @@ from kilonova.workflows.steps import accelerators
 from tests.workflows import moving
 from tests.workflows.cloud import PROJECT, QUOTAS
 from tests.workflows.database_backups import restore, save
-from tests.workflows.invariants import allocations, assert_stable, attachments, guests, living, ports, volumes
-from tests.workflows.repairs import applied, by_hand, pending, run_twice
+from tests.workflows.invariants import allocations, assert_stable, attachments, get_live_servers, guests, ports, volumes
+from tests.workflows.repairs import apply_findings, pending, reconcile_manually, run_twice
 from tests.workflows.scenarios import (
     attach,
     attach_interface,
@@ -35,10 +35,10 @@ from tests.workflows.scenarios import (
     detach,
     detach_interface,
     from_volume,
-    order,
     port,
     remove,
     report_event,
+    request_action,
     volume,
 )
 
@@ -52,14 +52,14 @@ def settings(**values):
 
 
 def server_of(cloud, uuid):
-    return living(cloud)[uuid][1]
+    return get_live_servers(cloud)[uuid][1]
 
 
 def macs(cloud, uuid):
     return [nic.mac_address for nic in cloud.driver.diagnostics(server_of(cloud, uuid).host, uuid).nics]
 
 
-def start_behind_the_back(cloud, count):
+def create_stopped_servers_with_running_guests(cloud, count):
     """Stopped servers whose guests run, as after a restore of the cell's database."""
     uuids = booted(cloud, count, networks="none")
     with cloud.files["cell1"].write() as connection:
@@ -85,7 +85,7 @@ def test_an_empty_list_of_ports_takes_no_interface(cloud, action):
     elif action == "migrate":
         moving.migrate(cloud, uuid)
     elif action == "reboot-hard":
-        order(cloud, uuid, action)
+        request_action(cloud, uuid, action)
     else:
         report_event(cloud, action, uuid, "")
     cloud.run()
@@ -145,7 +145,7 @@ def test_short_pages_hide_no_attachment(cloud, monkeypatch):
     monkeypatch.setattr(lists, "MAX_PAGE", 1)
     assert len(cloud.volumes.list_attachments(None, all_tenants=True)) == 3
     assert len(cloud.volumes.list_volumes(None, all_tenants=True)) == 3
-    assert by_hand(cloud, "volumes", dry_run=True).left == ()
+    assert reconcile_manually(cloud, "volumes", dry_run=True).left == ()
 
 
 def test_a_volume_that_was_just_created_is_found_with_one_request(cloud, monkeypatch):
@@ -181,15 +181,15 @@ def test_a_port_of_novas_server_on_a_host_of_the_same_name_has_no_repair(cloud):
     assert run_twice(cloud) == 0
     (found,) = pending(cloud, "ports")
     with pytest.raises(reconciler_loop.FindingNotRepairable):
-        by_hand(cloud, "ports", apply=(found.id,))
-    assert by_hand(cloud, "ports", apply_all=True).done == ()
+        reconcile_manually(cloud, "ports", apply=(found.id,))
+    assert reconcile_manually(cloud, "ports", apply_all=True).done == ()
     assert foreign in ports(cloud)
 
 
 def test_a_port_of_another_kind_of_device_on_our_host_is_no_finding(cloud):
     body = {"device_id": ids.new_uuid(), "device_owner": "trunk:subport", "binding:host_id": "sim-0001"}
     cloud.network.update_port(port(cloud), body)
-    assert by_hand(cloud, "ports", dry_run=True).left == ()
+    assert reconcile_manually(cloud, "ports", dry_run=True).left == ()
 
 
 def test_a_delete_unbinds_a_bound_port_without_a_record_and_deletes_an_unmarked_one_of_the_row(cloud):
@@ -250,7 +250,7 @@ def test_an_unmarked_port_that_a_deleted_servers_row_names_as_ours_is_deleted(cl
 
 def test_recorded_deletes_are_completed_beyond_the_limit_while_other_repairs_stop(clouds):
     cloud = clouds()
-    start_behind_the_back(cloud, MANY)
+    create_stopped_servers_with_running_guests(cloud, MANY)
     deleted = booted(cloud, MANY, networks="none")
     cloud.stop_agent()
     cloud.clock.seconds += 100
@@ -355,7 +355,7 @@ def test_moves_are_completed_beyond_the_limit(clouds):
 )
 def test_a_run_beyond_the_limit_removes_nothing(clouds, count, limit, stopped):
     cloud = clouds(settings=settings(max_affected_servers=limit))
-    start_behind_the_back(cloud, count)
+    create_stopped_servers_with_running_guests(cloud, count)
     run_twice(cloud, "guests")
     assert running(cloud) == (0 if stopped else count)
     assert [one.reason for one in pending(cloud, "guests")] == [findings.OVER_LIMIT] * running(cloud)
@@ -363,19 +363,19 @@ def test_a_run_beyond_the_limit_removes_nothing(clouds, count, limit, stopped):
 
 def test_an_operator_applies_more_than_the_limit_only_by_ids_or_without_the_limit(clouds):
     cloud = clouds(settings=settings(max_affected_servers=1))
-    start_behind_the_back(cloud, 4)
+    create_stopped_servers_with_running_guests(cloud, 4)
     run_twice(cloud, "guests")
-    assert by_hand(cloud, "guests").done == ()
+    assert reconcile_manually(cloud, "guests").done == ()
     with pytest.raises(reconciler_loop.TooManyServersAffected):
-        by_hand(cloud, "guests", apply_all=True)
+        reconcile_manually(cloud, "guests", apply_all=True)
     chosen = tuple(one.id for one in pending(cloud, "guests")[:2])
     with pytest.raises(reconciler_loop.FindingNotFound):
-        by_hand(cloud, "guests", apply=(*chosen, "unknown"))
-    assert len(by_hand(cloud, "guests", apply=chosen, dry_run=True).left) == 2
+        reconcile_manually(cloud, "guests", apply=(*chosen, "unknown"))
+    assert len(reconcile_manually(cloud, "guests", apply=chosen, dry_run=True).left) == 2
     assert running(cloud) == 4
-    by_hand(cloud, "guests", apply=chosen)
+    reconcile_manually(cloud, "guests", apply=chosen)
     assert running(cloud) == 2
-    by_hand(cloud, "guests", apply_all=True, no_limit=True)
+    reconcile_manually(cloud, "guests", apply_all=True, no_limit=True)
     assert running(cloud) == 0
 
 
@@ -395,10 +395,10 @@ def test_report_only_mode_changes_nothing_and_logs_a_finding_once(clouds, caplog
     cloud.start_agent()
     with caplog.at_level(logging.WARNING, reconciler_loop.LOG.name):
         assert run_twice(cloud) == 0
-    assert by_hand(cloud, "guests").done == ()
+    assert reconcile_manually(cloud, "guests").done == ()
     (found,) = pending(cloud, "guests")
     assert (found.reason, caplog.text.count(found.id), len(guests(cloud))) == (findings.REPORT_ONLY, 1, 1)
-    assert applied(cloud, "guests") == 1
+    assert apply_findings(cloud, "guests") == 1
     assert guests(cloud) == set()
 
 

@@ -16,11 +16,11 @@ from kilonova.core import ids, states
 from kilonova.db import cell_schema
 from kilonova.db.queries import requests, servers
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import allocations, assert_stable, attachments, guests, living, ports, volumes
-from tests.workflows.repairs import applied, by_hand, pending
-from tests.workflows.scenarios import attach, booted, detach, from_volume, port, tidy, volume
+from tests.workflows.invariants import allocations, assert_stable, attachments, get_live_servers, guests, ports, volumes
+from tests.workflows.repairs import apply_findings, pending, reconcile_manually
+from tests.workflows.scenarios import attach, booted, delete_all_servers, detach, from_volume, port, volume
 
-NOBODY = "11111111-1111-4111-8111-111111111111"
+UNKNOWN_ID = "11111111-1111-4111-8111-111111111111"
 
 
 def repaired(cloud: Cloud, name: str) -> int:
@@ -48,7 +48,7 @@ def test_a_volume_reserved_for_a_server_that_does_not_have_it_becomes_free(cloud
     (uuid,) = booted(cloud)
     cloud.volumes.create_attachment(None, disk, uuid)
     assert volumes(cloud)[disk][0] == "reserved"
-    assert applied(cloud, "volumes") == 1
+    assert apply_findings(cloud, "volumes") == 1
     assert volumes(cloud)[disk][0] == "available"
 
 
@@ -59,7 +59,7 @@ def test_a_volume_that_nobody_detaches_stays_with_its_server(cloud: Cloud, disk:
     cloud.volumes.begin_detaching(None, disk)
     assert repaired(cloud, "volumes") == 1
     assert assert_stable(cloud)[uuid].attachments
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 @pytest.mark.parametrize(
@@ -72,12 +72,12 @@ def test_an_attachment_of_an_unknown_server_is_reported_on_our_host_and_has_a_re
     """Another compute service may use the same volume service, and hosts of the same names."""
     if our_volume:
         cloud.volumes.set_metadata(None, disk, {DEVICE_METADATA_KEY: ids.new_uuid()})
-    made = cloud.volumes.create_attachment(None, disk, NOBODY, connector=host and {"host": host})
+    made = cloud.volumes.create_attachment(None, disk, UNKNOWN_ID, connector=host and {"host": host})
     if host is not None:
         cloud.volumes.complete_attachment(None, made["id"])
     assert repaired(cloud, "volumes") == 0
     assert [one.repairable for one in pending(cloud, "volumes")] == repairable
-    by_hand(cloud, "volumes", apply_all=True)
+    reconcile_manually(cloud, "volumes", apply_all=True)
     assert len(attachments(cloud)) == 1 - sum(repairable)
 
 
@@ -99,7 +99,7 @@ def test_a_volume_that_another_server_has_by_now_is_taken_from_the_first(cloud: 
     cloud.volumes.delete_attachment(None, attachment)
     attach(cloud, second, disk)
     cloud.run()
-    assert applied(cloud, "volumes") == 1
+    assert apply_findings(cloud, "volumes") == 1
     alive = assert_stable(cloud)
     assert {uuid for uuid, server in alive.items() if server.attachments} == {second}
 
@@ -111,8 +111,8 @@ def test_a_server_whose_root_volume_is_gone_is_in_error_and_can_be_deleted(cloud
     (attachment,) = attachments(cloud)
     cloud.volumes.delete_attachment(None, attachment)
     cloud.volumes.delete(None, root)
-    assert applied(cloud, "volumes") == 1
-    assert living(cloud)[uuid][1].vm_state == "error"
+    assert apply_findings(cloud, "volumes") == 1
+    assert get_live_servers(cloud)[uuid][1].vm_state == "error"
     assert root in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
     assert repaired(cloud, "volumes") == 0
 
@@ -138,29 +138,34 @@ def test_nothing_under_way_is_touched(cloud: Cloud, disk: str) -> None:
 def bound(cloud: Cloud, host: str, profile: dict[str, Any]) -> str:
     """A port bound to a host for a server that nobody knows."""
     made = port(cloud)
-    body = {"device_id": NOBODY, "device_owner": "compute:nova", "binding:host_id": host, "binding:profile": profile}
+    body = {
+        "device_id": UNKNOWN_ID,
+        "device_owner": "compute:nova",
+        "binding:host_id": host,
+        "binding:profile": profile,
+    }
     cloud.network.update_port(made, body)
     return made
 
 
 def test_an_operator_deletes_a_port_that_was_made_for_an_unknown_server(cloud: Cloud) -> None:
-    made = bound(cloud, "sim-0001", {SERVER_PROFILE_KEY: NOBODY})
-    assert applied(cloud, "ports") == 1
+    made = bound(cloud, "sim-0001", {SERVER_PROFILE_KEY: UNKNOWN_ID})
+    assert apply_findings(cloud, "ports") == 1
     assert cloud.network.list_ports(id=made) == []
 
 
 def test_a_port_on_a_host_that_is_not_ours_is_left_alone(cloud: Cloud) -> None:
-    kept = bound(cloud, "elsewhere", {SERVER_PROFILE_KEY: NOBODY})
+    kept = bound(cloud, "elsewhere", {SERVER_PROFILE_KEY: UNKNOWN_ID})
     assert repaired(cloud, "ports") == 0
     assert kept in ports(cloud)
 
 
 def test_an_interface_whose_port_is_gone_leaves_the_server(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    (vif,) = living(cloud)[uuid][1].network_info
+    (vif,) = get_live_servers(cloud)[uuid][1].network_info
     cloud.network.delete_port(vif["id"])
     cloud.net.outbox._queue.clear()  # the event is lost
-    assert applied(cloud, "ports") == 1
+    assert apply_findings(cloud, "ports") == 1
     assert assert_stable(cloud)[uuid].network_info == []
 
 
@@ -175,16 +180,16 @@ def test_a_server_that_no_mapping_knows_can_be_reached_again(cloud: Cloud) -> No
     assert repaired(cloud, "mappings") == 1
     assert set(assert_stable(cloud)) == {uuid}
     spec = requests.get_specs(cloud.files["api"], [uuid])[uuid]
-    assert (spec.flavor.memory_mb, spec.is_bfv) == (living(cloud)[uuid][1].memory_mb, True)
-    tidy(cloud)
+    assert (spec.flavor.memory_mb, spec.is_bfv) == (get_live_servers(cloud)[uuid][1].memory_mb, True)
+    delete_all_servers(cloud)
 
 
 def test_a_mapping_without_a_server_counts_no_more(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    lost = msgspec.structs.replace(living(cloud)[uuid][1], uuid=NOBODY)
+    lost = msgspec.structs.replace(get_live_servers(cloud)[uuid][1], uuid=UNKNOWN_ID)
     with cloud.files["api"].write() as c:
         requests.restore_mapping(c, lost, [], cloud.cell1)
-    assert applied(cloud, "mappings") == 1
+    assert apply_findings(cloud, "mappings") == 1
     assert_stable(cloud)
 
 
@@ -204,15 +209,15 @@ def test_a_guest_that_our_agent_made_for_a_server_that_nobody_knows_is_removed_b
     with cloud.files["cell1"].write() as c:
         c.execute(sa.update(cell_schema.instances).values(uuid=ids.new_uuid()))
     assert repaired(cloud, "guests") == 1  # the server that has no guest is in ERROR
-    assert [server.vm_state for _, server in living(cloud).values()] == ["error"]
+    assert [server.vm_state for _, server in get_live_servers(cloud).values()] == ["error"]
     assert [server for server, _ in guests(cloud)] == [uuid]
-    assert applied(cloud, "guests") == 1
+    assert apply_findings(cloud, "guests") == 1
     assert guests(cloud) == set()
 
 
 def test_a_server_is_as_its_guest_is_when_that_was_stopped_by_itself(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    cloud.driver.power(str(living(cloud)[uuid][1].host), uuid, "shutdown", 0)
+    cloud.driver.power(str(get_live_servers(cloud)[uuid][1].host), uuid, "shutdown", 0)
     assert repaired(cloud, "guests") == 1
     server = assert_stable(cloud)[uuid]
     assert (server.vm_state, server.power_state) == (states.STOPPED, states.SHUTDOWN)

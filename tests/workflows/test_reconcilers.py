@@ -22,9 +22,9 @@ from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.virt.driver import GuestState
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import live_rows
-from tests.workflows.invariants import allocations, assert_stable, guests, living
-from tests.workflows.repairs import applied, pending
-from tests.workflows.scenarios import Interruption, boot, booted, remove, report_event, server_group, tidy
+from tests.workflows.invariants import allocations, assert_stable, get_live_servers, guests
+from tests.workflows.repairs import apply_findings, pending
+from tests.workflows.scenarios import Interruption, boot, booted, delete_all_servers, remove, report_event, server_group
 
 LIST_EACH_S = ComputeSettings().sync_power_state_interval
 
@@ -98,7 +98,7 @@ def test_a_guest_on_another_host_than_its_servers_is_reported_if_it_is_the_only_
     cloud: Cloud,
 ) -> None:
     (uuid,) = booted(cloud)
-    server = living(cloud)[uuid][1]
+    server = get_live_servers(cloud)[uuid][1]
     other = next(host for host in cloud.driver.hosts() if host != server.host)
     with cloud.files["cell1"].write() as c:
         c.execute(sa.update(cell_schema.instances).values(host=other))
@@ -118,7 +118,7 @@ def test_a_guest_on_another_host_than_its_servers_is_reported_if_it_is_the_only_
 
 def test_a_guest_that_arrived_by_a_live_migration_with_an_unknown_end_is_kept(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    arrived_at = str(living(cloud)[uuid][1].host)
+    arrived_at = str(get_live_servers(cloud)[uuid][1].host)
     source = next(host for host in cloud.driver.hosts() if host != arrived_at)
     migration = {"migration_type": "live-migration", "status": "error", "dest_compute": arrived_at}
     with cloud.files["cell1"].write() as c:
@@ -130,7 +130,7 @@ def test_a_guest_that_arrived_by_a_live_migration_with_an_unknown_end_is_kept(cl
 
 def test_a_guest_that_was_never_ours_is_left_alone(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    host = str(living(cloud)[uuid][1].host)
+    host = str(get_live_servers(cloud)[uuid][1].host)
     own = cloud.driver.guests
     stranger = GuestState(ids.new_uuid(), "by-hand", 1)
     cloud.driver.guests = lambda asked: [*own(asked), *([stranger] if asked == host else [])]  # type: ignore[assignment, method-assign]
@@ -152,7 +152,7 @@ def test_guests_of_builds_under_way_are_left_alone(clouds: Callable[..., Cloud])
 
 def test_allocations_of_an_unknown_consumer_are_released_only_by_an_operator(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    provider = living(cloud)[uuid][1].compute_id
+    provider = get_live_servers(cloud)[uuid][1].compute_id
     orphan = ids.new_uuid()
     cloud.placement.claim(
         orphan,
@@ -161,7 +161,7 @@ def test_allocations_of_an_unknown_consumer_are_released_only_by_an_operator(clo
         "u",
         version="1.36",
     )
-    assert applied(cloud, "allocations") == 1
+    assert apply_findings(cloud, "allocations") == 1
     assert {consumer for consumer, *_ in allocations(cloud)} == {uuid}
 
 
@@ -174,12 +174,12 @@ def test_allocations_of_a_server_in_error_without_a_host_are_released(cloud: Clo
     assert cloud.rounds.run("allocations") == 1
     assert allocations(cloud) == set()
     cloud.rounds.run("guests")  # the guest is nobody's as well
-    assert uuid in living(cloud)
+    assert uuid in get_live_servers(cloud)
 
 
 def test_what_other_services_hold_is_left_alone(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    provider = str(living(cloud)[uuid][1].compute_id)
+    provider = str(get_live_servers(cloud)[uuid][1].compute_id)
     other = {"allocations": {provider: {"resources": {"DISK_GB": 1}}}, "mappings": {"": [provider]}}
     cloud.placement.claim(ids.new_uuid(), other, "p", "u", version="1.36")
     move = ids.new_uuid()
@@ -196,7 +196,7 @@ def test_what_other_services_hold_is_left_alone(cloud: Cloud) -> None:
     assert cloud.rounds.run("allocations") == 0
 
 
-def test_the_room_of_a_request_that_still_waits_is_left_alone(cloud: Cloud) -> None:
+def test_allocations_of_a_pending_request_are_left_alone(cloud: Cloud) -> None:
     (uuid,) = boot(cloud)
     found: list[int] = []
 
@@ -218,7 +218,7 @@ def test_the_room_of_a_request_that_still_waits_is_left_alone(cloud: Cloud) -> N
 def test_a_host_that_a_member_holds_without_being_there_is_free_after_a_while(cloud: Cloud) -> None:
     of = server_group(cloud)
     here, gone = booted(cloud, 2, hints={"group": [of]})
-    home = str(living(cloud)[here][1].host)
+    home = str(get_live_servers(cloud)[here][1].host)
     remove(cloud, gone)
     cloud.run()
     free = [host for host in cloud.driver.hosts() if host != home]
@@ -258,7 +258,7 @@ def test_a_held_workflow_of_a_server_that_is_there_is_let_go_in_time(cloud: Clou
     wait(cloud, stuck_boots.GRACE_S + 1)
     assert cloud.rounds.run("stuck_boots") == 1
     cloud.run()
-    assert living(cloud) == {}
+    assert get_live_servers(cloud) == {}
 
 
 def test_a_held_workflow_of_a_server_that_was_never_handed_over_is_discarded_with_it(cloud: Cloud) -> None:
@@ -268,7 +268,7 @@ def test_a_held_workflow_of_a_server_that_was_never_handed_over_is_discarded_wit
         requests.delete_unscheduled(c, uuid)
     wait(cloud, stuck_boots.GRACE_S + 1)
     assert cloud.rounds.run("stuck_boots") == 1
-    assert living(cloud) == {}
+    assert get_live_servers(cloud) == {}
     assert live_rows(cloud.api) == []
     cloud.rounds.run("guests")
     cloud.rounds.run("allocations")
@@ -287,8 +287,8 @@ def test_a_request_that_no_workflow_knows_ends_in_cell0_with_a_fault(cloud: Clou
     assert cloud.rounds.run("stuck_boots") == 0
     cloud.run()
     assert {server.vm_state for server in assert_stable(cloud).values()} == {"error"}
-    assert {name for name, _ in living(cloud).values()} == {"cell0"}
-    tidy(cloud)
+    assert {name for name, _ in get_live_servers(cloud).values()} == {"cell0"}
+    delete_all_servers(cloud)
 
 
 def test_a_server_marked_for_deletion_that_nobody_deletes_is_deleted(cloud: Cloud) -> None:
@@ -309,10 +309,10 @@ def test_a_server_keeps_its_state_and_loses_a_task_that_nobody_does(cloud: Cloud
         servers.update(c, uuid, {"task_state": "powering-off"})
     wait(cloud, stuck_servers.GRACE_S + 1)
     assert cloud.rounds.run("stuck_servers") == 1
-    server = living(cloud)[uuid][1]
+    server = get_live_servers(cloud)[uuid][1]
     assert (server.vm_state, server.task_state) == ("active", None)
     assert "powering-off was interrupted" in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_server_being_built_that_nobody_builds_is_in_error(cloud: Cloud) -> None:
@@ -321,7 +321,7 @@ def test_a_server_being_built_that_nobody_builds_is_in_error(cloud: Cloud) -> No
         servers.update(c, uuid, {"vm_state": "building", "task_state": "spawning"})
     wait(cloud, stuck_servers.GRACE_S + 1)
     assert cloud.rounds.run("stuck_servers") == 1
-    server = living(cloud)[uuid][1]
+    server = get_live_servers(cloud)[uuid][1]
     assert (server.vm_state, server.task_state) == ("error", None)
     assert "interrupted" in servers.get_faults(cloud.files["cell1"], [uuid])[uuid].message
     tidy_error(cloud, uuid)
@@ -368,10 +368,10 @@ def floating_ip(cloud: Cloud, port: str) -> dict[str, Any]:
 
 def test_a_floating_ip_appears_at_its_server_and_goes_with_it(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    (vif,) = living(cloud)[uuid][1].network_info
+    (vif,) = get_live_servers(cloud)[uuid][1].network_info
     made = floating_ip(cloud, vif["id"])
     cloud.run()
-    (vif,) = living(cloud)[uuid][1].network_info
+    (vif,) = get_live_servers(cloud)[uuid][1].network_info
     assert vif["floating_ips"] == [
         {
             "address": made["floating_ip_address"],
@@ -382,29 +382,29 @@ def test_a_floating_ip_appears_at_its_server_and_goes_with_it(cloud: Cloud) -> N
     assert refresh(cloud.api, cloud.cell1, uuid) is False
     cloud.network._rest.call("DELETE", f"/v2.0/floatingips/{made['id']}")
     cloud.run()
-    (vif,) = living(cloud)[uuid][1].network_info
+    (vif,) = get_live_servers(cloud)[uuid][1].network_info
     assert vif["floating_ips"] == []
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_port_that_is_deleted_leaves_the_server_with_the_event(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    (vif,) = living(cloud)[uuid][1].network_info
+    (vif,) = get_live_servers(cloud)[uuid][1].network_info
     cloud.network.delete_port(vif["id"])  # by a service, of which the network service tells nothing
     refresh(cloud.api, cloud.cell1, uuid)
-    assert living(cloud)[uuid][1].network_info == [vif]
+    assert get_live_servers(cloud)[uuid][1].network_info == [vif]
     report_event(cloud, "network-vif-deleted", uuid, vif["id"])
     cloud.run()
-    assert living(cloud)[uuid][1].network_info == []
+    assert get_live_servers(cloud)[uuid][1].network_info == []
 
 
-def test_a_refresh_of_a_server_that_is_gone_or_a_network_that_is_away_does_no_harm(cloud: Cloud) -> None:
+def test_a_refresh_is_harmless_for_a_deleted_server_or_during_a_network_outage(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    (vif,) = living(cloud)[uuid][1].network_info
+    (vif,) = get_live_servers(cloud)[uuid][1].network_info
     floating_ip(cloud, vif["id"])
     cloud.away = {"network"}
     cloud.run()
-    assert living(cloud)[uuid][1].network_info == [vif]
+    assert get_live_servers(cloud)[uuid][1].network_info == [vif]
     cloud.away = set()
     assert refresh(cloud.api, cloud.cell1, ids.new_uuid()) is False
 
@@ -412,7 +412,7 @@ def test_a_refresh_of_a_server_that_is_gone_or_a_network_that_is_away_does_no_ha
 # -- the thread ---------------------------------------------------------------------------------------------------
 
 
-def test_rounds_start_and_stop(cloud: Cloud) -> None:
+def test_the_reconciler_loop_starts_and_stops(cloud: Cloud) -> None:
     rounds = ReconcilerLoop(cloud.api)
     rounds.start()
     rounds.stop()

@@ -14,12 +14,12 @@ from kilonova.conductor.reconciler_loop import INITIAL_DELAY_S, RECONCILERS
 from kilonova.core.server import Server
 from tests.workflows.cloud import Cloud
 from tests.workflows.database_backups import FILES, restore, save
-from tests.workflows.invariants import assert_stable, guests, living, volumes
-from tests.workflows.repairs import by_hand, pending
-from tests.workflows.scenarios import attach, boot, booted, detach, from_volume, order, port, remove, volume
+from tests.workflows.invariants import assert_stable, get_live_servers, guests, volumes
+from tests.workflows.repairs import pending, reconcile_manually
+from tests.workflows.scenarios import attach, boot, booted, detach, from_volume, port, remove, request_action, volume
 
 
-def five_minutes(cloud: Cloud) -> None:
+def reconcile_for_five_minutes(cloud: Cloud) -> None:
     """Run the reconcilers for five simulated minutes, at the longest intervals that the conductor uses."""
     begun = cloud.clock.seconds
     due = {row.name: begun + INITIAL_DELAY_S + number for number, row in enumerate(RECONCILERS)}
@@ -37,7 +37,7 @@ def five_minutes(cloud: Cloud) -> None:
 def repair_by_hand(cloud: Cloud) -> None:
     """Apply all pending repairs, and release in the other services what Kilonova cannot know to be its own."""
     for row in RECONCILERS:
-        by_hand(cloud, row.name, apply_all=True)
+        reconcile_manually(cloud, row.name, apply_all=True)
     for found in pending(cloud, "ports"):
         if not found.repairable:
             unbind(cloud.api, cloud.network.show_port(found.text.split()[1]))
@@ -45,7 +45,7 @@ def repair_by_hand(cloud: Cloud) -> None:
         if not found.repairable:
             for attachment in cloud.volumes.list_attachments(None, all_tenants=True, volume_id=found.text.split()[1]):
                 cloud.volumes.delete_attachment(None, attachment["id"])
-    five_minutes(cloud)
+    reconcile_for_five_minutes(cloud)
     assert [found for row in RECONCILERS for found in pending(cloud, row.name)] == []
 
 
@@ -64,7 +64,7 @@ def history(cloud: Cloud) -> Callable[[], dict[str, str]]:
         detach(cloud, names["kept"], disks[0])
         cloud.run()
         attach(cloud, names["kept"], disks[1])
-        order(cloud, names["paused"], "pause")
+        request_action(cloud, names["paused"], "pause")
         (names["new"],) = booted(cloud, networks=[{"port": port(cloud)}], devices=from_volume())
         attach(cloud, names["new"], disks[2])
         cloud.run()
@@ -77,7 +77,7 @@ def history(cloud: Cloud) -> Callable[[], dict[str, str]]:
 def consistent(cloud: Cloud) -> dict[str, Server]:
     """Assert that the cloud is consistent and return its servers. Unused volumes and lost guests are allowed."""
     cloud.own_volumes = frozenset(volumes(cloud))
-    lost = frozenset(uuid for uuid, (_, server) in living(cloud).items() if server.vm_state == "error")
+    lost = frozenset(uuid for uuid, (_, server) in get_live_servers(cloud).items() if server.vm_state == "error")
     return assert_stable(cloud, kept_volumes=cloud.own_volumes, guestless=lost)
 
 
@@ -89,14 +89,14 @@ def test_a_database_of_an_older_moment(
     servers = history()
     restore(cloud, "old", names)
     guest_of_new = {one for one in guests(cloud) if one[0] == servers["new"]}
-    five_minutes(cloud)
+    reconcile_for_five_minutes(cloud)
     assert guest_of_new <= guests(cloud)
     repair_by_hand(cloud)
     alive = consistent(cloud)
     assert {servers["kept"], servers["paused"]} <= set(alive)
     assert {alive[servers[name]].vm_state for name in ("kept", "paused")} <= {"active", "paused"}
     repaired = cloud.rounds.leaks.copy()
-    five_minutes(cloud)
+    reconcile_for_five_minutes(cloud)
     assert cloud.rounds.leaks == repaired, "it is not at rest"
     for uuid in alive:
         remove(cloud, uuid)
@@ -114,5 +114,5 @@ def test_a_server_got_its_cell_after_the_api_database_was_copied(cloud: Cloud, v
     cloud.run()
     cloud.clock.seconds += 100
     restore(cloud, "old", ["api"])
-    five_minutes(cloud)
+    reconcile_for_five_minutes(cloud)
     assert {uuid: row.vm_state for uuid, row in consistent(cloud).items()} == {server: vm_state}

@@ -15,17 +15,17 @@ from kilonova.db import cell_schema
 from kilonova.embedded.volumes.tables import VOLUMES
 from tests.workflows.cloud import HOSTS, QUOTAS, Cloud
 from tests.workflows.harness import Faults
-from tests.workflows.invariants import allocations, assert_stable, attachments, guests, living, ports, volumes
+from tests.workflows.invariants import allocations, assert_stable, attachments, get_live_servers, guests, ports, volumes
 from tests.workflows.scenarios import (
     XLARGE,
     Interruption,
     boot,
     booted,
+    delete_all_servers,
     from_volume,
     port,
     remove,
-    tell,
-    tidy,
+    run_scenario,
     volume,
 )
 from tests.workflows.server_faults import fault
@@ -51,7 +51,7 @@ def failed_builds(cloud: Cloud) -> dict[str, int]:
 
 def test_a_host_that_fails_is_left_for_the_next_one(cloud: Cloud) -> None:
     cloud.bad_hosts = EVERYWHERE - {"sim-0003"}
-    server = only(tell(cloud, lambda cloud: boot(cloud, devices=from_volume())))
+    server = only(run_scenario(cloud, lambda cloud: boot(cloud, devices=from_volume())))
     tried = [host for _, host in cloud.spawns]
     if server.vm_state == "active":
         assert server.host == "sim-0003" == tried[-1]
@@ -62,15 +62,15 @@ def test_a_host_that_fails_is_left_for_the_next_one(cloud: Cloud) -> None:
 def test_after_as_many_hosts_as_are_to_be_tried_the_server_is_in_error(clouds: Callable[..., Cloud]) -> None:
     cloud = clouds(max_attempts=2)
     cloud.bad_hosts = EVERYWHERE
-    server = only(tell(cloud, boot))
+    server = only(run_scenario(cloud, boot))
     assert server.vm_state == "error"
     assert len(cloud.spawns) == 2
     assert "no luck" in fault(cloud, server.uuid)
 
 
-def test_a_host_that_says_no_other_will_do_better_ends_the_build(cloud: Cloud) -> None:
+def test_a_build_that_the_host_aborts_is_not_rescheduled(cloud: Cloud) -> None:
     cloud.fatal_hosts = EVERYWHERE
-    server = only(tell(cloud, boot))
+    server = only(run_scenario(cloud, boot))
     assert server.vm_state == "error"
     assert len(cloud.spawns) == 1
     assert "no hope" in fault(cloud, server.uuid)
@@ -87,7 +87,7 @@ def test_a_next_host_that_is_full_by_now_ends_the_build_if_it_is_the_last(clouds
             return super().get(key, default) if cloud.spawns else default
 
     cloud.refuse = Full({CLAIMS: ("/allocations", 409, b'{"errors": [{"detail": "no room"}]}')})
-    server = only(tell(cloud, boot))
+    server = only(run_scenario(cloud, boot))
     assert (server.vm_state, len(cloud.spawns)) == ("error", 1)
     assert "has no room any more" in fault(cloud, server.uuid)
 
@@ -103,22 +103,22 @@ def test_a_host_that_an_earlier_request_has_claimed_meanwhile_is_released(cloud:
 
 
 def test_without_a_host_the_server_is_in_cell0_with_the_words_users_know(cloud: Cloud) -> None:
-    alive = tell(cloud, lambda cloud: boot(cloud, availability_zone="nova:nowhere", may_force_host=True))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, availability_zone="nova:nowhere", may_force_host=True))
     server = only(alive)
-    assert living(cloud)[server.uuid][0] == "cell0"
+    assert get_live_servers(cloud)[server.uuid][0] == "cell0"
     assert fault(cloud, server.uuid, "cell0").startswith("No valid host was found.")
     with cloud.files["cell0"].read() as c:
         event = c.execute(sa.select(cell_schema.instance_actions_events)).one()
     assert (event.event, event.result) == ("conductor_schedule_and_build_instances", "Error")
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_scheduler_that_cannot_be_asked_is_asked_again_then_the_server_is_in_cell0(cloud: Cloud) -> None:
     cloud.away = {"placement"}
     uuids: list[str] = []
-    alive = tell(cloud, lambda cloud: uuids.extend(boot(cloud, 2)))
+    alive = run_scenario(cloud, lambda cloud: uuids.extend(boot(cloud, 2)))
     assert {server.vm_state for server in alive.values()} == {"error"}
-    assert {living(cloud)[uuid][0] for uuid in uuids} == {"cell0"}
+    assert {get_live_servers(cloud)[uuid][0] for uuid in uuids} == {"cell0"}
 
 
 # -- many ------------------------------------------------------------------------------------------------------------
@@ -138,14 +138,14 @@ def test_fifty_servers_at_once_are_all_active_and_wait_without_threads(clouds: C
     alive = assert_stable(cloud)
     assert {server.vm_state for server in alive.values()} == {"active"}
     assert len(alive) == 50
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_more_servers_than_there_is_room_for_are_all_refused_and_hold_nothing(cloud: Cloud) -> None:
-    alive = tell(cloud, lambda cloud: boot(cloud, 50, flavor_ref=XLARGE, networks="none"))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, 50, flavor_ref=XLARGE, networks="none"))
     assert len(alive) == 50
-    assert {living(cloud)[uuid][0] for uuid in alive} == {"cell0"}
-    assert only(tell(cloud, lambda cloud: remove_most(cloud, alive))).vm_state == "error"
+    assert {get_live_servers(cloud)[uuid][0] for uuid in alive} == {"cell0"}
+    assert only(run_scenario(cloud, lambda cloud: remove_most(cloud, alive))).vm_state == "error"
 
 
 def remove_most(cloud: Cloud, alive: dict[str, Server]) -> None:
@@ -155,9 +155,9 @@ def remove_most(cloud: Cloud, alive: dict[str, Server]) -> None:
 
 def test_some_of_a_batch_fail_and_the_others_are_active(cloud: Cloud) -> None:
     cloud.bad_names = {"s-2", "s-4"}
-    alive = tell(cloud, lambda cloud: boot(cloud, 5))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, 5))
     assert {server.display_name for server in alive.values() if server.vm_state == "error"} == cloud.bad_names
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 # -- network -----------------------------------------------------------------------------------------------------------
@@ -165,7 +165,7 @@ def test_some_of_a_batch_fail_and_the_others_are_active(cloud: Cloud) -> None:
 
 def test_no_address_left_ends_the_build_without_another_host(cloud: Cloud) -> None:
     cloud.refuse = {PORTS: ("/ports", 409, NO_ADDRESS)}
-    server = only(tell(cloud, boot))
+    server = only(run_scenario(cloud, boot))
     assert server.vm_state == "error"
     assert "No fixed IP addresses are available" in fault(cloud, server.uuid)
     assert (cloud.spawns, failed_builds(cloud)[server.launched_on or ""]) == ([], 1)
@@ -182,7 +182,7 @@ def test_a_refused_port_is_tried_again_as_often_as_configured(clouds: Callable[.
     assert only(assert_stable(cloud)).vm_state == ("error" if retries == 1 else "active")
 
 
-def test_a_network_service_that_is_away_for_a_moment_is_asked_again(cloud: Cloud) -> None:
+def test_a_briefly_unreachable_network_service_is_retried(cloud: Cloud) -> None:
     boot(cloud)
     cloud.away = {"network"}
     cloud.run(until=lambda: cloud.clock.seconds > 0.5)
@@ -192,7 +192,7 @@ def test_a_network_service_that_is_away_for_a_moment_is_asked_again(cloud: Cloud
     assert only(assert_stable(cloud)).vm_state == "active"
 
 
-def test_a_network_service_that_is_away_while_a_build_is_undone_gets_everything_back_later(cloud: Cloud) -> None:
+def test_ports_are_cleaned_up_later_after_a_network_outage_during_undo(cloud: Cloud) -> None:
     cloud.bad_hosts = EVERYWHERE
     boot(cloud)
     cloud.faults = Interruption(2, "effect", lambda: cloud.away.add("network"))  # its port has been made
@@ -210,7 +210,7 @@ def test_interfaces_that_are_never_plugged_end_the_build_after_the_time_set(clou
     cloud = clouds(slow_plug=True, settings=settings)
     cloud.hold_events = True
     begun = cloud.clock.seconds
-    server = only(tell(cloud, boot))
+    server = only(run_scenario(cloud, boot))
     assert server.vm_state == "error"
     assert 99.9 <= cloud.clock.seconds - begun < 200
     assert "network-vif-plugged" in fault(cloud, server.uuid)
@@ -221,7 +221,7 @@ def test_interfaces_that_are_never_plugged_do_not_matter_when_that_is_not_fatal(
     settings = ComputeSettings(quotas=QUOTAS, vif_plugging_timeout=700, vif_plugging_is_fatal=False)
     cloud = clouds(slow_plug=True, settings=settings)
     cloud.hold_events = True
-    assert only(tell(cloud, boot)).vm_state == "active"
+    assert only(run_scenario(cloud, boot)).vm_state == "active"
     assert cloud.clock.seconds > 699  # a deadline is kept in milliseconds
     assert "no network-vif-plugged for" in caplog.text
 
@@ -230,7 +230,7 @@ def test_with_no_time_to_wait_for_interfaces_a_guest_runs_at_once(clouds: Callab
     settings = ComputeSettings(quotas=QUOTAS, vif_plugging_timeout=0)
     cloud = clouds(slow_plug=True, settings=settings)
     cloud.hold_events = True
-    assert only(tell(cloud, boot)).vm_state == "active"
+    assert only(run_scenario(cloud, boot)).vm_state == "active"
     assert cloud.clock.seconds < 1
 
 
@@ -241,14 +241,14 @@ def test_an_interface_that_failed_ends_the_build_at_once(clouds: Callable[..., C
     cloud.work()
     for waiting in cloud._waiting()[0]:
         waiting["status"] = "failed"
-    cloud.network.plugged = _never()  # type: ignore[attr-defined]
+    cloud.network.plugged = _AlwaysEmptySet()  # type: ignore[attr-defined]
     cloud.hold_events = False
     cloud.run()
     assert only(assert_stable(cloud)).vm_state == "error"
     assert cloud.clock.seconds < 30
 
 
-def test_an_event_that_is_lost_is_made_up_for_by_asking(clouds, caplog):
+def test_polling_makes_up_for_a_lost_event(clouds, caplog):
     cloud = clouds(slow_plug=True)
     cloud.hold_events = True
     boot(cloud)
@@ -261,7 +261,7 @@ def test_an_event_that_is_lost_is_made_up_for_by_asking(clouds, caplog):
     assert "Check [nova] in neutron.conf" in caplog.text
 
 
-class _never(set[str]):
+class _AlwaysEmptySet(set[str]):
     def __contains__(self, _port: object) -> bool:
         return False
 
@@ -274,7 +274,7 @@ class _never(set[str]):
 
 def test_a_volume_that_cannot_be_made_ends_the_build_without_another_host(cloud: Cloud) -> None:
     cloud.refuse = {("volume", "POST"): ("/volumes", 413, b'{"overLimit": {"code": 413, "message": "too many"}}')}
-    server = only(tell(cloud, lambda cloud: boot(cloud, devices=from_volume())))
+    server = only(run_scenario(cloud, lambda cloud: boot(cloud, devices=from_volume())))
     assert (server.vm_state, cloud.spawns) == ("error", [])
     assert "quota" in fault(cloud, server.uuid)
 
@@ -293,7 +293,9 @@ def test_a_volume_that_becomes_an_error_ends_the_build(cloud: Cloud) -> None:
 def test_a_users_volume_goes_along_to_the_next_host_even_if_it_is_to_be_deleted_with_its_server(cloud: Cloud) -> None:
     own = volume(cloud)
     cloud.bad_hosts = EVERYWHERE - {"sim-0001", "sim-0004"}
-    server = only(tell(cloud, lambda cloud: boot(cloud, devices=from_volume(False, volume_id=own, flagged=True))))
+    server = only(
+        run_scenario(cloud, lambda cloud: boot(cloud, devices=from_volume(False, volume_id=own, flagged=True)))
+    )
     assert server.vm_state == "active"
     assert list(volumes(cloud)) == [own]
 
@@ -308,7 +310,7 @@ def test_a_server_on_a_dead_host_is_deleted_without_it(cloud: Cloud) -> None:
     remove(cloud, uuid)
     begun = cloud.clock.seconds
     cloud.run()
-    assert living(cloud) == {}
+    assert get_live_servers(cloud) == {}
     assert cloud.clock.seconds - begun < 5
     cloud.start_agent()
     assert {server for server, _ in guests(cloud)} == {uuid}
@@ -319,7 +321,7 @@ def test_a_delete_whose_agent_dies_meanwhile_ends_all_the_same(cloud: Cloud) -> 
     cloud.stop_agent()
     remove(cloud, uuid)
     cloud.run()
-    assert living(cloud) == {}
+    assert get_live_servers(cloud) == {}
     assert cloud.clock.seconds < 300
 
 
@@ -354,7 +356,7 @@ def test_what_could_not_be_undone_for_an_outage_goes_when_the_server_is_deleted(
     cloud.faults = Interruption(6, "effect", lambda: cloud.away.add(service))  # all was made, nothing yet undone
     cloud.faults.armed = True
     cloud.run()
-    assert living(cloud)[uuid][1].vm_state == "error"
+    assert get_live_servers(cloud)[uuid][1].vm_state == "error"
     assert cloud.clock.seconds < 3600
     assert ports(cloud) if service == "network" else volumes(cloud)
     cloud.away = set()
@@ -373,7 +375,7 @@ def test_a_delete_during_an_outage_ends_in_error_and_is_done_when_asked_again(cl
     cloud.away = {"network"}
     remove(cloud, uuid)
     cloud.run()
-    assert living(cloud)[uuid][1].vm_state == "error"
+    assert get_live_servers(cloud)[uuid][1].vm_state == "error"
     assert fault(cloud, uuid)
     cloud.away = set()
     remove(cloud, uuid)
@@ -381,7 +383,7 @@ def test_a_delete_during_an_outage_ends_in_error_and_is_done_when_asked_again(cl
     assert assert_stable(cloud) == {}
 
 
-def test_room_that_could_not_be_given_back_for_an_outage_is_given_back_later(cloud: Cloud) -> None:
+def test_allocations_that_an_outage_left_behind_are_released_later(cloud: Cloud) -> None:
     cloud.bad_hosts = EVERYWHERE
     boot(cloud, networks="none")
     cloud.faults = Interruption(1, "effect", lambda: cloud.away.add("placement"))
@@ -402,7 +404,7 @@ def test_a_build_that_was_handed_over_goes_on_when_the_hand_over_then_fails(clou
 
     release_builds, module._release_builds = module._release_builds, _refuse_once(module._release_builds)
     try:
-        alive = tell(cloud, lambda cloud: boot(cloud, 2))
+        alive = run_scenario(cloud, lambda cloud: boot(cloud, 2))
     finally:
         module._release_builds = release_builds
     assert {server.vm_state for server in alive.values()} == {"active"}

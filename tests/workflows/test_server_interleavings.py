@@ -16,10 +16,10 @@ from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.context import preserved, service_context
 from kilonova.core.errors import KilonovaError
 from tests.workflows.cloud import HOSTS, new_cloud
-from tests.workflows.folders import quick_folder
+from tests.workflows.folders import create_fast_temp_folder
 from tests.workflows.harness import Crash, Faults, When
 from tests.workflows.invariants import assert_stable, violated_groups
-from tests.workflows.scenarios import attach, boot, detach, from_volume, order, remove, server_group, volume
+from tests.workflows.scenarios import attach, boot, detach, from_volume, remove, request_action, server_group, volume
 
 pytestmark = pytest.mark.full
 
@@ -33,7 +33,7 @@ class Interleavings(RuleBasedStateMachine):
 
     @initialize(slow=st.booleans(), bad=st.sets(st.integers(1, HOSTS), max_size=3))
     def new(self, slow: bool, bad: set[int]) -> None:
-        self.folder = quick_folder()
+        self.folder = create_fast_temp_folder()
         self.cloud = new_cloud(self.folder / "cloud", slow_plug=slow)
         self.cloud.bad_hosts = {f"sim-000{number}" for number in bad}
         self.servers: list[str] = []
@@ -75,7 +75,7 @@ class Interleavings(RuleBasedStateMachine):
     @precondition(lambda self: self.servers)
     @rule(which=st.integers(0, 5), action=st.sampled_from(["pause", "unpause", "reboot-hard"]), whole=st.booleans())
     def power(self, which: int, action: str, whole: bool) -> None:
-        self._ask(whole, lambda: order(self.cloud, self.servers[which % len(self.servers)], action))
+        self._ask(whole, lambda: request_action(self.cloud, self.servers[which % len(self.servers)], action))
 
     @precondition(lambda self: self.servers)
     @rule(which=st.integers(0, 5), ask=st.sampled_from([attach, detach]), whole=st.booleans())

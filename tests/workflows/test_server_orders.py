@@ -14,8 +14,8 @@ from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import assert_stable, living
-from tests.workflows.scenarios import booted, order, remove, tell_through_kills
+from tests.workflows.invariants import assert_stable, get_live_servers
+from tests.workflows.scenarios import booted, remove, request_action, run_with_kills
 
 
 def vm_state(cloud: Cloud, uuid: str) -> str:
@@ -24,9 +24,9 @@ def vm_state(cloud: Cloud, uuid: str) -> str:
 
 def test_a_hard_reboot_after_a_restart_wins_over_the_pause_that_was_under_way(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    order(cloud, uuid, "pause")
+    request_action(cloud, uuid, "pause")
     cloud.kill(whole=True)
-    order(cloud, uuid, "reboot-hard")
+    request_action(cloud, uuid, "reboot-hard")
     cloud.run()
     assert vm_state(cloud, uuid) == "active"
     assert results(cloud, uuid) == {"create": "Success", "pause": "Error", "reboot": "Success"}
@@ -36,10 +36,10 @@ def test_a_hard_reboot_after_a_restart_wins_over_the_pause_that_was_under_way(cl
 def test_a_hard_reboot_wins_over_a_command_that_the_agent_gets_after_it(cloud: Cloud, first: str) -> None:
     (uuid,) = booted(cloud)
     late = LateCommands(cloud)
-    order(cloud, uuid, first)
+    request_action(cloud, uuid, first)
     cloud.work()
     assert len(late.held) == 1
-    order(cloud, uuid, "reboot-hard")
+    request_action(cloud, uuid, "reboot-hard")
     cloud.run()
     late.deliver()
     cloud.run()
@@ -54,45 +54,45 @@ def test_a_hard_reboot_over_a_pause_killed_anywhere_ends_active(cloud: Cloud) ->
 
     def before(cloud: Cloud) -> None:
         made[:] = booted(cloud)
-        order(cloud, made[0], "pause")
+        request_action(cloud, made[0], "pause")
 
     def begin(cloud: Cloud) -> None:
-        order(cloud, made[0], "reboot-hard")
+        request_action(cloud, made[0], "reboot-hard")
         accepted.append(made[0])
 
     def expect(alive: dict[str, Server]) -> None:
         (server,) = alive.values()
         assert server.vm_state == "active" or made[0] not in accepted
 
-    assert tell_through_kills(cloud, begin, before=before, expect=expect, whole=(True,)) > 5
+    assert run_with_kills(cloud, begin, before=before, expect=expect, whole=(True,)) > 5
 
 
-def test_a_reset_ends_the_order_whose_task_it_clears(cloud: Cloud) -> None:
+def test_a_reset_ends_the_action_whose_task_it_clears(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    order(cloud, uuid, "os-stop")
+    request_action(cloud, uuid, "os-stop")
     admin = Context(user_id="a" * 32, project_id="e" * 32, roles=["admin"], is_admin=True, overwrite=False)
     lock_and_reset.reset(cloud.api, admin, find(cloud.api, admin, uuid), "active")
     cloud.run()
     assert vm_state(cloud, uuid) == "active"
 
 
-def test_an_order_after_a_reset_wins_over_the_one_before_it(cloud: Cloud) -> None:
+def test_an_action_after_a_reset_wins_over_the_one_before_it(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     late = LateCommands(cloud)
-    order(cloud, uuid, "os-stop")
+    request_action(cloud, uuid, "os-stop")
     cloud.work()
     admin = Context(user_id="a" * 32, project_id="e" * 32, roles=["admin"], is_admin=True, overwrite=False)
     lock_and_reset.reset(cloud.api, admin, find(cloud.api, admin, uuid), "active")
-    order(cloud, uuid, "pause")
+    request_action(cloud, uuid, "pause")
     cloud.run()
     late.deliver()
     cloud.run()
     assert vm_state(cloud, uuid) == "paused"
 
 
-def test_a_delete_wins_over_every_order(cloud: Cloud) -> None:
+def test_a_delete_wins_over_every_action(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
-    order(cloud, uuid, "reboot-hard")
+    request_action(cloud, uuid, "reboot-hard")
     remove(cloud, uuid)
     cloud.run()
     assert assert_stable(cloud) == {}
@@ -102,7 +102,7 @@ def test_work_that_was_interrupted_for_a_night_is_finished_in_the_morning(cloud:
     doomed, halting = booted(cloud, 2)
     cloud.stop_agent()
     remove(cloud, doomed)
-    order(cloud, halting, "os-stop")
+    request_action(cloud, halting, "os-stop")
     cloud.work()  # both wait for their host
     cloud.clock.seconds += 8 * 3600
     cloud.kill(whole=True)
@@ -133,7 +133,7 @@ class LateCommands:
 
 def boots(cloud: Cloud, uuid: str) -> int:
     """How often the guest was started."""
-    host = str(living(cloud)[uuid][1].host)
+    host = str(get_live_servers(cloud)[uuid][1].host)
     found = cloud.driver._store.get(host, uuid)
     assert found is not None
     return found.boots

@@ -10,17 +10,17 @@ from kilonova.core.context import Context
 from kilonova.core.server import Server
 from kilonova.db.queries import requests
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import assert_stable, guests, living
+from tests.workflows.invariants import assert_stable, get_live_servers, guests
 from tests.workflows.scenarios import (
     Interruption,
     boot,
     booted,
+    delete_all_servers,
     from_volume,
     port,
     remove,
-    tell,
-    tell_with_interruptions,
-    tidy,
+    run_scenario,
+    run_with_interruptions,
     volume,
 )
 
@@ -35,7 +35,7 @@ def test_some_of_a_batch_deleted_at_any_moment_do_not_disturb_the_others(cloud: 
         assert len(alive) in (1, 2)
         assert {server.vm_state for server in alive.values()} == {"active"}
 
-    tell_with_interruptions(
+    run_with_interruptions(
         cloud, lambda cloud: boot(cloud, 2), lambda cloud, uuids: remove(cloud, uuids[1]), expect=expect
     )
 
@@ -48,10 +48,10 @@ def test_two_deletes_in_one_moment_are_one(cloud: Cloud) -> None:
     assert assert_stable(cloud) == {}
 
 
-def test_a_request_cancelled_between_schedule_and_hand_over_gives_its_room_back(cloud: Cloud) -> None:
+def test_a_request_cancelled_between_schedule_and_hand_over_releases_its_allocations(cloud: Cloud) -> None:
     (uuid,) = boot(cloud)
     claimed = Interruption(1, "effect", lambda: remove(cloud, uuid))
-    tell(cloud, lambda _cloud: None, faults=claimed, expect=nothing)
+    run_scenario(cloud, lambda _cloud: None, faults=claimed, expect=nothing)
     assert cloud.calls[-2:] == [
         f"placement PUT http://placement/allocations/{uuid}",
         f"placement DELETE http://placement/allocations/{uuid}",
@@ -66,10 +66,10 @@ def test_a_server_parked_on_its_interfaces_holds_no_thread_and_is_deleted(clouds
     (uuid,) = boot(cloud)
     cloud.work()
     assert not cloud.process.pool.tasks
-    assert living(cloud)[uuid][1].task_state == "spawning"
+    assert get_live_servers(cloud)[uuid][1].task_state == "spawning"
     assert {server for server, _ in guests(cloud)} == {uuid}
     remove(cloud, uuid)
-    assert living(cloud)[uuid][1].task_state == "deleting"
+    assert get_live_servers(cloud)[uuid][1].task_state == "deleting"
     cloud.run()
     assert assert_stable(cloud) == {}
 
@@ -80,7 +80,7 @@ def test_a_server_in_error_is_deleted_and_its_owner_keeps_port_and_volume(cloud:
     cloud.bad_hosts = {f"sim-000{n}" for n in range(1, 5)}
     networks = [{"port": its_port}]
     devices = from_volume(False, volume_id=own, flagged=True)
-    alive = tell(cloud, lambda cloud: boot(cloud, networks=networks, devices=devices))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, networks=networks, devices=devices))
     assert [server.vm_state for server in alive.values()] == ["error"]
     assert cloud.volumes.show(cloud.context, own)["status"] == "available"
     cloud.own_volumes = frozenset()  # flagged: it goes with the server
@@ -98,7 +98,7 @@ def test_a_users_volume_and_port_survive_their_server(cloud: Cloud) -> None:
     devices = from_volume(False, volume_id=own, flagged=False)
     booted(cloud, networks=[{"port": its_port}], devices=devices)
     assert_stable(cloud)
-    tidy(cloud)
+    delete_all_servers(cloud)
     assert cloud.network.show_port(its_port)["device_id"] == ""
     assert cloud.volumes.show(cloud.context, own)["status"] == "available"
 

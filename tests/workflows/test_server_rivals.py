@@ -13,9 +13,9 @@ from kilonova.db.queries import requests, servers
 from kilonova.workflows.create import boot as booting
 from kilonova.workflows.steps import disks, ports
 from tests.workflows.cloud import Cloud
-from tests.workflows.invariants import assert_stable, living
-from tests.workflows.lease_takeover import rob
-from tests.workflows.scenarios import boot, from_volume, remove, tell, tidy, volume
+from tests.workflows.invariants import assert_stable, get_live_servers
+from tests.workflows.lease_takeover import take_over_workflows
+from tests.workflows.scenarios import boot, delete_all_servers, from_volume, remove, run_scenario, volume
 
 Into = Callable[..., None]
 
@@ -41,10 +41,10 @@ def test_a_server_that_a_rival_puts_into_the_cell_at_this_moment_goes_on(
         return None
 
     monkeypatch.setattr(booting, "_insert_servers", twice)
-    alive = tell(cloud, lambda cloud: boot(cloud))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud))
     assert blind == list(alive)
     assert {server.vm_state for server in alive.values()} == {"active"}
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_server_that_another_conductor_maps_while_it_is_put_into_cell0_is_in_one_cell_at_most(
@@ -78,8 +78,8 @@ def test_a_server_that_another_conductor_maps_while_it_is_put_into_cell0_is_in_o
     cloud.run()
     assert len(chosen) == 1
     (alive,) = assert_stable(cloud).values()  # with its allocation
-    assert (alive.uuid, alive.vm_state, living(cloud)[uuid][0]) == (uuid, "active", "cell1")
-    tidy(cloud)
+    assert (alive.uuid, alive.vm_state, get_live_servers(cloud)[uuid][0]) == (uuid, "active", "cell1")
+    delete_all_servers(cloud)
 
 
 def test_a_server_that_is_deleted_before_its_spec_is_read_takes_no_other_with_it(
@@ -100,7 +100,7 @@ def test_a_server_that_is_deleted_before_its_spec_is_read_takes_no_other_with_it
     assert gone
     alive = assert_stable(cloud)
     assert {uuid: server.vm_state for uuid, server in alive.items()} == {second: "active"}
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_port_that_a_conductor_makes_after_it_was_taken_over_is_taken_back(
@@ -112,14 +112,14 @@ def test_a_port_that_a_conductor_makes_after_it_was_taken_over_is_taken_back(
     def late(network: Any, body: dict[str, Any]) -> dict[str, Any]:
         if not stalled:
             stalled.append(create(network, body)["id"])  # the rival's, who had looked and found none
-            rob(cloud)
+            take_over_workflows(cloud)
         return create(network, body)
 
     monkeypatch.setattr(type(cloud.network), "create_port", late)
-    alive = tell(cloud, boot)
+    alive = run_scenario(cloud, boot)
     assert [port["id"] for port in cloud.network.list_ports(device_id=next(iter(alive)))] == stalled
     assert {server.vm_state for server in alive.values()} == {"active"}
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 def test_a_volume_that_a_conductor_makes_after_it_was_taken_over_is_taken_back(
@@ -131,14 +131,14 @@ def test_a_volume_that_a_conductor_makes_after_it_was_taken_over_is_taken_back(
     def late(volumes: Any, ctx: Any, **fields: Any) -> dict[str, Any]:
         if not stalled:
             stalled.append(create(volumes, ctx, **fields)["id"])
-            rob(cloud)
+            take_over_workflows(cloud)
         return create(volumes, ctx, **fields)
 
     monkeypatch.setattr(type(cloud.volumes), "create", late)
-    alive = tell(cloud, lambda cloud: boot(cloud, devices=from_volume()))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, devices=from_volume()))
     assert {server.vm_state for server in alive.values()} == {"active"}
     assert [one["id"] for one in cloud.volumes.list_volumes(cloud.context)] == stalled
-    tidy(cloud)
+    delete_all_servers(cloud)
 
 
 @pytest.mark.parametrize("deleted", [False, True])
@@ -146,11 +146,11 @@ def test_a_late_port_that_the_rival_could_not_see_is_deleted(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch, deleted: bool
 ) -> None:
     def lost(network: Any, body: dict[str, Any]) -> None:
-        lose(cloud, body["device_id"], deleted=deleted)
-        unseen(monkeypatch, type(network), "list_ports", ports, "ensure", "release", "release")
+        lose_workflows(cloud, body["device_id"], deleted=deleted)
+        hide_from_next_listing(monkeypatch, type(network), "list_ports", ports, "ensure", "release", "release")
 
     before_first(monkeypatch, type(cloud.network), "create_port", lost)
-    alive = tell(cloud, boot)
+    alive = run_scenario(cloud, boot)
     assert [server.vm_state for server in alive.values()] == ([] if deleted else ["active"])
 
 
@@ -159,11 +159,13 @@ def test_a_late_volume_that_the_rival_could_not_see_is_deleted(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch, deleted: bool
 ) -> None:
     def lost(volumes: Any, *_: Any, **fields: Any) -> None:
-        lose(cloud, *living(cloud), deleted=deleted)
-        unseen(monkeypatch, type(volumes), "list_volumes", disks, "ensure_volume", "remove_created", "release")
+        lose_workflows(cloud, *get_live_servers(cloud), deleted=deleted)
+        hide_from_next_listing(
+            monkeypatch, type(volumes), "list_volumes", disks, "ensure_volume", "remove_created", "release"
+        )
 
     before_first(monkeypatch, type(cloud.volumes), "create", lost)
-    alive = tell(cloud, lambda cloud: boot(cloud, devices=from_volume()))
+    alive = run_scenario(cloud, lambda cloud: boot(cloud, devices=from_volume()))
     assert [server.vm_state for server in alive.values()] == ([] if deleted else ["active"])
 
 
@@ -172,10 +174,10 @@ def test_a_late_attachment_that_the_rival_could_not_see_is_deleted(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch, deleted: bool
 ) -> None:
     def lost(volumes: Any, *_: Any, **fields: Any) -> None:
-        lose(cloud, *living(cloud), deleted=deleted)
-        unseen(monkeypatch, type(volumes), "list_attachments", disks, "list_attachments")
-        unseen(monkeypatch, type(volumes), "list_attachments", device_volumes, "detach", "detach")
-        unseen(monkeypatch, type(volumes), "list_attachments", disks, "detach")
+        lose_workflows(cloud, *get_live_servers(cloud), deleted=deleted)
+        hide_from_next_listing(monkeypatch, type(volumes), "list_attachments", disks, "list_attachments")
+        hide_from_next_listing(monkeypatch, type(volumes), "list_attachments", device_volumes, "detach", "detach")
+        hide_from_next_listing(monkeypatch, type(volumes), "list_attachments", disks, "detach")
 
     def begin(cloud: Cloud) -> None:
         boot(cloud, devices=from_volume(made=False, flagged=False, volume_id=own))
@@ -184,7 +186,7 @@ def test_a_late_attachment_that_the_rival_could_not_see_is_deleted(
 
     own = volume(cloud)
     cloud.own_volumes = frozenset((own,))
-    alive = tell(cloud, begin)
+    alive = run_scenario(cloud, begin)
     assert [server.vm_state for server in alive.values()] == ([] if deleted else ["active"])
 
 
@@ -192,11 +194,11 @@ def test_a_late_claim_for_a_server_that_was_deleted_meanwhile_is_released(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def lost(_bus: Any, _row: Any, request: Any, **_options: Any) -> None:
-        lose(cloud, *request.servers, deleted=True)
+        lose_workflows(cloud, *request.servers, deleted=True)
         before_first(monkeypatch, booting, "_release_claims", lambda *_: None, instead=True)
 
     before_first(monkeypatch, type(cloud.api.bus), "call", lost)
-    assert tell(cloud, boot) == {}
+    assert run_scenario(cloud, boot) == {}
 
 
 def test_a_server_is_scheduled_again_if_a_late_request_has_claimed_a_host_for_it_at_the_same_time(
@@ -204,7 +206,7 @@ def test_a_server_is_scheduled_again_if_a_late_request_has_claimed_a_host_for_it
 ) -> None:
     call = type(cloud.api.bus).call
     before_first(monkeypatch, type(cloud.api.bus), "call", call)  # as a scheduler does that had stood still
-    assert [server.vm_state for server in tell(cloud, boot).values()] == ["active"]
+    assert [server.vm_state for server in run_scenario(cloud, boot).values()] == ["active"]
 
 
 def before_first(
@@ -221,7 +223,9 @@ def before_first(
     monkeypatch.setattr(client, name, late)
 
 
-def unseen(monkeypatch: pytest.MonkeyPatch, client: Any, listing: str, module: Any, *names: str) -> None:
+def hide_from_next_listing(
+    monkeypatch: pytest.MonkeyPatch, client: Any, listing: str, module: Any, *names: str
+) -> None:
     """Make a service's listing return nothing during the next call of each named function.
 
     This simulates a listing that was taken before the late request arrived.
@@ -245,8 +249,8 @@ def unseen(monkeypatch: pytest.MonkeyPatch, client: Any, listing: str, module: A
         monkeypatch.setattr(module, name, patched(name, getattr(module, name)))
 
 
-def lose(cloud: Cloud, uuid: str, *, deleted: bool) -> None:
+def lose_workflows(cloud: Cloud, uuid: str, *, deleted: bool) -> None:
     """Another conductor adopts the server's workflows, after the user may have deleted the server."""
     if deleted:
         remove(cloud, uuid)
-    rob(cloud)
+    take_over_workflows(cloud)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from kilonova.db.queries import servers
 from tests.workflows.cloud import Cloud
 from tests.workflows.image_requests import create_backup, create_image
-from tests.workflows.invariants import assert_stable, living, snapshots
+from tests.workflows.invariants import assert_stable, get_live_servers, snapshots
 from tests.workflows.scenarios import booted, remove
-from tests.workflows.transport_faults import Mishap
+from tests.workflows.transport_faults import TransportFault
 
 
 def test_deleting_a_backup_that_is_being_taken_is_no_fault_and_keeps_the_old_one(cloud: Cloud) -> None:
@@ -27,7 +27,7 @@ def test_an_image_that_was_seen_active_outlives_its_server(cloud: Cloud) -> None
     (image,) = snapshots(cloud)
     while snapshots(cloud)[image]["status"] != "active":
         assert cloud.process.pool.run_one()
-    assert living(cloud)[server][1].task_state == "image_uploading"
+    assert get_live_servers(cloud)[server][1].task_state == "image_uploading"
     remove(cloud, server)
     cloud.run()
     assert assert_stable(cloud) == {}
@@ -36,7 +36,7 @@ def test_an_image_that_was_seen_active_outlives_its_server(cloud: Cloud) -> None
 
 def test_an_image_that_is_hidden_from_the_agent_is_not_left_without_data(cloud: Cloud) -> None:
     server = create_image(cloud, booted(cloud)[0])
-    cloud.faults = Mishap("request", 1, "403")
+    cloud.faults = TransportFault("request", 1, "403")
     cloud.faults.armed = True
     cloud.run()
     assert snapshots(cloud) == {}

@@ -18,13 +18,15 @@ from kilonova.core import ids, states
 from tests.statements import recorded
 from tests.workflows.checkpoint import restore
 from tests.workflows.scenarios import boot
-from tests.workflows.walk import Walk
-from tests.workflows.workflow_scenarios import STORIES, Story
+from tests.workflows.walk import ScenarioRunner
+from tests.workflows.workflow_scenarios import SCENARIOS, Scenario
 
-PLAIN: Final = Story("a server with a port", states.ACTIVE, start=lambda cloud, _: boot(cloud)[0], prepare=lambda _: "")
+PLAIN: Final = Scenario(
+    "a server with a port", states.ACTIVE, start=lambda cloud, _: boot(cloud)[0], prepare=lambda _: ""
+)
 """`create` has a volume, a user's port and a server group, too, and fails on the first host."""
 
-MOST: Final = {
+MAX_COUNTS: Final = {
     "a server with a port": (112, 15),
     "create": (322, 48),
     "create without a host": (62, 6),
@@ -92,14 +94,14 @@ MOST: Final = {
 """(statements, commits) of each scenario. Write the new numbers here when they have fallen."""
 
 
-@pytest.mark.parametrize("story", [PLAIN, *STORIES], ids=lambda story: story.name)
-def test_a_story_costs_no_more_statements_than_before(walk: Walk, story: Story) -> None:
+@pytest.mark.parametrize("story", [PLAIN, *SCENARIOS], ids=lambda story: story.name)
+def test_a_scenario_costs_no_more_statements_than_before(walk: ScenarioRunner, story: Scenario) -> None:
     verbs = [verb for text in _statements(walk, story) for verb in text.split()[:1]]
     commits = verbs.count("COMMIT")
-    assert (len(verbs) - commits, commits) == MOST[story.name], "see MOST"
+    assert (len(verbs) - commits, commits) == MAX_COUNTS[story.name], "see MOST"
 
 
-def _statements(walk: Walk, story: Story) -> list[str]:
+def _statements(walk: ScenarioRunner, story: Scenario) -> list[str]:
     checkpoint, server = walk.begin(story)
     cloud = walk.cloud
     restore(cloud, checkpoint)

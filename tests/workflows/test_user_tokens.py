@@ -11,7 +11,7 @@ from tests.workflows.cloud import PROJECT, TOKEN
 from tests.workflows.image_requests import create_image
 from tests.workflows.invariants import assert_stable, snapshots, volumes
 from tests.workflows.network_changes import change_network
-from tests.workflows.scenarios import boot, booted, from_volume, rebuild, remove, tell_through_kills
+from tests.workflows.scenarios import boot, booted, from_volume, rebuild, remove, run_with_kills
 from tests.workflows.server_faults import fault
 from tests.workflows.stored_passwords import finish, stored
 from tests.workflows.workflow_scenarios import server_on_a_volume
@@ -81,7 +81,7 @@ def test_without_a_key_the_request_creates_the_volumes_and_all_attempts_use_them
 
 @pytest.mark.full
 def test_without_a_key_a_kill_leaves_no_volume(clouds):
-    assert tell_through_kills(clouds(password_keys=()), lambda cloud: boot(cloud, devices=from_volume()), stride=2) > 5
+    assert run_with_kills(clouds(password_keys=()), lambda cloud: boot(cloud, devices=from_volume()), stride=2) > 5
 
 
 @pytest.mark.parametrize("start", [create_image, moving.shelve])

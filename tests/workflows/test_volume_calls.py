@@ -12,7 +12,7 @@ from kilonova.embedded.volumes.volumes import POOLS
 from tests.workflows import moving
 from tests.workflows.invariants import assert_stable, attachments, volumes
 from tests.workflows.repairs import run_twice
-from tests.workflows.scenarios import attach, boot, booted, from_volume, remove, tell_through_kills, volume
+from tests.workflows.scenarios import attach, boot, booted, from_volume, remove, run_with_kills, volume
 
 
 @pytest.fixture
@@ -107,7 +107,7 @@ def test_a_reservation_that_arrives_after_the_deletion_of_its_server_is_repaired
 
 @pytest.mark.full
 def test_a_kill_never_leaves_a_volume_reserved(cloud, disk):
-    assert tell_through_kills(cloud, lambda cloud: boot(cloud, devices=using(disk)), whole=(True,)) > 5
+    assert run_with_kills(cloud, lambda cloud: boot(cloud, devices=using(disk)), whole=(True,)) > 5
 
 
 def test_the_servers_of_one_request_take_a_multiattach_volume_in_turn(cloud):

@@ -59,7 +59,9 @@ def test_when_the_volume_service_does_not_answer_nothing_changes(
         attach(cloud, server, disk)
         cloud.run()
     for name in ("create_attachment", "begin_detaching"):
-        monkeypatch.setattr(type(cloud.volumes), name, answer_lost(getattr(type(cloud.volumes), name), cloud))
+        monkeypatch.setattr(
+            type(cloud.volumes), name, lose_response_and_go_down(getattr(type(cloud.volumes), name), cloud)
+        )
     with pytest.raises(KilonovaError, match="away"):
         ask(cloud, server, disk)
     cloud.away.clear()
@@ -69,7 +71,7 @@ def test_when_the_volume_service_does_not_answer_nothing_changes(
 
 @pytest.mark.integration
 @pytest.mark.parametrize("stalls", [False, True], ids=["lives", "stalls"])
-def test_a_request_keeps_its_workflow_as_long_as_it(
+def test_a_request_keeps_its_workflow_as_long_as_it_renews_its_hold(
     cloud: Cloud, disk: str, stalls: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (server,) = booted(cloud)
@@ -103,7 +105,7 @@ def test_what_the_guest_has_done_is_not_taken_back_because_an_answer_is_lost(
     left = [lost]
     with monkeypatch.context() as patched:
         for name in ("complete_attachment", "delete_attachment"):
-            patched.setattr(type(cloud.volumes), name, answers_lost(getattr(type(cloud.volumes), name), left))
+            patched.setattr(type(cloud.volumes), name, lose_responses(getattr(type(cloud.volumes), name), left))
         ask(cloud, server, disk)
         cloud.run()
     for _ in range(2):
@@ -114,7 +116,7 @@ def test_what_the_guest_has_done_is_not_taken_back_because_an_answer_is_lost(
     assert [one.volume_id for one in guest.spec.disks if one.volume_id] == ([disk] if ask is attach else [])
 
 
-def answers_lost(call: Callable[..., Any], left: list[int]) -> Callable[..., Any]:
+def lose_responses(call: Callable[..., Any], left: list[int]) -> Callable[..., Any]:
     """Wrap a volume service call so that it takes effect but its next `left[0]` responses are lost."""
 
     def lost(volumes: Any, *args: Any, **more: Any) -> Any:
@@ -127,7 +129,7 @@ def answers_lost(call: Callable[..., Any], left: list[int]) -> Callable[..., Any
     return lost
 
 
-def answer_lost(call: Callable[..., Any], cloud: Cloud) -> Callable[..., Any]:
+def lose_response_and_go_down(call: Callable[..., Any], cloud: Cloud) -> Callable[..., Any]:
     """Wrap a volume service call so that it takes effect and the service then becomes unreachable."""
 
     def lost(volumes: Any, *args: Any, **more: Any) -> Any:

@@ -21,14 +21,14 @@ from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.context import AgentAddress
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Failure, Outcome, Parked, Run, Step, Workflow
-from tests.workflows.harness import Faults, FaultyDatabase, ManualPool, Stage
+from tests.workflows.harness import Faults, FaultyDatabase, ManualPool, WorkflowSetup
 
 CELL = "cell1"
 SERVER = "11111111-0000-4000-8000-000000000001"
 
 
 @dataclass
-class Outside:
+class FakeServices:
     """Fake external services, which survive a crash. Each resource has a key by which callers find it again."""
 
     faults: Faults
@@ -68,7 +68,7 @@ class Outside:
 class Agent:
     """A fake agent that ignores old epochs and answers repeated commands from a cache that survives restarts."""
 
-    def __init__(self, outside: Outside, bus: LocalBus, *, deaf: int = 0) -> None:
+    def __init__(self, outside: FakeServices, bus: LocalBus, *, deaf: int = 0) -> None:
         self.outside, self.bus, self.deaf = outside, bus, deaf
         self.epoch, self.epochs = 1, {}  # type: ignore[var-annotated]
         self.answers: dict[str, tuple[bool, str]] = {}
@@ -105,10 +105,10 @@ class Agent:
 
 
 @dataclass
-class World:
+class ToyContext:
     databases_: dict[str, tuple[Any, journal_statements.JournalTables]]
     bus: LocalBus
-    outside: Outside
+    outside: FakeServices
     agent: Agent
 
     def databases(self) -> Sequence[str]:
@@ -128,21 +128,21 @@ def _host(run: Run) -> str:
     return str(run.params["hosts"][run.attempt - 1])
 
 
-def schedule(api: World, run: Run) -> Outcome:
+def schedule(api: ToyContext, run: Run) -> Outcome:
     return Done({"hosts": run.params["hosts"]})
 
 
-def claim(api: World, run: Run) -> Outcome:
+def claim(api: ToyContext, run: Run) -> Outcome:
     api.outside.allocate(run.subject, _host(run))
     return Done()
 
 
-def unclaim(api: World, run: Run) -> Outcome:
+def unclaim(api: ToyContext, run: Run) -> Outcome:
     api.outside.deallocate(run.subject)
     return None
 
 
-def network(api: World, run: Run) -> Outcome:
+def network(api: ToyContext, run: Run) -> Outcome:
     device = f"{run.subject}/0"
     if "device" not in run.notes:
         run.note("device", device)
@@ -151,14 +151,14 @@ def network(api: World, run: Run) -> Outcome:
     return Done({"port": port})
 
 
-def unnetwork(api: World, run: Run) -> Outcome:
+def unnetwork(api: ToyContext, run: Run) -> Outcome:
     device = run.notes.get("device")
     for port in [port for port, (owner, _) in api.outside.ports.items() if owner == device]:
         api.outside.delete_port(port)
     return Done()
 
 
-def plugged(api: World, run: Run) -> Outcome:
+def plugged(api: ToyContext, run: Run) -> Outcome:
     port = run.state["port"]
     if run.event("network-vif-plugged", port):
         return Done()
@@ -167,11 +167,11 @@ def plugged(api: World, run: Run) -> Outcome:
     return Parked((("network-vif-plugged", port),), 300)
 
 
-def next_host(api: World, run: Run) -> bool:
+def next_host(api: ToyContext, run: Run) -> bool:
     return run.attempt < len(run.params["hosts"])
 
 
-def guest_of(api: World, run: Run, ticket: guest_commands.CommandId) -> guest_commands.Spawn:
+def guest_of(api: ToyContext, run: Run, ticket: guest_commands.CommandId) -> guest_commands.Spawn:
     return guest_commands.Spawn(ticket, GuestSpec(run.subject, "toy", "toy", "p", "u", 1, 64, 1))
 
 
@@ -219,17 +219,17 @@ def open_cell(folder: Path, faults: Faults) -> FaultyDatabase:
     return FaultyDatabase(database, faults)
 
 
-def make_world(place: Path | Database, faults: Faults, *, deaf: int = 0) -> tuple[World, ManualPool]:
+def make_toy_context(place: Path | Database, faults: Faults, *, deaf: int = 0) -> tuple[ToyContext, ManualPool]:
     """Return a toy context and its task pool. place: an empty cell database, or a folder for one."""
     pool = ManualPool()
     bus = LocalBus(pool)
-    outside = Outside(faults)
+    outside = FakeServices(faults)
     agent = Agent(outside, bus, deaf=deaf)
     cell = FaultyDatabase(place, faults) if isinstance(place, Database) else open_cell(place, faults)
-    return World({CELL: (cell, sql.CELL)}, bus, outside, agent), pool
+    return ToyContext({CELL: (cell, sql.CELL)}, bus, outside, agent), pool
 
 
-def begin(api: World, hosts: Sequence[str], *, id_: str = "w1", name: str = "toy", subject: str = SERVER) -> None:
+def begin(api: ToyContext, hosts: Sequence[str], *, id_: str = "w1", name: str = "toy", subject: str = SERVER) -> None:
     database, tables = api.database(CELL)
     with preserved():
         context = Context(user_id="u", project_id="p").to_message()
@@ -237,7 +237,7 @@ def begin(api: World, hosts: Sequence[str], *, id_: str = "w1", name: str = "toy
         sql.insert(connection, tables, NewWorkflow(id_, name, subject, {"hosts": list(hosts)}, context))
 
 
-def plug(api: World) -> Callable[[Engine], bool]:
+def plug(api: ToyContext) -> Callable[[Engine], bool]:
     """Return a pump that sends one network-vif-plugged event for each port once its guest exists."""
 
     def pump(engine: Engine) -> bool:
@@ -251,20 +251,20 @@ def plug(api: World) -> Callable[[Engine], bool]:
     return pump
 
 
-def rows(api: World) -> dict[str, str]:
+def rows(api: ToyContext) -> dict[str, str]:
     database, tables = api.database(CELL)
     with database.read() as connection:
         return {row.id: row.state for row in connection.execute(tables.workflows.select())}
 
 
-def kept_events(api: World) -> int:
+def kept_events(api: ToyContext) -> int:
     database, tables = api.database(CELL)
     with database.read() as connection:
         return len(connection.execute(tables.events.select()).all())
 
 
 def check_end(
-    api: World, *, ends: Sequence[str] = ("done", "undone"), subjects: Mapping[str, str] | None = None
+    api: ToyContext, *, ends: Sequence[str] = ("done", "undone"), subjects: Mapping[str, str] | None = None
 ) -> None:
     """Assert that the workflows ended and leaked nothing. subjects: the server of each workflow."""
     outside, states = api.outside, rows(api)
@@ -279,7 +279,7 @@ def check_end(
     assert kept_events(api) == 0
 
 
-def toy_stage(
+def toy_setup(
     hosts: Sequence[str] = ("host-1",),
     *,
     bad: Sequence[str] = (),
@@ -287,21 +287,21 @@ def toy_stage(
     deaf: int = 0,
     written: list[Failure] | None = None,
     empty: Callable[[], Database] | None = None,
-) -> Callable[[Faults, Path], Stage]:
+) -> Callable[[Faults, Path], WorkflowSetup]:
     """Return a factory for setups that build one server on the first working host.
 
     empty: creates an empty cell database.
     """
 
-    def make(faults: Faults, folder: Path) -> Stage:
-        api, pool = make_world(folder if empty is None else empty(), faults, deaf=deaf)
+    def make(faults: Faults, folder: Path) -> WorkflowSetup:
+        api, pool = make_toy_context(folder if empty is None else empty(), faults, deaf=deaf)
         api.outside.bad_hosts |= set(bad)
 
         def failed(_world: Any, _run: Run, failure: Failure) -> None:
             if written is not None:
                 written.append(failure)
 
-        return Stage(
+        return WorkflowSetup(
             api,
             [toy(on_failed=failed)],
             lambda: begin(api, hosts),

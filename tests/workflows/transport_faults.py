@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.workflows.faults import Findings, _carried_out, _failed
-from tests.workflows.walk import Places, Walk, callers
-from tests.workflows.workflow_scenarios import Story
+from tests.workflows.faults import Findings, _assert_allowed_failure_state, _assert_carried_out
+from tests.workflows.walk import FaultPoints, ScenarioRunner, callers
+from tests.workflows.workflow_scenarios import Scenario
 
-MISHAPS: Final = {
+TRANSPORT_FAULTS: Final = {
     "request": ("done, but answered too late", "500", "403"),
     "message": ("lost", "doubled"),
     "command": ("agent killed",),
@@ -20,7 +20,7 @@ MISHAPS: Final = {
 }
 """The faults of each kind of operation. Only request faults may fail an accepted action."""
 
-_OF_STORIES: Final = (
+_SCENARIO_CALLERS: Final = (
     "compute/",
     "workflows/engine/step_runner",
     "workflows/engine/journal",
@@ -28,54 +28,56 @@ _OF_STORIES: Final = (
     "agent/dispatch",
     "bus/dispatcher",
 )
-_BY_THE_CLOCK: Final = ("agent/periodic", "compute/servers/external_events")
+_PERIODIC_CALLERS: Final = ("agent/periodic", "compute/servers/external_events")
 
 
-class Mishap(Places):
+class TransportFault(FaultPoints):
     """Records a scenario's requests, messages, commands and commits, and injects fault `how` at the chosen one."""
 
     def __init__(self, kind: str = "", number: int = 0, how: str = "") -> None:
         super().__init__(repaired=kind in ("request", "commit"))
         self._chosen, self._how = (kind, number), how
         self.lost_wakeups = kind in ("message", "commit")
-        self.occasions: dict[str, list[str]] = {one: [] for one in MISHAPS}
+        self.occasions: dict[str, list[str]] = {one: [] for one in TRANSPORT_FAULTS}
 
     def mishap(self, kind: str, what: str) -> str:
         if not self.armed or self.fired:
             return ""
         stack = [caller for caller in callers() if not caller.startswith("clients/")]
-        if any(one.startswith(_BY_THE_CLOCK) for one in stack) or not any(one.startswith(_OF_STORIES) for one in stack):
+        if any(one.startswith(_PERIODIC_CALLERS) for one in stack) or not any(
+            one.startswith(_SCENARIO_CALLERS) for one in stack
+        ):
             return ""
         self.occasions[kind].append(f"{what} in {stack[0]}".strip())
         self.fired = (kind, len(self.occasions[kind])) == self._chosen
         return self._how if self.fired else ""
 
 
-def _tried(kind: str, occasions: int, everywhere: bool) -> list[tuple[int, str]]:
+def _select_faults(kind: str, occasions: int, everywhere: bool) -> list[tuple[int, str]]:
     """Return the (occasion number, fault) pairs to test. A sample has each fault once, spread over the scenario."""
-    ways = MISHAPS[kind]
+    ways = TRANSPORT_FAULTS[kind]
     if everywhere:
         return [(number, how) for number in range(1, occasions + 1) for how in ways]
     return [(1 + occasions * index // (len(ways) + 1), how) for index, how in enumerate(ways, 1) if occasions]
 
 
-def suffer(walk: Walk, story: Story, *, everywhere: bool) -> int:
+def inject_transport_faults(walk: ScenarioRunner, story: Scenario, *, everywhere: bool) -> int:
     """Run a scenario repeatedly, with one transport fault each time. Returns the number of faults."""
     walk.plain(story)  # clients ask for some things only the first time
-    counting, findings, made = Mishap(), Findings(story), 0
+    counting, findings, made = TransportFault(), Findings(story), 0
     plain = walk.tell(story, counting)
     for kind, occasions in counting.occasions.items():
-        for number, how in _tried(kind, len(occasions), everywhere):
+        for number, how in _select_faults(kind, len(occasions), everywhere):
             if how == "403" and occasions[number - 1].startswith("DELETE http://images/"):
                 continue  # the answer for an image that its user has protected, which is to stay
             with findings.after(f"{kind} {number} ({occasions[number - 1]}) {how}"):
-                faults = Mishap(kind, number, how)
+                faults = TransportFault(kind, number, how)
                 told = walk.tell(story, faults, failed=kind == "request")
                 assert faults.fired, "the fault was not made"
                 made += 1
                 if kind == "request":
-                    _failed(story, told)
+                    _assert_allowed_failure_state(story, told)
                 elif told.server == plain.server:  # else its user has not learnt the id of the new server
-                    _carried_out(told, plain)
+                    _assert_carried_out(told, plain)
     findings.report()
     return made

@@ -23,12 +23,12 @@ from kilonova.db.queries.journal import Journal
 from tests.workflows.checkpoint import Checkpoint, restore, save
 from tests.workflows.cloud import Cloud
 from tests.workflows.harness import Change, Faults
-from tests.workflows.invariants import assert_stable, living, providers, snapshots, volumes
+from tests.workflows.invariants import assert_stable, get_live_servers, providers, snapshots, volumes
 from tests.workflows.scenarios import own_volumes
-from tests.workflows.workflow_scenarios import BY_NAME, Story
+from tests.workflows.workflow_scenarios import BY_NAME, Scenario
 
 
-class Places(Faults):
+class FaultPoints(Faults):
     """Records the fault points that a scenario passes, and calls `disturb` at point number `at` (from 1).
 
     repaired: reconcilers may repair the consequences of the disturbance. each: called at every point.
@@ -84,7 +84,7 @@ def callers() -> Iterator[str]:
         frame = frame.f_back
 
 
-class Seen(NamedTuple):
+class StateSummary(NamedTuple):
     """The deterministic part of the state that a scenario may change: a vm_state and resource counts."""
 
     vm_state: str | None
@@ -97,7 +97,7 @@ class Seen(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class ScenarioResult:
     """The result of one run of a scenario.
 
     places: the fault points passed, up to a disturbance. answered: how many of them came before the API response; None
@@ -107,14 +107,14 @@ class Told:
 
     places: tuple[str, ...]
     answered: int | None
-    before: Seen
-    after: Seen
+    before: StateSummary
+    after: StateSummary
     server: str
     runs: tuple[str, ...]
     failed: tuple[str, ...]
 
 
-class Walk:
+class ScenarioRunner:
     """Runs scenarios in one cloud, and caches the checkpoints from which they start.
 
     server: the ID of the current scenario's server, once its user knows it.
@@ -124,9 +124,9 @@ class Walk:
         self.cloud, self.server = cloud, ""
         self._empty = save(cloud)
         self._begins: dict[tuple[Any, ...], tuple[Checkpoint, str]] = {}
-        self._plain: dict[str, Told] = {}
+        self._plain: dict[str, ScenarioResult] = {}
 
-    def begin(self, story: Story) -> tuple[Checkpoint, str]:
+    def begin(self, story: Scenario) -> tuple[Checkpoint, str]:
         """Return the starting checkpoint of a scenario and its server ID. Both are cached."""
         key = (story.prepare, *story.after)
         if key not in self._begins:
@@ -145,13 +145,15 @@ class Walk:
             self._begins[key] = save(self.cloud), server
         return self._begins[key]
 
-    def plain(self, story: Story) -> Told:
+    def plain(self, story: Scenario) -> ScenarioResult:
         """Return the cached result of the scenario without any disturbance."""
         if story.name not in self._plain:
-            self._plain[story.name] = self.tell(story, Places())
+            self._plain[story.name] = self.tell(story, FaultPoints())
         return self._plain[story.name]
 
-    def tell(self, story: Story, faults: Places, *, change: Change | None = None, failed: bool = False) -> Told:
+    def tell(
+        self, story: Scenario, faults: FaultPoints, *, change: Change | None = None, failed: bool = False
+    ) -> ScenarioResult:
         """Run a scenario from its checkpoint to the end, and assert that no resource is leaked or missing.
 
         change: a modification of the steps of all workflows. failed: a workflow is expected to fail.
@@ -159,9 +161,9 @@ class Walk:
         cloud = self.cloud
         checkpoint, self.server = self.begin(story)
         restore(cloud, checkpoint, change)
-        before, known = _seen(cloud, self.server), _workflows(cloud)
+        before, known = _summarize_state(cloud, self.server), _workflows(cloud)
         cloud.faults, faults.armed = faults, True
-        with _seeded(_STORY):
+        with _seeded(_SCENARIO_SEED):
             answered = self._request(story, faults)
             cloud.run()
         faults.armed = False
@@ -170,19 +172,23 @@ class Walk:
             with database.write() as connection:
                 Journal(database, tables, "pruning").prune(connection, 0, limit=0)
         self._end(story, failed=failed, repaired=faults.repaired)
-        after = _seen(cloud, self.server)
+        after = _summarize_state(cloud, self.server)
         ran = [found for id_, found in _workflows(cloud).items() if id_ not in known]
         runs, not_done = tuple(name for name, _ in ran), tuple(name for name, state in ran if state != "done")
-        return Told(tuple(faults.passed), answered, before, after, self.server, runs, not_done)
+        return ScenarioResult(tuple(faults.passed), answered, before, after, self.server, runs, not_done)
 
-    def survive(self, story: Story, told: Told, number: int, killed: Checkpoint, change: Change | None = None) -> Told:
+    def survive(
+        self, story: Scenario, told: ScenarioResult, number: int, killed: Checkpoint, change: Change | None = None
+    ) -> ScenarioResult:
         """Run the rest of a scenario whose process was killed at the fault point with this number."""
         restore(self.cloud, killed, change)
         answered = told.answered if told.answered is not None and told.answered < number else None
         self._end(story, failed=change is not None)
-        return replace(told, places=told.places[:number], answered=answered, after=_seen(self.cloud, told.server))
+        return replace(
+            told, places=told.places[:number], answered=answered, after=_summarize_state(self.cloud, told.server)
+        )
 
-    def _request(self, story: Story, faults: Places) -> int | None:
+    def _request(self, story: Scenario, faults: FaultPoints) -> int | None:
         """Send the request; return the number of fault points before its response, or None if a fault failed it."""
         try:
             self.server = story.request(self.cloud, self.server) or self.server
@@ -192,14 +198,14 @@ class Walk:
             return None
         return len(faults.passed)
 
-    def _end(self, story: Story, *, failed: bool, repaired: bool = False) -> None:
+    def _end(self, story: Scenario, *, failed: bool, repaired: bool = False) -> None:
         """Assert the cloud's invariants. repaired: run the reconcilers first if the invariants do not hold yet."""
         cloud = self.cloud
         if failed and story.again:
             cloud.change = None
             cloud.kill(whole=True)
             cloud.run()
-            if self.server in living(cloud):
+            if self.server in get_live_servers(cloud):
                 story.request(cloud, self.server)
                 cloud.run()
         changed = frozenset((self.server,)) if failed else frozenset()
@@ -212,7 +218,7 @@ class Walk:
             assert_stable(cloud, kept_volumes=own_volumes(cloud), failed=changed)
 
 
-_STORY: Final = 1000
+_SCENARIO_SEED: Final = 1000
 """The seed of every scenario, so that each run passes the same fault points. Lower seeds are for the setup."""
 
 
@@ -234,10 +240,10 @@ def _reconcile(cloud: Cloud) -> None:
         cloud.run()
 
 
-def _seen(cloud: Cloud, uuid: str) -> Seen:
-    _, server = living(cloud).get(uuid, (None, None))
+def _summarize_state(cloud: Cloud, uuid: str) -> StateSummary:
+    _, server = get_live_servers(cloud).get(uuid, (None, None))
     attached, interfaces = (len(server.attachments), len(server.network_info)) if server else (0, 0)
-    return Seen(
+    return StateSummary(
         server.vm_state if server else None,
         attached,
         interfaces,

@@ -23,6 +23,7 @@ from tests.workflows.cloud import HOSTS, Cloud
 from tests.workflows.image_requests import create_backup, create_image
 from tests.workflows.manila import share
 from tests.workflows.scenarios import (
+    add_accelerators,
     attach,
     attach_interface,
     attach_share,
@@ -32,14 +33,13 @@ from tests.workflows.scenarios import (
     detach,
     detach_interface,
     detach_share,
-    equip,
     from_volume,
     guaranteed_port,
-    order,
     port,
     rebuild,
     remove,
     report_event,
+    request_action,
     rescue,
     restore,
     server_group,
@@ -56,7 +56,7 @@ def active_server(cloud: Cloud) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Story:
+class Scenario:
     """One way in which users start a workflow, and the expected state of the server afterwards.
 
     name: of the action's row in `kilonova/compute/servers/actions.py`, or of the workflow where no action starts it. A
@@ -91,7 +91,7 @@ class Story:
         """Make the request."""
         if self.start is not None:
             return self.start(cloud, server)
-        order(cloud, server, self.name)
+        request_action(cloud, server, self.name)
         return server
 
 
@@ -117,7 +117,7 @@ def _create_without_host(cloud: Cloud, _server: str) -> str:
 
 
 def _accelerators(cloud: Cloud) -> str:
-    equip(cloud)
+    add_accelerators(cloud)
     return ""
 
 
@@ -249,12 +249,12 @@ def _share(cloud: Cloud) -> str:
 
 
 def _start(cloud: Cloud, server: str) -> str:
-    order(cloud, server, "os-start")
+    request_action(cloud, server, "os-start")
     return server
 
 
 def _stop(cloud: Cloud, server: str) -> str:
-    order(cloud, server, "os-stop")
+    request_action(cloud, server, "os-stop")
     return server
 
 
@@ -300,94 +300,94 @@ def _delete_host(cloud: Cloud, _server: str) -> None:
 
 _ERROR = (states.ERROR,)
 
-STORIES: Final[tuple[Story, ...]] = (
-    Story("create", states.ACTIVE, prepare=_no_server, start=_create, fails=_ERROR, workflows=("boot", "build")),
-    Story("create without a host", states.ERROR, prepare=_no_server, start=_create_without_host, workflows=("boot",)),
-    Story("build_with_accelerators", states.ACTIVE, prepare=_accelerators, start=_create_accelerated, fails=_ERROR),
-    Story("delete", None, start=_delete, again=True),
-    Story("delete without a host", None, prepare=_no_server, after=("create without a host",), start=_delete,
+SCENARIOS: Final[tuple[Scenario, ...]] = (
+    Scenario("create", states.ACTIVE, prepare=_no_server, start=_create, fails=_ERROR, workflows=("boot", "build")),
+    Scenario("create without a host", states.ERROR, prepare=_no_server, start=_create_without_host, workflows=("boot",)),
+    Scenario("build_with_accelerators", states.ACTIVE, prepare=_accelerators, start=_create_accelerated, fails=_ERROR),
+    Scenario("delete", None, start=_delete, again=True),
+    Scenario("delete without a host", None, prepare=_no_server, after=("create without a host",), start=_delete,
           again=True, workflows=("delete",)),
-    Story("soft-delete", states.SOFT_DELETED, start=_soft_delete),
-    Story("restore", states.ACTIVE, after=("soft-delete",), start=_restore),
-    Story("delete what could be restored", None, after=("soft-delete",), start=_delete, again=True,
+    Scenario("soft-delete", states.SOFT_DELETED, start=_soft_delete),
+    Scenario("restore", states.ACTIVE, after=("soft-delete",), start=_restore),
+    Scenario("delete what could be restored", None, after=("soft-delete",), start=_delete, again=True,
           workflows=("delete",)),
-    Story("os-stop", states.STOPPED),
-    Story("os-start", states.ACTIVE, after=("os-stop",)),
-    Story("reboot-soft", states.ACTIVE),
-    Story("reboot-hard", states.ACTIVE, after=("suspend",), fails=_ERROR),
-    Story("power-update-off", states.STOPPED, start=_switched_off),
-    Story("power-update-on", states.ACTIVE, after=("power-update-off",), start=_switched_on),
-    Story("pause", states.PAUSED),
-    Story("unpause", states.ACTIVE, after=("pause",)),
-    Story("suspend", states.SUSPENDED, fails=_ERROR),
-    Story("resume", states.ACTIVE, after=("suspend",), fails=_ERROR),
-    Story("rescue", states.RESCUED, start=_rescue, fails=_ERROR),
-    Story("unrescue", states.ACTIVE, after=("rescue",), fails=_ERROR),
-    Story("rebuild", states.ACTIVE, start=_rebuild, fails=_ERROR),
-    Story("rebuild a stopped server", states.STOPPED, after=("os-stop",), start=_rebuild, fails=_ERROR,
+    Scenario("os-stop", states.STOPPED),
+    Scenario("os-start", states.ACTIVE, after=("os-stop",)),
+    Scenario("reboot-soft", states.ACTIVE),
+    Scenario("reboot-hard", states.ACTIVE, after=("suspend",), fails=_ERROR),
+    Scenario("power-update-off", states.STOPPED, start=_switched_off),
+    Scenario("power-update-on", states.ACTIVE, after=("power-update-off",), start=_switched_on),
+    Scenario("pause", states.PAUSED),
+    Scenario("unpause", states.ACTIVE, after=("pause",)),
+    Scenario("suspend", states.SUSPENDED, fails=_ERROR),
+    Scenario("resume", states.ACTIVE, after=("suspend",), fails=_ERROR),
+    Scenario("rescue", states.RESCUED, start=_rescue, fails=_ERROR),
+    Scenario("unrescue", states.ACTIVE, after=("rescue",), fails=_ERROR),
+    Scenario("rebuild", states.ACTIVE, start=_rebuild, fails=_ERROR),
+    Scenario("rebuild a stopped server", states.STOPPED, after=("os-stop",), start=_rebuild, fails=_ERROR,
           workflows=("rebuild",)),
-    Story("rebuild-volume", states.ACTIVE, prepare=server_on_a_volume, start=_rebuild, fails=_ERROR),
-    Story("createImage", states.ACTIVE, start=create_image),
-    Story("createImage-volumes", states.ACTIVE, prepare=server_on_a_volume, start=create_image),
-    Story("createBackup", states.ACTIVE, prepare=_server_with_a_backup, start=create_backup),
-    Story("os-migrateLive", states.ACTIVE, start=live_migration_scenarios.migrate_live),
-    Story(
+    Scenario("rebuild-volume", states.ACTIVE, prepare=server_on_a_volume, start=_rebuild, fails=_ERROR),
+    Scenario("createImage", states.ACTIVE, start=create_image),
+    Scenario("createImage-volumes", states.ACTIVE, prepare=server_on_a_volume, start=create_image),
+    Scenario("createBackup", states.ACTIVE, prepare=_server_with_a_backup, start=create_backup),
+    Scenario("os-migrateLive", states.ACTIVE, start=live_migration_scenarios.migrate_live),
+    Scenario(
         "move_batch", None, prepare=live_migration_scenarios.disabled_host,
         start=live_migration_scenarios.drain_disabled_host,
     ),
-    Story("changePassword", states.ACTIVE, start=_change_password),
-    Story("trigger_crash_dump", states.ACTIVE),
-    Story("attach-volume", states.ACTIVE, start=_attach),
-    Story("detach-volume", states.ACTIVE, after=("attach-volume",), start=_detach),
-    Story("extend-volume", states.ACTIVE, after=("attach-volume",), start=_extend),
-    Story("swap-volume", states.ACTIVE, after=("attach-volume",), start=_migrate_volume),
-    Story("assisted_snapshot", states.ACTIVE, after=("attach-volume",), start=_take_snapshot),
-    Story("attach-interface", states.ACTIVE, start=_attach_interface),
-    Story("attach a port", states.ACTIVE, start=_attach_port, workflows=("attach_interface",)),
-    Story("attach a port with bandwidth", states.ACTIVE, prepare=_server_and_guaranteed_port,
+    Scenario("changePassword", states.ACTIVE, start=_change_password),
+    Scenario("trigger_crash_dump", states.ACTIVE),
+    Scenario("attach-volume", states.ACTIVE, start=_attach),
+    Scenario("detach-volume", states.ACTIVE, after=("attach-volume",), start=_detach),
+    Scenario("extend-volume", states.ACTIVE, after=("attach-volume",), start=_extend),
+    Scenario("swap-volume", states.ACTIVE, after=("attach-volume",), start=_migrate_volume),
+    Scenario("assisted_snapshot", states.ACTIVE, after=("attach-volume",), start=_take_snapshot),
+    Scenario("attach-interface", states.ACTIVE, start=_attach_interface),
+    Scenario("attach a port", states.ACTIVE, start=_attach_port, workflows=("attach_interface",)),
+    Scenario("attach a port with bandwidth", states.ACTIVE, prepare=_server_and_guaranteed_port,
           start=_attach_guaranteed_port, workflows=("attach_interface",)),
-    Story("detach a port with bandwidth", states.ACTIVE, prepare=_server_and_guaranteed_port,
+    Scenario("detach a port with bandwidth", states.ACTIVE, prepare=_server_and_guaranteed_port,
           after=("attach a port with bandwidth",), start=_detach_interface, workflows=("detach_interface",)),
-    Story("detach-interface", states.ACTIVE, after=("attach-interface",), start=_detach_interface),
-    Story("detach a port", states.ACTIVE, start=_detach_interface, workflows=("detach_interface",)),
-    Story("attach-share", states.STOPPED, after=("os-stop",), start=_attach_share),
-    Story("detach-share", states.STOPPED, after=("os-stop", "attach-share"), start=_detach_share),
-    Story("start with a share", states.ACTIVE, after=("os-stop", "attach-share"), start=_start, fails=_ERROR,
+    Scenario("detach-interface", states.ACTIVE, after=("attach-interface",), start=_detach_interface),
+    Scenario("detach a port", states.ACTIVE, start=_detach_interface, workflows=("detach_interface",)),
+    Scenario("attach-share", states.STOPPED, after=("os-stop",), start=_attach_share),
+    Scenario("detach-share", states.STOPPED, after=("os-stop", "attach-share"), start=_detach_share),
+    Scenario("start with a share", states.ACTIVE, after=("os-stop", "attach-share"), start=_start, fails=_ERROR,
           workflows=("power",)),
-    Story("stop with a share", states.STOPPED, after=("os-stop", "attach-share", "start with a share"), start=_stop,
+    Scenario("stop with a share", states.STOPPED, after=("os-stop", "attach-share", "start with a share"), start=_stop,
           workflows=("power",)),
-    Story("shelve", states.SHELVED, start=moving.shelve),
-    Story("shelve a server on a volume", states.SHELVED_OFFLOADED, prepare=server_on_a_volume, start=moving.shelve,
+    Scenario("shelve", states.SHELVED, start=moving.shelve),
+    Scenario("shelve a server on a volume", states.SHELVED_OFFLOADED, prepare=server_on_a_volume, start=moving.shelve,
           fails=(states.SHELVED,), workflows=("shelve", "offload")),
-    Story("shelveOffload", states.SHELVED_OFFLOADED, after=("shelve",), start=moving.offload),
-    Story("unshelve-on-host", states.ACTIVE, after=("shelve",), start=moving.unshelve),
-    Story("unshelve", states.ACTIVE, after=("shelve", "shelveOffload"), start=moving.unshelve, fails=_ERROR),
-    Story("resize", states.RESIZED, prepare=moving.server_with_bandwidth, start=moving.resize),
-    Story("confirmResize", states.ACTIVE, prepare=moving.server_with_bandwidth, after=("resize",),
+    Scenario("shelveOffload", states.SHELVED_OFFLOADED, after=("shelve",), start=moving.offload),
+    Scenario("unshelve-on-host", states.ACTIVE, after=("shelve",), start=moving.unshelve),
+    Scenario("unshelve", states.ACTIVE, after=("shelve", "shelveOffload"), start=moving.unshelve, fails=_ERROR),
+    Scenario("resize", states.RESIZED, prepare=moving.server_with_bandwidth, start=moving.resize),
+    Scenario("confirmResize", states.ACTIVE, prepare=moving.server_with_bandwidth, after=("resize",),
           start=moving.confirm),
-    Story("revertResize", states.ACTIVE, prepare=moving.server_with_bandwidth, after=("resize",), start=moving.revert,
+    Scenario("revertResize", states.ACTIVE, prepare=moving.server_with_bandwidth, after=("resize",), start=moving.revert,
           fails=_ERROR),
-    Story("resize on its host", states.RESIZED, prepare=moving.server_bound_to_its_host,
+    Scenario("resize on its host", states.RESIZED, prepare=moving.server_bound_to_its_host,
           start=moving.resize_on_its_host, workflows=("resize",)),
-    Story("revert on its host", states.ACTIVE, prepare=moving.server_bound_to_its_host, after=("resize on its host",),
+    Scenario("revert on its host", states.ACTIVE, prepare=moving.server_bound_to_its_host, after=("resize on its host",),
           start=moving.revert, fails=_ERROR, workflows=("revert_resize",)),
-    Story("migrate", states.RESIZED, after=("os-stop",), start=moving.migrate_to_an_alternate),
-    Story("confirm-after-reset", states.ACTIVE, prepare=moving.server_reset_after_a_resize,
+    Scenario("migrate", states.RESIZED, after=("os-stop",), start=moving.migrate_to_an_alternate),
+    Scenario("confirm-after-reset", states.ACTIVE, prepare=moving.server_reset_after_a_resize,
           start=moving.confirm_after_reset),
-    Story("change-cell", states.ACTIVE, prepare=moving.server_in_the_wrong_cell, start=moving.change_cell, again=True),
-    Story("evacuate", states.ACTIVE, prepare=moving.server_on_a_dead_host, start=moving.evacuate, fails=_ERROR),
-    Story("delete_volumes", None, prepare=_only_a_volume, start=_delete_unscheduled),
-    Story("mirror_aggregates", None, prepare=_no_server, start=_join_aggregate),
-    Story("forget_host", None, prepare=_no_server, start=_delete_host),
+    Scenario("change-cell", states.ACTIVE, prepare=moving.server_in_the_wrong_cell, start=moving.change_cell, again=True),
+    Scenario("evacuate", states.ACTIVE, prepare=moving.server_on_a_dead_host, start=moving.evacuate, fails=_ERROR),
+    Scenario("delete_volumes", None, prepare=_only_a_volume, start=_delete_unscheduled),
+    Scenario("mirror_aggregates", None, prepare=_no_server, start=_join_aggregate),
+    Scenario("forget_host", None, prepare=_no_server, start=_delete_host),
 )  # fmt: skip
 
-BY_NAME: Final = {story.name: story for story in STORIES}
+BY_NAME: Final = {story.name: story for story in SCENARIOS}
 
 
-def without_story(workflows: Iterable[AnyWorkflow], actions: Iterable[Action]) -> list[str]:
+def list_missing_scenarios(workflows: Iterable[AnyWorkflow], actions: Iterable[Action]) -> list[str]:
     """Return a hint on what to add, and where, for each workflow and action that no scenario runs."""
     started = [row for row in actions if row.workflow]
-    known = {name for story in STORIES for name in story.runs} | {row.workflow for row in started}
+    known = {name for story in SCENARIOS for name in story.runs} | {row.workflow for row in started}
     where = "to SCENARIOS in tests/workflows/workflow_scenarios.py, so that the tests run it with every fault."
     return [
         f'No scenario runs the action {row.name}: add Scenario("{row.name}", <the vm_state after it>) {where}'

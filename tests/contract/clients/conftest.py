@@ -9,12 +9,12 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.contract.clients.neighbours import neighbours
+from tests.contract.clients.neighbours import open_contract_cloud
 
 
 @pytest.fixture(scope="module")
 def cloud(tmp_path_factory):
-    with neighbours(tmp_path_factory.mktemp("contract") / "cloud") as made:
+    with open_contract_cloud(tmp_path_factory.mktemp("contract") / "cloud") as made:
         yield made
 
 

@@ -11,10 +11,10 @@ from kilonova.core.context import Context
 from kilonova.http.transport import SocketTransport
 from kilonova.wiring.process_components import build_clients
 from tests.http.compute.cloud import BASE, PASSWORD
-from tests.scenario.stage import SECRETS, stage
+from tests.scenario.stage import SECRETS, start_cloud
 
 
-class Recording:
+class StatusRecordingTransport:
     """A transport wrapper that records the status of each response."""
 
     def __init__(self, transport):
@@ -42,7 +42,7 @@ class Login:
     other: str
 
 
-class Neighbours:
+class ContractCloud:
     """The clients and users of a contract test. `real` may change a test's set-up, never its expectations.
 
     clients: as Kilonova has them: the service user, with a service token. without_service_token: the same without it.
@@ -51,7 +51,7 @@ class Neighbours:
 
     def __init__(self, login, *, real):
         self.real, self._login, self._conf = real, login, load(warn=False)
-        self._transport = Recording(login.transport)
+        self._transport = StatusRecordingTransport(login.transport)
         self._service = self.tokens("nova", "service", login.service_password)
         self.clients = build_clients(
             lambda group: create_rest_client(self._conf, group, self._transport, self._service)
@@ -92,13 +92,13 @@ class Neighbours:
 
 
 @contextmanager
-def neighbours(directory):
+def open_contract_cloud(directory):
     """Provide clients of the real services on the tests/openstack controller, else of the embedded ones."""
     if os.environ.get("KILONOVA_TEST_OPENSTACK"):
         transport = SocketTransport(cafile=os.environ.get("OS_CACERT"), timeout=120)
         password = os.environ["OS_PASSWORD"]
-        yield Neighbours(Login(transport, os.environ["OS_AUTH_URL"], password, password, "alt"), real=True)
+        yield ContractCloud(Login(transport, os.environ["OS_AUTH_URL"], password, password, "alt"), real=True)
         return
-    with stage(directory) as cloud:
+    with start_cloud(directory) as cloud:
         login = Login(cloud.transport, f"{BASE}/identity", PASSWORD, SECRETS.service_password, "alt_demo")
-        yield Neighbours(login, real=False)
+        yield ContractCloud(login, real=False)

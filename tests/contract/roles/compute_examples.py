@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.api.compute.versions import VERSIONS
-from tests.contract.roles.examples import Examples, Thing
+from tests.contract.roles.examples import Examples, ResourceRecipe
 
 _KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 _SERVER = "/servers/<server>"
@@ -29,57 +29,57 @@ _SHARE = "5a5b0b1e-6a4e-4b0e-9d52-3f1f3c0f7a11"
 _INTERFACE = {"interfaceAttachment": {"net_id": "<network>"}}
 
 THINGS = {
-    "image": Thing("/v2/images?name=cirros-0.6.3-x86_64-disk", None, "images.0.id", method="GET", service="/image"),
-    "own image": Thing("/v2/images", {"name": "<new>", "colour": "blue"}, "id", service="/image"),
-    "lone image": Thing("/v2/images", {"name": "<new>"}, "id", service="/image", once=True),
-    "image label": Thing("/images/<own image>/metadata", {"metadata": {"colour": "blue"}}, "=colour",
+    "image": ResourceRecipe("/v2/images?name=cirros-0.6.3-x86_64-disk", None, "images.0.id", method="GET", service="/image"),
+    "own image": ResourceRecipe("/v2/images", {"name": "<new>", "colour": "blue"}, "id", service="/image"),
+    "lone image": ResourceRecipe("/v2/images", {"name": "<new>"}, "id", service="/image", once=True),
+    "image label": ResourceRecipe("/images/<own image>/metadata", {"metadata": {"colour": "blue"}}, "=colour",
                          headers={"OpenStack_API_Version": "compute 2.38"}),
-    "network": Thing("/v2.0/networks?name=private", None, "networks.0.id", method="GET", service="/networking"),
-    "public": Thing("/v2.0/networks?name=public", None, "networks.0.id", method="GET", service="/networking"),
-    "server": Thing("/servers", _NEW_SERVER, "server.id", ready=ACTIVE),
-    "tagged server": Thing("/servers", {"server": LONE_SERVER | {"tags": [f"t{n}" for n in range(50)]}}, "server.id",
+    "network": ResourceRecipe("/v2.0/networks?name=private", None, "networks.0.id", method="GET", service="/networking"),
+    "public": ResourceRecipe("/v2.0/networks?name=public", None, "networks.0.id", method="GET", service="/networking"),
+    "server": ResourceRecipe("/servers", _NEW_SERVER, "server.id", ready=ACTIVE),
+    "tagged server": ResourceRecipe("/servers", {"server": LONE_SERVER | {"tags": [f"t{n}" for n in range(50)]}}, "server.id",
                            ready=ACTIVE),
-    "busy server": Thing("/servers", _NEW_SERVER, "server.id", ready=ACTIVE),
-    "moving server": Thing("/servers", {"server": LONE_SERVER}, "server.id", ready=ACTIVE),
-    "locked server": Thing("/servers", _NEW_SERVER, "server.id", ready=ACTIVE),
-    "label": Thing(f"{_SERVER}/metadata", {"metadata": {"colour": "colour"}}, "metadata.colour"),
-    "tag": Thing(f"{_SERVER}/tags", {"tags": ["red"]}, "tags.0", method="PUT"),
-    "attached volume": Thing(
+    "busy server": ResourceRecipe("/servers", _NEW_SERVER, "server.id", ready=ACTIVE),
+    "moving server": ResourceRecipe("/servers", {"server": LONE_SERVER}, "server.id", ready=ACTIVE),
+    "locked server": ResourceRecipe("/servers", _NEW_SERVER, "server.id", ready=ACTIVE),
+    "label": ResourceRecipe(f"{_SERVER}/metadata", {"metadata": {"colour": "colour"}}, "metadata.colour"),
+    "tag": ResourceRecipe(f"{_SERVER}/tags", {"tags": ["red"]}, "tags.0", method="PUT"),
+    "attached volume": ResourceRecipe(
         f"{_SERVER}/os-volume_attachments", {"volumeAttachment": {"volumeId": "<volume>"}}, "volumeAttachment.volumeId",
         headers={"OpenStack_API_Version": "compute 2.89"},
         ready=("/volume/v3/<project>/volumes/{}", "volume.status", "in-use")),
-    "interface": Thing(f"{_SERVER}/os-interface", _INTERFACE, "interfaceAttachment.port_id"),
-    "key": Thing("/os-keypairs", {"keypair": {"name": "<new>", "public_key": _KEY}}, "keypair.name", by="asking"),
-    "request": Thing(f"{_SERVER}/os-instance-actions", None, "instanceActions.0.request_id", method="GET"),
-    "volume": Thing("/v3/<project>/volumes", {"volume": {"size": 1}}, "volume.id", service="/volume", once=True),
-    "flavor": Thing("/flavors", _FLAVOR, "flavor.id", by="admin"),
-    "roomy flavor": Thing("/flavors", {"flavor": {"name": "<new>", "ram": 512, "vcpus": 1, "disk": 1}}, "flavor.id",
+    "interface": ResourceRecipe(f"{_SERVER}/os-interface", _INTERFACE, "interfaceAttachment.port_id"),
+    "key": ResourceRecipe("/os-keypairs", {"keypair": {"name": "<new>", "public_key": _KEY}}, "keypair.name", by="asking"),
+    "request": ResourceRecipe(f"{_SERVER}/os-instance-actions", None, "instanceActions.0.request_id", method="GET"),
+    "volume": ResourceRecipe("/v3/<project>/volumes", {"volume": {"size": 1}}, "volume.id", service="/volume", once=True),
+    "flavor": ResourceRecipe("/flavors", _FLAVOR, "flavor.id", by="admin"),
+    "roomy flavor": ResourceRecipe("/flavors", {"flavor": {"name": "<new>", "ram": 512, "vcpus": 1, "disk": 1}}, "flavor.id",
                           by="admin", once=True),
-    "lone flavor": Thing("/flavors", _FLAVOR, "flavor.id", by="admin", once=True),
-    "hidden flavor": Thing("/flavors", _FLAVOR, "flavor.id", by="admin"),
-    "tenant": Thing("/flavors/<flavor>/action", {"addTenantAccess": {"tenant": "<project>"}}, "=<project>", by="admin"),
-    "spec": Thing("/flavors/42/os-extra_specs", _SPEC, "=hw:cpu_policy", by="admin"),
-    "lone aggregate": Thing("/os-aggregates", {"aggregate": {"name": "<new>"}}, "aggregate.id", by="admin", once=True),
-    "aggregate": Thing("/os-aggregates", {"aggregate": {"name": "<new>"}}, "aggregate.id", by="admin"),
-    "aggregated host": Thing("/os-aggregates/<aggregate>/action", {"add_host": {"host": "sim-0002"}},
+    "lone flavor": ResourceRecipe("/flavors", _FLAVOR, "flavor.id", by="admin", once=True),
+    "hidden flavor": ResourceRecipe("/flavors", _FLAVOR, "flavor.id", by="admin"),
+    "tenant": ResourceRecipe("/flavors/<flavor>/action", {"addTenantAccess": {"tenant": "<project>"}}, "=<project>", by="admin"),
+    "spec": ResourceRecipe("/flavors/42/os-extra_specs", _SPEC, "=hw:cpu_policy", by="admin"),
+    "lone aggregate": ResourceRecipe("/os-aggregates", {"aggregate": {"name": "<new>"}}, "aggregate.id", by="admin", once=True),
+    "aggregate": ResourceRecipe("/os-aggregates", {"aggregate": {"name": "<new>"}}, "aggregate.id", by="admin"),
+    "aggregated host": ResourceRecipe("/os-aggregates/<aggregate>/action", {"add_host": {"host": "sim-0002"}},
                              "=sim-0002", by="admin"),
-    "group": Thing("/os-server-groups", {"server_group": {"name": "<new>", "policy": "affinity"}}, "server_group.id"),
-    "security group": Thing("/v2.0/security-groups", {"security_group": {"name": "<new>"}}, "security_group.id",
+    "group": ResourceRecipe("/os-server-groups", {"server_group": {"name": "<new>", "policy": "affinity"}}, "server_group.id"),
+    "security group": ResourceRecipe("/v2.0/security-groups", {"security_group": {"name": "<new>"}}, "security_group.id",
                             service="/networking"),
-    "added group": Thing(f"{_SERVER}/action", {"addSecurityGroup": {"name": "<security group>"}}, "=<security group>"),
-    "lone group": Thing("/v2.0/security-groups", {"security_group": {"name": "<new>"}}, "security_group.id",
+    "added group": ResourceRecipe(f"{_SERVER}/action", {"addSecurityGroup": {"name": "<security group>"}}, "=<security group>"),
+    "lone group": ResourceRecipe("/v2.0/security-groups", {"security_group": {"name": "<new>"}}, "security_group.id",
                         service="/networking", once=True),
-    "group rule": Thing("/v2.0/security-group-rules", {"security_group_rule": {
+    "group rule": ResourceRecipe("/v2.0/security-group-rules", {"security_group_rule": {
         "security_group_id": "<lone group>", "direction": "ingress", "protocol": "tcp"}}, "security_group_rule.id",
         service="/networking", once=True),
-    "floating ip": Thing("/v2.0/floatingips", {"floatingip": {"floating_network_id": "<public>"}}, "floatingip.id",
+    "floating ip": ResourceRecipe("/v2.0/floatingips", {"floatingip": {"floating_network_id": "<public>"}}, "floatingip.id",
                          service="/networking", once=True),
-    "floating address": Thing("/v2.0/floatingips", {"floatingip": {"floating_network_id": "<public>"}},
+    "floating address": ResourceRecipe("/v2.0/floatingips", {"floatingip": {"floating_network_id": "<public>"}},
                               "floatingip.floating_ip_address", service="/networking", once=True),
-    "snapshot": Thing("/v3/<project>/snapshots", {"snapshot": {"volume_id": "<volume>"}}, "snapshot.id",
+    "snapshot": ResourceRecipe("/v3/<project>/snapshots", {"snapshot": {"volume_id": "<volume>"}}, "snapshot.id",
                       service="/volume", once=True),
-    "hypervisor": Thing("/os-hypervisors", None, "hypervisors.0.id", by="admin", method="GET"),
-    "host service": Thing("/os-services?binary=nova-compute", None, "services.2.id", by="admin", method="GET"),
+    "hypervisor": ResourceRecipe("/os-hypervisors", None, "hypervisors.0.id", by="admin", method="GET"),
+    "host service": ResourceRecipe("/os-services?binary=nova-compute", None, "services.2.id", by="admin", method="GET"),
 }  # fmt: skip
 
 PATHS = {

@@ -7,15 +7,15 @@ from collections.abc import Iterator
 import pytest
 
 from tests.contract.roles.accounts import Accounts
-from tests.contract.roles.examples import Things
+from tests.contract.roles.examples import ExampleRunner
 from tests.contract.roles.quota_sets import set_quotas
-from tests.scenario.stage import stage
+from tests.scenario.stage import start_cloud
 
 
 @pytest.fixture(scope="module")
 def accounts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accounts]:
     """One cloud for a module; the projects of the member and of the administrator have no quotas."""
-    with stage(tmp_path_factory.mktemp("roles") / "state", hosts=3) as made:
+    with start_cloud(tmp_path_factory.mktemp("roles") / "state", hosts=3) as made:
         accounts = Accounts(made.transport)
         for service in ("compute", "network", "volume"):
             set_quotas(accounts, service, -1)
@@ -24,6 +24,6 @@ def accounts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accounts]:
 
 
 @pytest.fixture(scope="module")
-def things(accounts: Accounts) -> Things:
+def things(accounts: Accounts) -> ExampleRunner:
     """A runner that sends example requests and creates the resources that they need."""
-    return Things(accounts)
+    return ExampleRunner(accounts)

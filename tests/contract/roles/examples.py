@@ -24,7 +24,7 @@ _NAME = re.compile(r"<([a-z 0-9]+)>")
 
 
 @dataclass(frozen=True)
-class Thing:
+class ResourceRecipe:
     """The request that creates the resource behind a placeholder, or finds it if the method is GET.
 
     key: where the id is in the response, such as `servers.0.id`; a header after `@`; the id itself after `=`.
@@ -67,7 +67,7 @@ class Examples:
     """
 
     prefix: str
-    things: Mapping[str, Thing] = field(default_factory=dict)
+    things: Mapping[str, ResourceRecipe] = field(default_factory=dict)
     paths: Mapping[str, str] = field(default_factory=dict)
     bodies: Mapping[str, Any] = field(default_factory=dict)
     refusals: Mapping[str, int] = field(default_factory=dict)
@@ -95,12 +95,12 @@ class Examples:
         return {"OpenStack_API_Version": f"{self.versions.service} {format_version(version or self.versions.maximum)}"}
 
 
-def named(op: AnyOp) -> str:
+def format_operation_name(op: AnyOp) -> str:
     """An operation as the tables name it."""
     return " ".join(filter(None, (op.method, op.path, op.action)))
 
 
-class Things:
+class ExampleRunner:
     """Sends example requests as each role, and creates the resources that they act on."""
 
     def __init__(self, accounts: Accounts) -> None:
@@ -181,7 +181,7 @@ class Things:
                 self._private[made] = name
         return self._known[key]
 
-    def _made(self, examples: Examples, thing: Thing, client: ComputeClient) -> str:
+    def _made(self, examples: Examples, thing: ResourceRecipe, client: ComputeClient) -> str:
         service = thing.service or examples.prefix
         path, body = (self._fill(examples, value, client) for value in (thing.path, thing.body))
         answer = client.request(thing.method, path, body, service=service, **(examples.version() | dict(thing.headers)))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.contract.roles.examples import Examples, Thing
+from tests.contract.roles.examples import Examples, ResourceRecipe
 from tests.http.compute.cloud import PASSWORD
 
 _LOGIN = {
@@ -23,20 +23,24 @@ _LIMIT = {
 }
 
 THINGS = {
-    "token": Thing("/v3/auth/tokens", _LOGIN, "@x-subject-token", once=True),
-    "domain": Thing("/v3/domains", {"domain": {"name": "<new>", "enabled": False}}, "domain.id", by="admin"),
-    "empty project": Thing("/v3/projects", {"project": {"name": "<new>"}}, "project.id", by="admin"),
-    "somebody": Thing("/v3/users", {"user": {"name": "<new>"}}, "user.id", by="admin"),
-    "role": Thing("/v3/roles", {"role": {"name": "<new>"}}, "role.id", by="admin"),
-    "member role": Thing("/v3/roles?name=member", None, "roles.0.id", by="admin", method="GET"),
-    "service": Thing("/v3/services", None, "services.0.id", by="admin", method="GET"),
-    "endpoint": Thing("/v3/endpoints", None, "endpoints.0.id", by="admin", method="GET"),
-    "credential": Thing("/v3/users/<user>/application_credentials", _CREDENTIAL, "application_credential.id"),
-    "registered": Thing("/v3/registered_limits", _REGISTERED, "registered_limits.0.id", by="admin"),
-    "resource": Thing("/v3/registered_limits", _REGISTERED, "registered_limits.0.resource_name", by="admin", once=True),
-    "limit": Thing("/v3/limits", _LIMIT, "limits.0.id", by="admin"),
+    "token": ResourceRecipe("/v3/auth/tokens", _LOGIN, "@x-subject-token", once=True),
+    "domain": ResourceRecipe("/v3/domains", {"domain": {"name": "<new>", "enabled": False}}, "domain.id", by="admin"),
+    "empty project": ResourceRecipe("/v3/projects", {"project": {"name": "<new>"}}, "project.id", by="admin"),
+    "somebody": ResourceRecipe("/v3/users", {"user": {"name": "<new>"}}, "user.id", by="admin"),
+    "role": ResourceRecipe("/v3/roles", {"role": {"name": "<new>"}}, "role.id", by="admin"),
+    "member role": ResourceRecipe("/v3/roles?name=member", None, "roles.0.id", by="admin", method="GET"),
+    "service": ResourceRecipe("/v3/services", None, "services.0.id", by="admin", method="GET"),
+    "endpoint": ResourceRecipe("/v3/endpoints", None, "endpoints.0.id", by="admin", method="GET"),
+    "credential": ResourceRecipe("/v3/users/<user>/application_credentials", _CREDENTIAL, "application_credential.id"),
+    "registered": ResourceRecipe("/v3/registered_limits", _REGISTERED, "registered_limits.0.id", by="admin"),
+    "resource": ResourceRecipe(
+        "/v3/registered_limits", _REGISTERED, "registered_limits.0.resource_name", by="admin", once=True
+    ),
+    "limit": ResourceRecipe("/v3/limits", _LIMIT, "limits.0.id", by="admin"),
 } | {
-    f"{place} grant": Thing(f"/v3/{path}/users/<somebody>/roles/<role>", None, "=<role>", by="admin", method="PUT")
+    f"{place} grant": ResourceRecipe(
+        f"/v3/{path}/users/<somebody>/roles/<role>", None, "=<role>", by="admin", method="PUT"
+    )
     for place, path in (("project", "projects/<project>"), ("domain", "domains/default"), ("system", "system"))
 }
 PATHS = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.contract.roles.examples import Examples, Thing
+from tests.contract.roles.examples import Examples, ResourceRecipe
 
 _FORMATS = {"disk_format": "raw", "container_format": "bare"}
 _IMAGE, _MEMBER = "/v2/images/{id}", "/v2/images/{id}/members/{member}"
@@ -10,13 +10,17 @@ _PATCH = {"Content_Type": "application/openstack-images-v2.1-json-patch"}
 _BYTES = {"Content_Type": "application/octet-stream"}
 
 THINGS = {
-    "image": Thing("/v2/images", {"visibility": "private", "tags": ["red"]} | _FORMATS, "id"),
-    "lone image": Thing("/v2/images", {"visibility": "private"} | _FORMATS, "id", once=True),
-    "published image": Thing("/v2/images", {"visibility": "private"} | _FORMATS, "id", once=True, private=False),
-    "tag": Thing("/v2/images/<image>/tags/red", None, "=red", method="PUT"),
-    "shared image": Thing("/v2/images", {"visibility": "shared"}, "id"),
-    "given image": Thing("/v2/images", {"visibility": "shared"}, "id", private=False),
-    "recipient": Thing("/v2/images/<given image>/members", {"member": "<other project>"}, "member_id", private=False),
+    "image": ResourceRecipe("/v2/images", {"visibility": "private", "tags": ["red"]} | _FORMATS, "id"),
+    "lone image": ResourceRecipe("/v2/images", {"visibility": "private"} | _FORMATS, "id", once=True),
+    "published image": ResourceRecipe(
+        "/v2/images", {"visibility": "private"} | _FORMATS, "id", once=True, private=False
+    ),
+    "tag": ResourceRecipe("/v2/images/<image>/tags/red", None, "=red", method="PUT"),
+    "shared image": ResourceRecipe("/v2/images", {"visibility": "shared"}, "id"),
+    "given image": ResourceRecipe("/v2/images", {"visibility": "shared"}, "id", private=False),
+    "recipient": ResourceRecipe(
+        "/v2/images/<given image>/members", {"member": "<other project>"}, "member_id", private=False
+    ),
 }
 PATHS = {
     _IMAGE: "/v2/images/<image>",

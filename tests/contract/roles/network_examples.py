@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.contract.roles.examples import Examples, Thing
+from tests.contract.roles.examples import Examples, ResourceRecipe
 
 _PORTS, _NETWORKS, _ROUTERS = "/v2.0/ports", "/v2.0/networks", "/v2.0/routers"
 _NETWORK = {"network": {"name": "<new>"}}
@@ -60,41 +60,41 @@ def _rule_name(kind: str) -> str:
 
 
 THINGS = {
-    "network": Thing(_NETWORKS, _NETWORK, "network.id"),
-    "lone network": Thing(_NETWORKS, _NETWORK, "network.id", once=True),
-    "shared network": Thing(_NETWORKS, {"network": {"shared": True}}, "network.id", by="admin"),
-    "shared subnet": Thing("/v2.0/subnets", _subnet("<shared network>"), "subnet.network_id", by="admin"),
-    "public": Thing("/v2.0/networks?name=public", None, "networks.0.id", method="GET"),
-    "subnet": Thing("/v2.0/subnets", _subnet("<network>"), "subnet.id"),
-    "lone subnet": Thing("/v2.0/subnets", _subnet("<lone network>"), "subnet.id", once=True),
-    "addressed network": Thing("/v2.0/subnets", _subnet("<lone network>"), "subnet.network_id", once=True),
-    "addressed port": Thing(_PORTS, _port("<addressed network>"), "port.id", once=True),
-    "port": Thing(_PORTS, _port(), "port.id"),
-    "shared port": Thing(_PORTS, _port("<shared network>"), "port.id"),
-    "server port": Thing(_PORTS, _port(device_owner="compute:nova"), "port.id", once=True),
-    "bound port": Thing(_PORTS, _port(device_owner="compute:nova", binding__host_id="a", project_id="<project>"),
+    "network": ResourceRecipe(_NETWORKS, _NETWORK, "network.id"),
+    "lone network": ResourceRecipe(_NETWORKS, _NETWORK, "network.id", once=True),
+    "shared network": ResourceRecipe(_NETWORKS, {"network": {"shared": True}}, "network.id", by="admin"),
+    "shared subnet": ResourceRecipe("/v2.0/subnets", _subnet("<shared network>"), "subnet.network_id", by="admin"),
+    "public": ResourceRecipe("/v2.0/networks?name=public", None, "networks.0.id", method="GET"),
+    "subnet": ResourceRecipe("/v2.0/subnets", _subnet("<network>"), "subnet.id"),
+    "lone subnet": ResourceRecipe("/v2.0/subnets", _subnet("<lone network>"), "subnet.id", once=True),
+    "addressed network": ResourceRecipe("/v2.0/subnets", _subnet("<lone network>"), "subnet.network_id", once=True),
+    "addressed port": ResourceRecipe(_PORTS, _port("<addressed network>"), "port.id", once=True),
+    "port": ResourceRecipe(_PORTS, _port(), "port.id"),
+    "shared port": ResourceRecipe(_PORTS, _port("<shared network>"), "port.id"),
+    "server port": ResourceRecipe(_PORTS, _port(device_owner="compute:nova"), "port.id", once=True),
+    "bound port": ResourceRecipe(_PORTS, _port(device_owner="compute:nova", binding__host_id="a", project_id="<project>"),
                         "port.id", by="service"),
-    "binding": Thing(f"{_PORTS}/<bound port>/bindings", _BINDING, "binding.host", by="service", once=True),
-    "router": Thing(_ROUTERS, {"router": {}}, "router.id"),
-    "lone router": Thing(_ROUTERS, {"router": {}}, "router.id", once=True),
-    "interface": Thing(f"{_ROUTERS}/<router>/add_router_interface", {"subnet_id": "<lone subnet>"}, "port_id",
+    "binding": ResourceRecipe(f"{_PORTS}/<bound port>/bindings", _BINDING, "binding.host", by="service", once=True),
+    "router": ResourceRecipe(_ROUTERS, {"router": {}}, "router.id"),
+    "lone router": ResourceRecipe(_ROUTERS, {"router": {}}, "router.id", once=True),
+    "interface": ResourceRecipe(f"{_ROUTERS}/<router>/add_router_interface", {"subnet_id": "<lone subnet>"}, "port_id",
                        method="PUT"),
-    "floating ip": Thing("/v2.0/floatingips", _FLOATING, "floatingip.id"),
-    "group": Thing("/v2.0/security-groups", {"security_group": {"name": "<new>"}}, "security_group.id"),
-    "public subnet": Thing("/v2.0/subnets?name=public-subnet", None, "subnets.0.id", method="GET"),
-    "topology": Thing("/v2.0/auto-allocated-topology/<project>", None, "auto_allocated_topology.project_id",
+    "floating ip": ResourceRecipe("/v2.0/floatingips", _FLOATING, "floatingip.id"),
+    "group": ResourceRecipe("/v2.0/security-groups", {"security_group": {"name": "<new>"}}, "security_group.id"),
+    "public subnet": ResourceRecipe("/v2.0/subnets?name=public-subnet", None, "subnets.0.id", method="GET"),
+    "topology": ResourceRecipe("/v2.0/auto-allocated-topology/<project>", None, "auto_allocated_topology.project_id",
                       method="GET"),
-    "rule": Thing("/v2.0/security-group-rules", _RULE, "security_group_rule.id"),
-    "rbac policy": Thing("/v2.0/rbac-policies", _grant("<new>"), "rbac_policy.id"),
-    "qos policy": Thing(_POLICIES, _POLICY, "policy.id", by="manager"),
-    "lone qos policy": Thing(_POLICIES, _POLICY, "policy.id", by="manager", once=True),
+    "rule": ResourceRecipe("/v2.0/security-group-rules", _RULE, "security_group_rule.id"),
+    "rbac policy": ResourceRecipe("/v2.0/rbac-policies", _grant("<new>"), "rbac_policy.id"),
+    "qos policy": ResourceRecipe(_POLICIES, _POLICY, "policy.id", by="manager"),
+    "lone qos policy": ResourceRecipe(_POLICIES, _POLICY, "policy.id", by="manager", once=True),
     **{
         _rule_name(kind):
-            Thing(f"{_POLICIES}/<qos policy>/{kind}_rules", body, f"{kind}_rule.id", by="manager")
+            ResourceRecipe(f"{_POLICIES}/<qos policy>/{kind}_rules", body, f"{kind}_rule.id", by="manager")
         for kind, body in _QOS_RULES.items()
     },
     **{
-        f"{thing} tag": Thing(f"{path}/<{thing}>/tags", _TAGS, "tags.0", by="manager", method="PUT", once=True)
+        f"{thing} tag": ResourceRecipe(f"{path}/<{thing}>/tags", _TAGS, "tags.0", by="manager", method="PUT", once=True)
         for path, thing in _TAGGED.items()
     },
 }  # fmt: skip

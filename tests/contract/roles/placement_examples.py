@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.placement.versions import VERSIONS
-from tests.contract.roles.examples import Examples, Thing
+from tests.contract.roles.examples import Examples, ResourceRecipe
 
 _PROVIDER = "/resource_providers/<provider>"
 _GENERATION = {"resource_provider_generation": 0}
@@ -15,12 +15,14 @@ _CLAIM = {
 _ALLOCATED = "11111111-2222-3333-4444-555555555555"
 
 THINGS = {
-    "provider": Thing("/resource_providers", {"name": "<new>"}, "uuid", by="admin"),
-    "host": Thing("/resource_providers?name=sim-0001", None, "resource_providers.0.uuid", by="admin", method="GET"),
-    "stock": Thing(f"{_PROVIDER}/inventories", {"resource_class": "VCPU", "total": 1}, "=VCPU", by="admin"),
-    "trait": Thing("/traits/CUSTOM_RED", None, "=CUSTOM_RED", by="admin", method="PUT"),
-    "class": Thing("/resource_classes/CUSTOM_RED", None, "=CUSTOM_RED", by="admin", method="PUT"),
-    "consumer": Thing(f"/allocations/{_ALLOCATED}", _CLAIM, f"={_ALLOCATED}", by="admin", method="PUT"),
+    "provider": ResourceRecipe("/resource_providers", {"name": "<new>"}, "uuid", by="admin"),
+    "host": ResourceRecipe(
+        "/resource_providers?name=sim-0001", None, "resource_providers.0.uuid", by="admin", method="GET"
+    ),
+    "stock": ResourceRecipe(f"{_PROVIDER}/inventories", {"resource_class": "VCPU", "total": 1}, "=VCPU", by="admin"),
+    "trait": ResourceRecipe("/traits/CUSTOM_RED", None, "=CUSTOM_RED", by="admin", method="PUT"),
+    "class": ResourceRecipe("/resource_classes/CUSTOM_RED", None, "=CUSTOM_RED", by="admin", method="PUT"),
+    "consumer": ResourceRecipe(f"/allocations/{_ALLOCATED}", _CLAIM, f"={_ALLOCATED}", by="admin", method="PUT"),
 }
 PATHS = {
     "/resource_providers/{uuid}": _PROVIDER,

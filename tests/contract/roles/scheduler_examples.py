@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from kilonova.api.scheduler.versions import VERSIONS
 from tests.contract.roles import compute_examples
-from tests.contract.roles.examples import Examples, Thing
+from tests.contract.roles.examples import Examples, ResourceRecipe
 
 THINGS = {
-    "server": Thing(
+    "server": ResourceRecipe(
         "/servers",
         {"server": {"name": "<new>", "flavorRef": "42", "imageRef": "<image>", "networks": "none"}},
         "server.id",

@@ -19,7 +19,7 @@ from tests.contract.roles import (
     scheduler_examples,
     volume_examples,
 )
-from tests.contract.roles.examples import Examples, named
+from tests.contract.roles.examples import Examples, format_operation_name
 
 # The volume service has each operation with the project in the path, too.
 VOLUME, NOT_SERVED = (
@@ -35,4 +35,4 @@ SERVICES: dict[str, tuple[tuple[AnyOp, ...], Examples]] = {
     "volume": (VOLUME, volume_examples.EXAMPLES),
     "scheduler": (SCHEDULER, scheduler_examples.EXAMPLES),
 }
-ROWS = {service: {named(op): op for op in ops} for service, (ops, _) in SERVICES.items()}
+ROWS = {service: {format_operation_name(op): op for op in ops} for service, (ops, _) in SERVICES.items()}

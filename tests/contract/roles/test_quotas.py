@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.contract.roles.accounts import Accounts
-from tests.contract.roles.examples import Examples, Things
+from tests.contract.roles.examples import ExampleRunner, Examples
 from tests.contract.roles.excess import BODIES, FULL, LISTS, OLD_VERSIONS, PATHS
 from tests.contract.roles.quota_sets import defaults, set_quotas
 from tests.contract.roles.services import ROWS, SERVICES
@@ -38,9 +38,9 @@ BOUNDS = [_bound(row) for row in rows("quotas.txt")[1:]]
 
 
 @pytest.fixture(scope="module")
-def things(accounts: Accounts) -> Things:
+def things(accounts: Accounts) -> ExampleRunner:
     """A runner for example requests, with resources that can be filled up to their limits."""
-    return Things(accounts)
+    return ExampleRunner(accounts)
 
 
 def test_whatever_a_member_may_send_has_a_bound_or_makes_nothing() -> None:
@@ -57,7 +57,7 @@ def test_whatever_a_member_may_send_has_a_bound_or_makes_nothing() -> None:
 
 
 @pytest.mark.parametrize("bound", [bound for bound in BOUNDS if bound.refusal != "-"], ids=str)
-def test_one_more_than_the_table_says_is_refused(things: Things, bound: Bound) -> None:
+def test_one_more_than_the_table_says_is_refused(things: ExampleRunner, bound: Bound) -> None:
     known = defaults(things.accounts, bound.service)
     if str(bound) in FULL:
         assert _send(things, bound, None) == bound.refusal
@@ -75,7 +75,7 @@ def test_one_more_than_the_table_says_is_refused(things: Things, bound: Bound) -
         set_quotas(things.accounts, bound.service, -1, bound.name)
 
 
-def _send(things: Things, bound: Bound, number: int | None) -> str:
+def _send(things: ExampleRunner, bound: Bound, number: int | None) -> str:
     """Send the operation as the member, with `number` of the limited items in its body; return the result."""
     examples, op = SERVICES[bound.service][1], ROWS[bound.service][bound.operation]
     name = f"{bound.operation} ({bound.name})"

@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.api.compute.versions import VERSIONS
 from tests.contract.roles.compute_examples import EXAMPLES
-from tests.contract.roles.examples import Things, named
+from tests.contract.roles.examples import ExampleRunner, format_operation_name
 from tests.contract.roles.services import NOT_SERVED, ROWS, SERVICES
 from tests.contract.roles.tables import ROLES, Line, rows, table
 
@@ -60,7 +60,7 @@ def test_every_operation_has_a_line_and_every_line_an_operation(service: str) ->
 
 
 @pytest.mark.parametrize("line", LINES, ids=str)
-def test_an_operation_answers_each_role_as_the_table_says(things: Things, line: Line) -> None:
+def test_an_operation_answers_each_role_as_the_table_says(things: ExampleRunner, line: Line) -> None:
     op, examples = ROWS[line.service][line.row], SERVICES[line.service][1]
     found = {role: things.request(examples, op, line.operation, role) for role in ROLES}
     wrong = {role: answer for role, answer in found.items() if answer != line.answers[role]}
@@ -70,7 +70,7 @@ def test_an_operation_answers_each_role_as_the_table_says(things: Things, line: 
 
 
 @pytest.mark.parametrize("line", AT_FIRST, ids=str)
-def test_an_operation_answers_each_role_alike_at_its_first_version(things: Things, line: Line) -> None:
+def test_an_operation_answers_each_role_alike_at_its_first_version(things: ExampleRunner, line: Line) -> None:
     op = ROWS["compute"][line.row]
     first = op.range.first or VERSIONS.minimum
     found = {role: things.request(EXAMPLES, op, line.operation, role, first) for role in ROLES}
@@ -78,14 +78,16 @@ def test_an_operation_answers_each_role_alike_at_its_first_version(things: Thing
 
 
 @pytest.mark.parametrize("line", WITH_BODY, ids=str)
-def test_an_operation_with_a_body_refuses_the_same_roles_at_its_first_version(things: Things, line: Line) -> None:
+def test_an_operation_with_a_body_refuses_the_same_roles_at_its_first_version(
+    things: ExampleRunner, line: Line
+) -> None:
     op = ROWS["compute"][line.row]
     refused = {role: answer for role, answer in line.answers.items() if answer != "ok"}
     first = op.range.first or VERSIONS.minimum
     assert {role: things.request(OLDEST, op, line.operation, role, first) for role in refused} == refused
 
 
-def test_what_the_volume_service_does_not_have_is_told_to_known_accounts_only(things: Things) -> None:
+def test_unimplemented_volume_operations_require_authentication(things: ExampleRunner) -> None:
     examples = SERVICES["volume"][1]
     for role, status in {"nobody": "401", "reader": "501"}.items():
-        assert {things.request(examples, op, named(op), role) for op in NOT_SERVED} == {status}
+        assert {things.request(examples, op, format_operation_name(op), role) for op in NOT_SERVED} == {status}

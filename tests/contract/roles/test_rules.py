@@ -10,7 +10,7 @@ import pytest
 from kilonova.api.compute.operations import OPS
 from kilonova.http.operation import AnyOp, Request
 from tests.contract.roles.compute_examples import EXAMPLES
-from tests.contract.roles.examples import Things, named
+from tests.contract.roles.examples import ExampleRunner, format_operation_name
 from tests.contract.roles.tables import table
 
 ELSEWHERE: Final = {
@@ -33,7 +33,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[str]]:
 
     def recording(method: Callable[..., Any]) -> Callable[..., Any]:
         def ask(req: Request[Any, Any], rule: str, target: Any = None) -> Any:
-            found.setdefault(named(req.op), set()).add(rule)
+            found.setdefault(format_operation_name(req.op), set()).add(rule)
             return method(req, rule, target)
 
         return ask
@@ -43,13 +43,15 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> dict[str, set[str]]:
     return found
 
 
-@pytest.mark.parametrize("op", HANDLERS.values(), ids=named)
-def test_an_operation_asks_for_the_rules_of_its_row(things: Things, asked: dict[str, set[str]], op: AnyOp) -> None:
-    lines = [line.operation for line in table("compute").values() if line.row == named(op)]
+@pytest.mark.parametrize("op", HANDLERS.values(), ids=format_operation_name)
+def test_an_operation_asks_for_the_rules_of_its_row(
+    things: ExampleRunner, asked: dict[str, set[str]], op: AnyOp
+) -> None:
+    lines = [line.operation for line in table("compute").values() if line.row == format_operation_name(op)]
     for line in lines:
         for role in ("member", "admin"):
             if op.action and op.also:  # a server that is busy with an earlier action is refused before the last rule
                 things.renew(EXAMPLES, "server")
             things.request(EXAMPLES, op, line, role)
     declared = {rule for rule in (op.policy, *op.also) if rule}
-    assert declared - ELSEWHERE.keys() <= asked[named(op)] <= declared
+    assert declared - ELSEWHERE.keys() <= asked[format_operation_name(op)] <= declared

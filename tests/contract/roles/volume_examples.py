@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kilonova.embedded.volumes.app import VERSIONS
-from tests.contract.roles.examples import Examples, Thing
+from tests.contract.roles.examples import Examples, ResourceRecipe
 from tests.contract.roles.excess import labels
 
 _OWN, _MEMBERS = "/v3/<own project>", "/v3/<project>"
@@ -14,23 +14,23 @@ _SNAPSHOT = {"snapshot": {"volume_id": "<lone volume>"}}
 _LABEL = {"metadata": {"colour": "colour"}}
 
 THINGS = {
-    "image": Thing("/v2/images?name=cirros-0.6.3-x86_64-disk", None, "images.0.id", method="GET", service="/image"),
-    "volume": Thing(f"{_MEMBERS}/volumes", _VOLUME, "volume.id"),
-    "lone volume": Thing(f"{_MEMBERS}/volumes", {"volume": {"size": 1}}, "volume.id", once=True),
-    "full volume": Thing(f"{_MEMBERS}/volumes", {"volume": {"size": 1, "metadata": labels(256)}}, "volume.id"),
-    "label": Thing(f"{_MEMBERS}/volumes/<volume>/metadata", _LABEL, "metadata.colour"),
-    "snapshot": Thing(f"{_MEMBERS}/snapshots", _SNAPSHOT, "snapshot.id"),
-    "lone snapshot": Thing(f"{_MEMBERS}/snapshots", _SNAPSHOT, "snapshot.id", once=True),
-    "full snapshot": Thing(f"{_MEMBERS}/snapshots", {
+    "image": ResourceRecipe("/v2/images?name=cirros-0.6.3-x86_64-disk", None, "images.0.id", method="GET", service="/image"),
+    "volume": ResourceRecipe(f"{_MEMBERS}/volumes", _VOLUME, "volume.id"),
+    "lone volume": ResourceRecipe(f"{_MEMBERS}/volumes", {"volume": {"size": 1}}, "volume.id", once=True),
+    "full volume": ResourceRecipe(f"{_MEMBERS}/volumes", {"volume": {"size": 1, "metadata": labels(256)}}, "volume.id"),
+    "label": ResourceRecipe(f"{_MEMBERS}/volumes/<volume>/metadata", _LABEL, "metadata.colour"),
+    "snapshot": ResourceRecipe(f"{_MEMBERS}/snapshots", _SNAPSHOT, "snapshot.id"),
+    "lone snapshot": ResourceRecipe(f"{_MEMBERS}/snapshots", _SNAPSHOT, "snapshot.id", once=True),
+    "full snapshot": ResourceRecipe(f"{_MEMBERS}/snapshots", {
         "snapshot": {"volume_id": "<volume>", "metadata": labels(256)}}, "snapshot.id"),
-    "snapshot label": Thing(f"{_MEMBERS}/snapshots/<snapshot>/metadata", _LABEL, "metadata.colour"),
-    "attachment": Thing(f"{_MEMBERS}/attachments", _ATTACHMENT, "attachment.id"),
-    "attaching volume": Thing(f"{_MEMBERS}/attachments", _ATTACHMENT, "attachment.volume_id", once=True),
-    "image label": Thing(f"{_MEMBERS}/volumes/<volume>/action", {"os-set_image_metadata": _LABEL}, "metadata.colour",
+    "snapshot label": ResourceRecipe(f"{_MEMBERS}/snapshots/<snapshot>/metadata", _LABEL, "metadata.colour"),
+    "attachment": ResourceRecipe(f"{_MEMBERS}/attachments", _ATTACHMENT, "attachment.id"),
+    "attaching volume": ResourceRecipe(f"{_MEMBERS}/attachments", _ATTACHMENT, "attachment.volume_id", once=True),
+    "image label": ResourceRecipe(f"{_MEMBERS}/volumes/<volume>/action", {"os-set_image_metadata": _LABEL}, "metadata.colour",
                          once=True),
-    "type": Thing(f"{_OWN}/types", {"volume_type": {"name": "<new>", "extra_specs": {"multiattach": "x"}}},
+    "type": ResourceRecipe(f"{_OWN}/types", {"volume_type": {"name": "<new>", "extra_specs": {"multiattach": "x"}}},
                   "volume_type.id", by="admin"),
-    "spec": Thing(f"{_OWN}/types/<type>/extra_specs", {"extra_specs": {"multiattach": "multiattach"}},
+    "spec": ResourceRecipe(f"{_OWN}/types/<type>/extra_specs", {"extra_specs": {"multiattach": "multiattach"}},
                   "extra_specs.multiattach", by="admin"),
 }  # fmt: skip
 PATHS = {

@@ -15,12 +15,12 @@ import pytest
 from kilonova.virt.libvirt.host.hypervisor import run_locally
 from tests.deploy.balancer import Balancer
 from tests.deploy.deployment import Deployment, deployment
-from tests.deploy.people import People
+from tests.deploy.people import DeploymentUsers
 from tests.deploy.processes import ROOT, Process, end
 from tests.guests.cloud import KILONOVA, PATIENCE, output, wait_long
 from tests.guests.system.machines import QEMU_USER, Machine, connect_by_ssh, two_machines
 from tests.rabbitmq import broker
-from tests.scenario.stage import becomes, create, delete
+from tests.scenario.stage import create, delete, wait_for_status
 
 pytestmark = [pytest.mark.root, pytest.mark.full]
 
@@ -50,7 +50,7 @@ def machines(qemu_cache: Path) -> Iterator[tuple[Machine, Machine]]:
 
 
 @pytest.fixture
-def people(device: Path, machines: tuple[Machine, Machine], tmp_path: Path) -> Iterator[People]:
+def people(device: Path, machines: tuple[Machine, Machine], tmp_path: Path) -> Iterator[DeploymentUsers]:
     pytest.importorskip("os_brick")
 
     def services(made: Deployment) -> None:
@@ -65,7 +65,7 @@ def people(device: Path, machines: tuple[Machine, Machine], tmp_path: Path) -> I
     with deployment("sqlite", tmp_path, services=services) as made, ExitStack() as stack:
         for agent in [_start_agent(made, machine, stack) for machine in machines]:
             agent.says("ready: ")
-        found = People(made)
+        found = DeploymentUsers(made)
         found.settle_in(len(machines))
         yield found
 
@@ -91,7 +91,7 @@ def _start_agent(made: Deployment, machine: Machine, stack: ExitStack) -> Proces
     return agent
 
 
-def _linux(people: People, file: Path) -> str:
+def _linux(people: DeploymentUsers, file: Path) -> str:
     output([*KILONOVA, "image", "tiny", "--output", file])
     record = {"name": "tiny", "disk_format": "qcow2", "container_format": "bare", "hw_cdrom_bus": "scsi"}
     image: str = people.demo.ok("POST", "/images", record, service=IMAGE)["id"]
@@ -106,7 +106,7 @@ def _ping(machine: Machine) -> None:
 
 
 def test_a_first_guest_has_its_port_and_volume_on_both_hosts(
-    people: People, machines: tuple[Machine, Machine], device: Path, tmp_path: Path
+    people: DeploymentUsers, machines: tuple[Machine, Machine], device: Path, tmp_path: Path
 ) -> None:
     admin, demo = people.admin.at("2.60"), people.demo
     admin.ok("POST", "/flavors", {"flavor": {"id": "linux", "name": "linux", "vcpus": 1, "ram": 192, "disk": 1}})
@@ -122,7 +122,7 @@ def test_a_first_guest_has_its_port_and_volume_on_both_hosts(
         ],
     )
     action = f"/servers/{server}/action"
-    first = becomes(admin, server, "ACTIVE", PATIENCE)[HOST]
+    first = wait_for_status(admin, server, "ACTIVE", PATIENCE)[HOST]
     wait_long(lambda: "GUEST: ready" in demo.ok("POST", action, {"os-getConsoleOutput": {}})["output"])
     assert device.read_bytes().startswith(WORDS.encode())
     machines[0].run(["ip", "address", "add", "203.0.113.1/24", "dev", "br-int"])
@@ -130,10 +130,10 @@ def test_a_first_guest_has_its_port_and_volume_on_both_hosts(
     _ping(machines[0])
 
     admin.ok("POST", action, {"os-migrateLive": {"host": None, "block_migration": "auto"}})
-    assert becomes(admin, server, "ACTIVE", PATIENCE)[HOST] != first
+    assert wait_for_status(admin, server, "ACTIVE", PATIENCE)[HOST] != first
     _ping(machines[0])
     admin.ok("POST", action, {"migrate": None})
-    assert becomes(admin, server, "VERIFY_RESIZE", PATIENCE)[HOST] == first
+    assert wait_for_status(admin, server, "VERIFY_RESIZE", PATIENCE)[HOST] == first
 
     delete(demo, server)
     for machine in machines:

@@ -13,7 +13,7 @@ from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration.live_state import is_post_copy_interrupted
 from tests.guests import boot_sector
 from tests.guests.cloud import wait_long
-from tests.guests.pairs import SLOW_LINK, LiveMove, paired
+from tests.guests.pairs import SLOW_LINK, LiveMigrationRun, paired
 from tests.guests.system.harnesses import SystemHosts, system_hosts
 
 pytestmark = [pytest.mark.root, pytest.mark.full]
@@ -36,10 +36,10 @@ def hosts(qemu_cache: Path) -> Iterator[SystemHosts]:
 
 
 @pytest.fixture
-def move(hosts: SystemHosts) -> Iterator[LiveMove]:
+def move(hosts: SystemHosts) -> Iterator[LiveMigrationRun]:
     with paired(hosts.driver(), live_migration_permit_post_copy=True, **SLOW_LINK) as pair:
         spec = pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY), memory_mb=384))  # 2 MB to send
-        yield LiveMove(pair, spec).prepare().under_way()
+        yield LiveMigrationRun(pair, spec).prepare().under_way()
 
 
 @contextmanager
@@ -51,19 +51,19 @@ def network_cut(hosts: SystemHosts) -> Iterator[None]:
         hosts.machines[1].run(["nft", "delete table inet cut"])
 
 
-def switch_to_post_copy(move: LiveMove) -> None:
+def switch_to_post_copy(move: LiveMigrationRun) -> None:
     move.steer("post-copy")
     wait_long(lambda: move.look().phase == "post-copy")
     wait_long(lambda: move.pair.driver.guest("two", move.spec.uuid).power_state == states.RUNNING)
 
 
-def test_the_guest_stays_if_the_network_fails_before_post_copy(hosts: SystemHosts, move: LiveMove) -> None:
+def test_the_guest_stays_if_the_network_fails_before_post_copy(hosts: SystemHosts, move: LiveMigrationRun) -> None:
     with network_cut(hosts), pytest.raises(GuestFailed):
         move.finish()
     move.roll_back()
 
 
-def test_post_copy_goes_on_when_the_network_is_back(hosts: SystemHosts, move: LiveMove) -> None:
+def test_post_copy_goes_on_when_the_network_is_back(hosts: SystemHosts, move: LiveMigrationRun) -> None:
     switch_to_post_copy(move)
     with network_cut(hosts):
         wait_long(lambda: is_post_copy_interrupted(move.pair.domain("one", move.spec)))
@@ -74,7 +74,7 @@ def test_post_copy_goes_on_when_the_network_is_back(hosts: SystemHosts, move: Li
 
 @pytest.mark.parametrize("victim", [0, 1], ids=["source", "destination"])
 def test_a_guest_that_is_lost_in_post_copy_starts_again_on_the_destination(
-    hosts: SystemHosts, move: LiveMove, victim: int
+    hosts: SystemHosts, move: LiveMigrationRun, victim: int
 ) -> None:
     switch_to_post_copy(move)
     hosts.machines[victim].run(["sh", "-c", f"kill -9 $(cat /run/libvirt/qemu/kn-{move.spec.uuid}.pid)"])

@@ -16,7 +16,7 @@ from kilonova.virt.driver import Devices, Inventory, RemoteConsoles, Shares
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.live_migration import LiveMigration
 from tests.guests.cloud import KILONOVA, output
-from tests.guests.conformance_harness import NEED_LINUX, bench_for
+from tests.guests.conformance_harness import NEED_LINUX, harness_for_rule
 from tests.guests.system.harnesses import SystemHosts, system_hosts
 from tests.guests.system.machines import QEMU_USER
 
@@ -48,7 +48,7 @@ def driver(hosts: SystemHosts) -> Iterator[LibvirtDriver]:
 def test_the_driver_keeps_the_rule(rule: Rule, hosts: SystemHosts, driver: LibvirtDriver) -> None:
     if rule.protocol in NEED_LINUX:  # fill the cache from the network in which the package mirror is
         output(["nsenter", f"--target={os.getppid()}", "--net", *KILONOVA, "image", "tiny", "--output", os.devnull])
-    rule.check(bench_for(rule, hosts, driver))
+    rule.check(harness_for_rule(rule, hosts, driver))
 
 
 def test_an_unprivileged_qemu_gets_its_firmware_and_tpm_back(hosts: SystemHosts, driver: LibvirtDriver) -> None:

@@ -9,7 +9,7 @@ import pytest
 from kilonova.core import states
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector
-from tests.guests.pairs import SLOW_LINK, LiveMove, paired
+from tests.guests.pairs import SLOW_LINK, LiveMigrationRun, paired
 from tests.guests.system.harnesses import system_hosts
 from tests.guests.system.machines import QEMU_USER
 
@@ -28,7 +28,7 @@ def test_a_busy_guest_runs_on_the_destination_before_its_memory_is_there(qemu_ca
             None, libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, lambda *event: events.append(event[2:4]), None
         )
         spec = pair.boot(hosts.guest(image=hosts.images.add(boot_sector.BUSY), vifs=(hosts.port(),)))
-        move = LiveMove(pair, spec).prepare().under_way()
+        move = LiveMigrationRun(pair, spec).prepare().under_way()
         assert bool(move.plan.disks) != shared
         move.steer("post-copy")
         assert move.finish() == states.RUNNING

@@ -14,7 +14,7 @@ from kilonova.virt import conformance
 from kilonova.virt.driver import ShareFailed, Shares
 from kilonova.virt.libvirt.host.hypervisor import run_locally
 from kilonova.virt.libvirt.storage import shared_connections, shares, volumes
-from tests.guests.conformance_harness import bench_for
+from tests.guests.conformance_harness import harness_for_rule
 from tests.guests.system.harnesses import system_hosts
 
 pytestmark = [pytest.mark.root, pytest.mark.full]
@@ -29,7 +29,7 @@ def test_an_export_is_mounted_while_any_guest_needs_it(qemu_cache: Path, monkeyp
     monkeypatch.setattr(shared_connections, "run_locally", with_tmpfs)
     with system_hosts(qemu_cache, shared=False) as hosts, closing(hosts.driver()) as driver:
         (rule,) = (rule for rule in conformance.RULES if rule.protocol == Shares)
-        rule.check(replace(bench_for(rule, hosts, driver), share=SHARE))
+        rule.check(replace(harness_for_rule(rule, hosts, driver), share=SHARE))
 
         host, spec = driver.hypervisor("one"), hosts.guest(shares=(SHARE,))
         point = shares.get_mount_point(host, SHARE)

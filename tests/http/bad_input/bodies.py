@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 Schema = dict[str, Any]
-Place = tuple[str | int, ...]
+FieldPath = tuple[str | int, ...]
 
 SAMPLES = {
     "uuid": "00000000-0000-4000-8000-000000000000", "ip": "127.0.0.9", "ipv4": "127.0.0.9", "ipv6": "::1",
@@ -16,22 +16,22 @@ SAMPLES = {
 _TEXTS = ("x", "1", "/dev/vdz", "/1", "CUSTOM_X", "1.0", "", "ab-c", "abcdefgh", SAMPLES["uuid"])
 
 
-def places(schema: Schema, at: Place = ()) -> Iterator[Place]:
+def iter_field_paths(schema: Schema, at: FieldPath = ()) -> Iterator[FieldPath]:
     """Yield the path of every field that a schema describes, outermost first."""
     yield at
     for part in _parts(schema):
         for name, inner in part.get("properties", {}).items():
-            yield from places(inner, (*at, name))
+            yield from iter_field_paths(inner, (*at, name))
         for pattern, inner in part.get("patternProperties", {}).items():
-            yield from places(inner, (*at, _matching(pattern)))
+            yield from iter_field_paths(inner, (*at, _matching(pattern)))
         if isinstance(part.get("items"), dict):
-            yield from places(part["items"], (*at, 0))
+            yield from iter_field_paths(part["items"], (*at, 0))
 
 
-def least(schema: Schema) -> Any:
+def build_minimal_value(schema: Schema) -> Any:
     """Return a minimal value that is valid for the schema."""
     if len(_parts(schema)) > 1:
-        return least(_parts(schema)[1])
+        return build_minimal_value(_parts(schema)[1])
     if "enum" in schema:
         return schema["enum"][0]
     kind = schema.get("type")
@@ -39,7 +39,7 @@ def least(schema: Schema) -> Any:
     if kind == "object":
         return _object(schema)
     if kind == "array":
-        return [least(schema.get("items", {}))] * schema.get("minItems", 0)
+        return [build_minimal_value(schema.get("items", {}))] * schema.get("minItems", 0)
     if kind in ("integer", "number"):
         return max(schema.get("minimum", 1), 1)
     if kind == "string":
@@ -47,7 +47,7 @@ def least(schema: Schema) -> Any:
     return True if kind == "boolean" else None
 
 
-def with_value(schema: Schema, place: Place, value: Any) -> Any:
+def with_value(schema: Schema, place: FieldPath, value: Any) -> Any:
     """Return a minimal body that has the given value at the given field path."""
     if not place:
         return value
@@ -59,7 +59,10 @@ def with_value(schema: Schema, place: Place, value: Any) -> Any:
             return _object(part) | {name: with_value(part["properties"][name], rest, value)}
         for pattern, inner in part.get("patternProperties", {}).items():
             if isinstance(name, str) and re.search(pattern, name):
-                needed = {known: least(part.get("properties", {}).get(known, {})) for known in part.get("required", ())}
+                needed = {
+                    known: build_minimal_value(part.get("properties", {}).get(known, {}))
+                    for known in part.get("required", ())
+                }
                 return needed | {name: with_value(inner, rest, value)}
     raise LookupError(place)
 
@@ -70,11 +73,11 @@ def _parts(schema: Schema) -> list[Schema]:
 
 def _object(schema: Schema) -> dict[str, Any]:
     members = schema.get("properties", {})
-    found = {name: least(members.get(name, {})) for name in schema.get("required", ())}
+    found = {name: build_minimal_value(members.get(name, {})) for name in schema.get("required", ())}
     if len(found) < schema.get("minProperties", 0):
         patterns = {_matching(pattern): inner for pattern, inner in schema.get("patternProperties", {}).items()}
         name, inner = next(iter((members | patterns).items()))
-        found[name] = least(inner)
+        found[name] = build_minimal_value(inner)
     return found
 
 

@@ -16,7 +16,7 @@ NO_HOST = "Failed to schedule instances "
 """Prefix of the log line for a server that could not be scheduled, which is not a bug."""
 
 
-class Errors(logging.Handler):
+class ErrorLogCollector(logging.Handler):
     """A log handler that collects error messages, except those that start with `NO_HOST`."""
 
     def __init__(self) -> None:
@@ -31,7 +31,7 @@ class Errors(logging.Handler):
 
 @pytest.fixture(autouse=True)
 def no_errors_in_the_log(cloud: object) -> Iterator[None]:
-    errors = Errors()
+    errors = ErrorLogCollector()
     logging.getLogger().addHandler(errors)
     yield
     logging.getLogger().removeHandler(errors)

@@ -18,7 +18,7 @@ LISTS = {
 by_service = pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)
 
 
-def ask(
+def send_request(
     client: ComputeClient,
     target: Target,
     method: str,

@@ -42,40 +42,40 @@ class Target:
         return {} if version is None else {"OpenStack-API-Version": f"{self.name} {version}"}
 
 
-def _named(document: Any) -> str:
+def _get_compute_error_message(document: Any) -> str:
     ((_, fault),) = document.items()
     assert isinstance(fault["code"], int)
     return str(fault["message"])
 
 
-def _images(document: Any) -> str:
+def _get_image_error_message(document: Any) -> str:
     assert document["code"].endswith(document["title"])
     return str(document["message"])
 
 
-def _placement(document: Any) -> str:
+def _get_placement_error_message(document: Any) -> str:
     (error,) = document["errors"]
     assert isinstance(error["status"], int)
     assert error["request_id"]
     return str(error["detail"])
 
 
-def _ends(versions: Versions) -> tuple[str, ...]:
+def _get_boundary_versions(versions: Versions) -> tuple[str, ...]:
     """The oldest and the newest version."""
     return tuple(dict.fromkeys((format_version(versions.minimum), format_version(versions.maximum))))
 
 
 TARGETS = (
-    Target("compute", "/compute/v2.1", "kilonova.api.compute.operations", _ends(compute.VERSIONS), _named),
-    Target("placement", "/placement", "kilonova.placement.app", _ends(placement.VERSIONS), _placement),
-    Target("scheduler", "/scheduler", "kilonova.api.scheduler.app", _ends(scheduler.VERSIONS), _named),
+    Target("compute", "/compute/v2.1", "kilonova.api.compute.operations", _get_boundary_versions(compute.VERSIONS), _get_compute_error_message),
+    Target("placement", "/placement", "kilonova.placement.app", _get_boundary_versions(placement.VERSIONS), _get_placement_error_message),
+    Target("scheduler", "/scheduler", "kilonova.api.scheduler.app", _get_boundary_versions(scheduler.VERSIONS), _get_compute_error_message),
     Target("identity", "/identity", "kilonova.embedded.identity.app", (None,), lambda d: str(d["error"]["message"])),
-    Target("image", "/image", "kilonova.embedded.images.app", (None,), _images),
+    Target("image", "/image", "kilonova.embedded.images.app", (None,), _get_image_error_message),
     Target(
         "network", "/networking", "kilonova.embedded.network.app", (None,),
         lambda document: str(document["NeutronError"]["message"]),
     ),
-    Target("volume", "/volume", "kilonova.embedded.volumes.app", _ends(volumes.VERSIONS)[-1:], _named),
+    Target("volume", "/volume", "kilonova.embedded.volumes.app", _get_boundary_versions(volumes.VERSIONS)[-1:], _get_compute_error_message),
 )  # fmt: skip
 BY_NAME = {target.name: target for target in TARGETS}
 

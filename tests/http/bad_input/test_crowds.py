@@ -13,16 +13,16 @@ from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.support.api_client import Response
 from tests.support.waiting import wait_until
 
-CROWD = 100
+REQUEST_COUNT = 100
 
 
-def at_once(ask: Callable[[int], Response]) -> list[Response]:
+def send_concurrently(ask: Callable[[int], Response]) -> list[Response]:
     """Send a hundred requests from sixteen threads and return the responses."""
     with ThreadPoolExecutor(16) as pool:
-        return list(pool.map(ask, range(CROWD)))
+        return list(pool.map(ask, range(REQUEST_COUNT)))
 
 
-def counted(answers: list[Response]) -> dict[int, int]:
+def count_statuses(answers: list[Response]) -> dict[int, int]:
     return dict(Counter(answer.status for answer in answers))
 
 
@@ -71,7 +71,7 @@ def new_server(client: ComputeClient, **values: Any) -> dict[str, Any]:
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image, "networks": "none"} | values}
 
 
-def settled(client: ComputeClient) -> Counter[str]:
+def wait_for_builds(client: ComputeClient) -> Counter[str]:
     """Wait until no server is building, then return the number of servers in each status."""
 
     def look() -> Counter[str] | None:
@@ -83,17 +83,17 @@ def settled(client: ComputeClient) -> Counter[str]:
 
 
 @pytest.mark.usefixtures("nothing_left")
-def test_creates_at_once_never_pass_a_quota(
+def test_concurrent_creates_never_exceed_a_quota(
     crowd: ComputeClient, admin: ComputeClient, quota: Callable[..., None]
 ) -> None:
     quota(instances=10, cores=10, ram=100_000)
     body = new_server(crowd)
-    answers = at_once(lambda _: crowd.request("POST", "/servers", body))
-    assert counted(answers) == {202: 10, 403: CROWD - 10}
+    answers = send_concurrently(lambda _: crowd.request("POST", "/servers", body))
+    assert count_statuses(answers) == {202: 10, 403: REQUEST_COUNT - 10}
     refused = next(answer.body["forbidden"] for answer in answers if answer.status == 403)
     assert refused["code"] == 403
     assert "instances" in refused["message"] or "cores" in refused["message"]
-    assert settled(crowd) == {"ACTIVE": 10}
+    assert wait_for_builds(crowd) == {"ACTIVE": 10}
     assert crowd.get("/limits")["limits"]["absolute"]["totalInstancesUsed"] == 10
 
 
@@ -104,9 +104,9 @@ def test_several_servers_in_one_request_are_all_within_the_quota_or_as_many_as_f
     quota(instances=10, cores=100, ram=100_000)
     crowd.refused(403, "POST", "/servers", new_server(crowd, min_count=11, max_count=20))
     assert crowd.get("/servers")["servers"] == []
-    answers = at_once(lambda _: crowd.request("POST", "/servers", new_server(crowd, max_count=4)))
-    assert set(counted(answers)) == {202, 403}
-    assert settled(crowd) == {"ACTIVE": 10}
+    answers = send_concurrently(lambda _: crowd.request("POST", "/servers", new_server(crowd, max_count=4)))
+    assert set(count_statuses(answers)) == {202, 403}
+    assert wait_for_builds(crowd) == {"ACTIVE": 10}
 
 
 @pytest.fixture
@@ -121,14 +121,14 @@ def large(admin: ComputeClient) -> Iterator[str]:
 
 @pytest.mark.integration
 @pytest.mark.usefixtures("nothing_left")
-def test_creates_at_once_never_pass_the_capacity(
+def test_concurrent_creates_never_exceed_the_capacity(
     crowd: ComputeClient, admin: ComputeClient, large: str, quota: Callable[..., None]
 ) -> None:
-    quota(instances=CROWD, cores=CROWD, ram=-1)
+    quota(instances=REQUEST_COUNT, cores=REQUEST_COUNT, ram=-1)
     body = new_server(crowd, flavorRef=large)
-    assert counted(at_once(lambda _: crowd.request("POST", "/servers", body))) == {202: CROWD}
-    found = settled(crowd)
-    assert found["ACTIVE"] + found["ERROR"] == CROWD
+    assert count_statuses(send_concurrently(lambda _: crowd.request("POST", "/servers", body))) == {202: REQUEST_COUNT}
+    found = wait_for_builds(crowd)
+    assert found["ACTIVE"] + found["ERROR"] == REQUEST_COUNT
     assert found["ACTIVE"] > 0
     assert found["ERROR"] > 0
     assert usage(admin, crowd.project)["VCPU"] == found["ACTIVE"], "a server that did not fit holds nothing"
@@ -145,22 +145,25 @@ def test_creates_at_once_never_pass_the_capacity(
 
 @pytest.mark.integration
 @pytest.mark.usefixtures("nothing_left")
-def test_one_address_asked_for_by_all_is_given_to_one(crowd: ComputeClient, quota: Callable[..., None]) -> None:
-    quota(instances=CROWD, cores=CROWD, ram=-1)
+def test_only_one_concurrent_request_gets_a_fixed_ip(crowd: ComputeClient, quota: Callable[..., None]) -> None:
+    quota(instances=REQUEST_COUNT, cores=REQUEST_COUNT, ram=-1)
     narrow = crowd.ok("POST", "/v2.0/networks", {"network": {"name": "narrow"}}, service="/networking")
     network = narrow["network"]["id"]
     subnet = {"network_id": network, "ip_version": 4, "cidr": "127.120.0.0/24"}
     crowd.ok("POST", "/v2.0/subnets", {"subnet": subnet}, service="/networking")
     body = new_server(crowd, networks=[{"uuid": network, "fixed_ip": "127.120.0.77"}])
-    answers = at_once(lambda _: crowd.request("POST", "/servers", body))
-    assert set(counted(answers)) <= {202, 400, 409}
-    found = settled(crowd)
+    answers = send_concurrently(lambda _: crowd.request("POST", "/servers", body))
+    assert set(count_statuses(answers)) <= {202, 400, 409}
+    found = wait_for_builds(crowd)
     assert found["ACTIVE"] == 1, found
 
 
 def test_one_name_is_given_to_one_key_pair(crowd: ComputeClient) -> None:
     body = {"keypair": {"name": "k", "public_key": KEY}}
-    assert counted(at_once(lambda _: crowd.request("POST", "/os-keypairs", body))) == {201: 1, 409: CROWD - 1}
+    assert count_statuses(send_concurrently(lambda _: crowd.request("POST", "/os-keypairs", body))) == {
+        201: 1,
+        409: REQUEST_COUNT - 1,
+    }
     crowd.ok("DELETE", "/os-keypairs/k", status=204)
 
 
@@ -169,11 +172,14 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ3bPrgTrUYzN9bBPYcnJQ5gEpLxXdBdgMpr3
 
 def test_one_name_is_given_to_one_flavor_and_one_aggregate(admin: ComputeClient) -> None:
     flavor = {"flavor": {"name": "only", "id": "only", "ram": 64, "vcpus": 1, "disk": 1}}
-    assert counted(at_once(lambda _: admin.request("POST", "/flavors", flavor))) == {200: 1, 409: CROWD - 1}
+    assert count_statuses(send_concurrently(lambda _: admin.request("POST", "/flavors", flavor))) == {
+        200: 1,
+        409: REQUEST_COUNT - 1,
+    }
     admin.ok("DELETE", "/flavors/only", status=202)
     aggregate = {"aggregate": {"name": "only"}}
-    answers = at_once(lambda _: admin.request("POST", "/os-aggregates", aggregate))
-    assert counted(answers) == {200: 1, 409: CROWD - 1}
+    answers = send_concurrently(lambda _: admin.request("POST", "/os-aggregates", aggregate))
+    assert count_statuses(answers) == {200: 1, 409: REQUEST_COUNT - 1}
     (made,) = admin.get("/os-aggregates")["aggregates"]
     admin.ok("DELETE", f"/os-aggregates/{made['id']}")
 
@@ -186,34 +192,38 @@ def test_a_flavor_that_is_deleted_and_changed_at_once_breaks_nothing(admin: Comp
         ("POST", "/flavors/brief/action", {"addTenantAccess": {"tenant": admin.project}}),
         ("DELETE", "/flavors/brief", None),
     ]
-    answers = at_once(lambda number: admin.request(*asked[number % 4]))
-    assert set(counted(answers)) <= {200, 202, 404, 409}
+    answers = send_concurrently(lambda number: admin.request(*asked[number % 4]))
+    assert set(count_statuses(answers)) <= {200, 202, 404, 409}
     assert admin.status("DELETE", "/flavors/brief") in (202, 404)
 
 
 def test_one_name_is_given_to_one_project_and_one_user(admin: ComputeClient) -> None:
     values = {"name": "only", "domain_id": "default"}
-    projects = at_once(lambda _: admin.request("POST", "/v3/projects", {"project": values}, service="/identity"))
-    users = at_once(lambda _: admin.request("POST", "/v3/users", {"user": values}, service="/identity"))
-    assert counted(projects) == counted(users) == {201: 1, 409: CROWD - 1}
+    projects = send_concurrently(
+        lambda _: admin.request("POST", "/v3/projects", {"project": values}, service="/identity")
+    )
+    users = send_concurrently(lambda _: admin.request("POST", "/v3/users", {"user": values}, service="/identity"))
+    assert count_statuses(projects) == count_statuses(users) == {201: 1, 409: REQUEST_COUNT - 1}
 
 
-def test_one_server_is_deleted_once_by_all(crowd: ComputeClient) -> None:
+def test_concurrent_deletes_delete_a_server_once(crowd: ComputeClient) -> None:
     made = crowd.ok("POST", "/servers", new_server(crowd), status=202)["server"]["id"]
-    answers = at_once(lambda _: crowd.request("DELETE", f"/servers/{made}"))
-    assert set(counted(answers)) <= {204, 404}
-    assert counted(answers)[204] >= 1
+    answers = send_concurrently(lambda _: crowd.request("DELETE", f"/servers/{made}"))
+    assert set(count_statuses(answers)) <= {204, 404}
+    assert count_statuses(answers)[204] >= 1
     wait_until(lambda: crowd.status("GET", f"/servers/{made}") == 404)
 
 
 def test_one_volume_is_attached_to_one_of_the_servers_that_want_it(crowd: ComputeClient) -> None:
     servers = [crowd.ok("POST", "/servers", new_server(crowd), status=202)["server"]["id"] for _ in range(4)]
-    assert settled(crowd) == {"ACTIVE": 4}
+    assert wait_for_builds(crowd) == {"ACTIVE": 4}
     volume = crowd.ok("POST", "/v3/volumes", {"volume": {"size": 1}}, service="/volume")["volume"]["id"]
     body = {"volumeAttachment": {"volumeId": volume}}
-    answers = at_once(lambda n: crowd.request("POST", f"/servers/{servers[n % 4]}/os-volume_attachments", body))
-    assert counted(answers)[200] == 1
-    assert set(counted(answers)) <= {200, 400, 409}
+    answers = send_concurrently(
+        lambda n: crowd.request("POST", f"/servers/{servers[n % 4]}/os-volume_attachments", body)
+    )
+    assert count_statuses(answers)[200] == 1
+    assert set(count_statuses(answers)) <= {200, 400, 409}
     held = [crowd.get(f"/servers/{server}/os-volume_attachments")["volumeAttachments"] for server in servers]
     assert sum(map(len, held)) == 1
     for server in servers:

@@ -10,13 +10,13 @@ import pytest
 
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at
-from tests.http.bad_input.bodies import Place, places, with_value
+from tests.http.bad_input.bodies import FieldPath, iter_field_paths, with_value
 from tests.http.bad_input.services import UNKNOWN, Case, cases
 from tests.http.compute.cloud import ComputeClient
 
-LONE = "\ud800"  # half of a character: no JSON text may hold it
+LONE_SURROGATE = "\ud800"  # half of a character: no JSON text may hold it
 VALUES: tuple[Any, ...] = (
-    None, True, -1, 10**40, 1.5, "", "x" * 70_000, "a\0b", LONE, [], {}, [None], {"x": None},
+    None, True, -1, 10**40, 1.5, "", "x" * 70_000, "a\0b", LONE_SURROGATE, [], {}, [None], {"x": None},
 )  # fmt: skip
 CASES = list(cases())
 DEEP = b"[" * 50_000 + b"]" * 50_000
@@ -39,7 +39,7 @@ def encoded(case: Case, body: Any) -> bytes:
     return json.dumps({case.op.action: body} if case.op.action else body).encode()
 
 
-def is_refused(case: Case, status: int, document: Any, place: Place, value: Any) -> bool:
+def is_refused(case: Case, status: int, document: Any, place: FieldPath, value: Any) -> bool:
     """Return whether the response is a validation error (400) in the service's format.
 
     A 403 also counts for Placement and the scheduler, which check policy first.
@@ -56,28 +56,28 @@ def test_a_field_with_a_wrong_value_is_refused_and_one_that_fits_breaks_nothing(
 ) -> None:
     schema = schema_of(case)
     validator = Validator(schema)
-    for place in places(schema):
+    for place in iter_field_paths(schema):
         for value in VALUES:
             body = with_value(schema, place, value)
             status, document = case.send(admin, encoded(case, body))
-            if value != LONE and validator.is_valid(body):
+            if value != LONE_SURROGATE and validator.is_valid(body):
                 assert status < 500 or status == 501, (place, value, document)
             else:
                 assert is_refused(case, status, document, place, value), (place, value, status, document)
 
 
-def closed_places(schema: dict[str, Any], at: Place = ()) -> list[Place]:
+def list_strict_object_paths(schema: dict[str, Any], at: FieldPath = ()) -> list[FieldPath]:
     """Return the paths of the objects in a schema that reject unknown keys."""
     found = [at] if schema.get("additionalProperties") is False and "patternProperties" not in schema else []
     for name, inner in schema.get("properties", {}).items():
-        found += closed_places(inner, (*at, name))
+        found += list_strict_object_paths(inner, (*at, name))
     return found
 
 
-@pytest.mark.parametrize("case", [case for case in CASES if closed_places(schema_of(case))], ids=str)
+@pytest.mark.parametrize("case", [case for case in CASES if list_strict_object_paths(schema_of(case))], ids=str)
 def test_an_unknown_key_is_refused_where_the_object_is_closed(case: Case, admin: ComputeClient) -> None:
     schema = schema_of(case)
-    for place in closed_places(schema):
+    for place in list_strict_object_paths(schema):
         status, document = case.send(admin, encoded(case, with_value(schema, place, {"x-unknown": 1})))
         assert is_refused(case, status, document, place, "x-unknown"), (place, status, document)
 
@@ -86,7 +86,7 @@ NO_JSON = (b"{", b"nul", b'{"a":}', b"\xff\xfe", b'{"a": NaN}', b"{} {}", DEEP)
 
 
 @pytest.mark.parametrize("body", NO_JSON, ids=lambda body: repr(body[:9]))
-def test_what_is_no_json_is_refused_by_every_operation(body: bytes, admin: ComputeClient) -> None:
+def test_invalid_json_is_rejected_by_every_operation(body: bytes, admin: ComputeClient) -> None:
     for case in CASES:
         status, document = case.send(admin, body)
         assert is_refused(case, status, document, (), body), (str(case), status, document)

@@ -12,7 +12,7 @@ from tests.http.compute.cloud import ComputeClient, remove
 from tests.support.waiting import wait_until
 
 
-def traces(client: ComputeClient) -> dict[str, list[str]]:
+def list_project_resources(client: ComputeClient) -> dict[str, list[str]]:
     """Return the resource IDs and quota usage that a server create request could leak in a project."""
     own = f"project_id={client.project}"
     found = {
@@ -118,31 +118,33 @@ BAD_SERVERS: dict[str, tuple[int, dict[str, Any]]] = {
 }  # fmt: skip
 
 
-def filled(value: Any, things: dict[str, str]) -> Any:
+def substitute_ids(value: Any, things: dict[str, str]) -> Any:
     if isinstance(value, dict):
-        return {key: filled(inner, things) for key, inner in value.items()}
+        return {key: substitute_ids(inner, things) for key, inner in value.items()}
     if isinstance(value, list):
-        return [filled(inner, things) for inner in value]
+        return [substitute_ids(inner, things) for inner in value]
     return things.get(value[1:-1], value) if isinstance(value, str) and value.startswith("{") else value
 
 
 @pytest.mark.parametrize("name", BAD_SERVERS)
-def test_a_server_that_cannot_be_leaves_nothing(
+def test_a_rejected_server_leaks_no_resources(
     name: str, things: dict[str, str], demo: ComputeClient, alt: ComputeClient
 ) -> None:
     status, values = BAD_SERVERS[name]
-    before = traces(demo), traces(alt)
-    server = {"name": "s", "flavorRef": "42", "imageRef": things["image"], "networks": "none"} | filled(values, things)
+    before = list_project_resources(demo), list_project_resources(alt)
+    server = {"name": "s", "flavorRef": "42", "imageRef": things["image"], "networks": "none"} | substitute_ids(
+        values, things
+    )
     message = demo.at("2.60").refused(status, "POST", "/servers", {"server": server})
     assert len(message) > 10
-    assert (traces(demo), traces(alt)) == before
+    assert (list_project_resources(demo), list_project_resources(alt)) == before
 
 
 @pytest.mark.parametrize("hint", ["group", "same_host", "different_host"])
-def test_a_hint_that_names_nothing_of_the_callers_leaves_nothing(
+def test_a_hint_with_an_unknown_or_foreign_id_leaks_no_resources(
     hint: str, things: dict[str, str], demo: ComputeClient
 ) -> None:
-    before = traces(demo)
+    before = list_project_resources(demo)
     server = {"name": "s", "flavorRef": "42", "imageRef": things["image"], "networks": "none"}
     body = {"server": server, "os:scheduler_hints": {hint: things["their_group"]}}
     answer = demo.at("2.60").request("POST", "/servers", body)
@@ -152,7 +154,7 @@ def test_a_hint_that_names_nothing_of_the_callers_leaves_nothing(
         made = answer.body["server"]["id"]
         wait_until(lambda: demo.get(f"/servers/{made}")["server"]["status"] != "BUILD")
         remove(demo, made)
-    wait_until(lambda: traces(demo) == before)
+    wait_until(lambda: list_project_resources(demo) == before)
 
 
 # -- names and paths -------------------------------------------------------------------------------------------------
@@ -191,7 +193,7 @@ def test_a_flavors_id_is_a_plain_word(identifier: str, admin: ComputeClient) -> 
     assert "odd" not in [one["name"] for one in admin.get("/flavors?is_public=none")["flavors"]]
 
 
-def test_a_key_that_is_none_is_refused_and_kept_nowhere(demo: ComputeClient) -> None:
+def test_an_invalid_key_is_rejected_and_not_stored(demo: ComputeClient) -> None:
     private = "-----BEGIN RSA PRIVATE KEY-----"
     for key in ("", "ssh-rsa", "ssh-rsa AAAA", "ssh-rsa " + "A" * 30_000, private, "\0", "ssh-rsa é"):
         demo.refused(400, "POST", "/os-keypairs", {"keypair": {"name": "k", "public_key": key}})

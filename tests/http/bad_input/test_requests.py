@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.http.bad_input.list_requests import LISTS, ask, by_service
+from tests.http.bad_input.list_requests import LISTS, by_service, send_request
 from tests.http.bad_input.services import BY_NAME, TARGETS, UNKNOWN, Target
 from tests.http.compute.cloud import ComputeClient, boot, remove
 
@@ -14,7 +14,7 @@ POSTED = LISTS | {"scheduler": "/simulate"}
 
 @pytest.mark.parametrize("target", [one for one in TARGETS if one.name != "image"], ids=lambda one: one.name)
 def test_a_body_that_is_too_large_is_refused_before_the_token_is_looked_at(target: Target, demo: ComputeClient) -> None:
-    status, text, headers = ask(demo, target, "POST", LISTS[target.name], b" " * 114_689, token="")
+    status, text, headers = send_request(demo, target, "POST", LISTS[target.name], b" " * 114_689, token="")
     assert status == 413
     assert headers["content-type"].startswith("text/plain")
     assert "too large" in text
@@ -22,20 +22,22 @@ def test_a_body_that_is_too_large_is_refused_before_the_token_is_looked_at(targe
 
 @by_service
 def test_a_body_of_just_the_limit_is_read(target: Target, demo: ComputeClient) -> None:
-    status, _, _ = ask(demo, target, "POST", POSTED[target.name], b" " * 114_688)
+    status, _, _ = send_request(demo, target, "POST", POSTED[target.name], b" " * 114_688)
     assert status in (400, 403)
 
 
 @by_service
 def test_a_token_is_asked_for_before_the_body_is_looked_at(target: Target, demo: ComputeClient) -> None:
-    status, _, headers = ask(demo, target, "POST", POSTED[target.name], b"{", token="")
+    status, _, headers = send_request(demo, target, "POST", POSTED[target.name], b"{", token="")
     assert status == 401
     assert headers["www-authenticate"].startswith("Keystone uri=")
 
 
 @by_service
 def test_another_content_type_is_unsupported(target: Target, admin: ComputeClient) -> None:
-    status, document, _ = ask(admin, target, "POST", POSTED[target.name], b"<a/>", Content_Type="application/xml")
+    status, document, _ = send_request(
+        admin, target, "POST", POSTED[target.name], b"<a/>", Content_Type="application/xml"
+    )
     assert status == 415
     assert target.message(document)
 
@@ -43,7 +45,7 @@ def test_another_content_type_is_unsupported(target: Target, admin: ComputeClien
 @by_service
 @pytest.mark.parametrize("method", ["DELETE", "PATCH", "PUT", "TRACE", "BREW"])
 def test_a_wrong_method_is_not_served(target: Target, admin: ComputeClient, method: str) -> None:
-    status, document, headers = ask(admin, target, method, LISTS[target.name])
+    status, document, headers = send_request(admin, target, method, LISTS[target.name])
     if target.name == "compute":
         assert status == 404  # it has no 405
         assert document.startswith("404 Not Found")
@@ -55,7 +57,7 @@ def test_a_wrong_method_is_not_served(target: Target, admin: ComputeClient, meth
 @by_service
 @pytest.mark.parametrize("path", ["/nothing", "/{list}/", "/{list}//", "/{list}/%00", "/{list}/a/b/c/d", "/%2e%2e/x"])
 def test_a_path_that_is_not_there_is_not_found(target: Target, admin: ComputeClient, path: str) -> None:
-    status, _, _ = ask(admin, target, "GET", path.replace("/{list}", LISTS[target.name]))
+    status, _, _ = send_request(admin, target, "GET", path.replace("/{list}", LISTS[target.name]))
     assert status in (404, 300)
 
 
@@ -79,7 +81,7 @@ def test_an_odd_id_is_not_found_whatever_is_asked_of_it(target: Target, odd: str
         before, _, after = template.partition("{")
         path = before + odd + after.partition("}")[2].replace("{", "").replace("}", "")
         for version in target.versions:
-            status, document, headers = ask(admin, target, method, path, version=version)
+            status, document, headers = send_request(admin, target, method, path, version=version)
             assert status < 500, (method, path, version, document)
             assert "x-evil" not in headers
             assert "root:" not in str(document)
@@ -109,7 +111,7 @@ def test_an_odd_value_of_a_query_parameter_breaks_nothing(
     for path, name, version in parameters(target):
         for number, odd in enumerate(ODD_VALUES):
             client = (admin, demo)[number % 2]
-            status, document, _ = ask(client, target, "GET", f"{path}?{name}={odd}", version=version or None)
+            status, document, _ = send_request(client, target, "GET", f"{path}?{name}={odd}", version=version or None)
             assert status < 500, (path, name, odd, document)
             if status == 400:
                 assert target.message(document)
@@ -118,7 +120,9 @@ def test_an_odd_value_of_a_query_parameter_breaks_nothing(
 @by_service
 def test_a_repeated_query_parameter_breaks_nothing(target: Target, admin: ComputeClient) -> None:
     for path, name, version in parameters(target):
-        status, document, _ = ask(admin, target, "GET", f"{path}?{name}=1&{name}=2&{name}=", version=version or None)
+        status, document, _ = send_request(
+            admin, target, "GET", f"{path}?{name}=1&{name}=2&{name}=", version=version or None
+        )
         assert status < 500, (path, name, document)
 
 
@@ -141,7 +145,7 @@ def test_a_limit_that_is_no_number_from_0_is_refused(limit: str, demo: ComputeCl
 
 
 @pytest.mark.parametrize("path", ["/servers", "/flavors"])
-def test_a_marker_that_names_nothing_is_refused(path: str, demo: ComputeClient) -> None:
+def test_an_unknown_marker_is_rejected(path: str, demo: ComputeClient) -> None:
     demo.refused(400, "GET", f"{path}?marker={UNKNOWN}")
 
 
@@ -152,12 +156,14 @@ def test_the_project_in_the_address_is_the_tokens_own(demo: ComputeClient, alt: 
 
 @pytest.mark.parametrize("header", ["compute", "compute 2.1 2.2", "compute 2.01", "compute ٢.١", "compute -2", "2.1;"])
 def test_an_odd_version_header_breaks_nothing(header: str, demo: ComputeClient) -> None:
-    status, document, _ = ask(demo, BY_NAME["compute"], "GET", "/servers", OpenStack_API_Version=header)
+    status, document, _ = send_request(demo, BY_NAME["compute"], "GET", "/servers", OpenStack_API_Version=header)
     assert status in (200, 400), document
 
 
 @pytest.mark.parametrize("pattern", ["(a%2B)%2B$", "^(a|a)*$", "(.*)*(.*)*(.*)*b"])
-def test_no_expression_in_a_filter_holds_up_the_cloud(pattern: str, demo: ComputeClient, admin: ComputeClient) -> None:
+def test_a_regular_expression_in_a_filter_cannot_block_the_api(
+    pattern: str, demo: ComputeClient, admin: ComputeClient
+) -> None:
     made = boot(demo, name="a" * 254 + "!")["id"]
     # With backtracking, these would take longer than the timeout of the test.
     demo.ok("GET", f"/servers?name={pattern}")

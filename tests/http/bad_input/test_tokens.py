@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import clock
-from tests.http.bad_input.list_requests import LISTS, ask, by_service
+from tests.http.bad_input.list_requests import LISTS, by_service, send_request
 from tests.http.bad_input.services import TARGETS, Target
 from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login
 
@@ -40,14 +40,14 @@ def path_for_demo(target: Target) -> str:
 
 def statuses(client: ComputeClient) -> dict[str, int]:
     """Return the status code that each service gives this token. A 403 means that the token is valid."""
-    return {target.name: ask(client, target, "GET", path_for_demo(target))[0] for target in TARGETS}
+    return {target.name: send_request(client, target, "GET", path_for_demo(target))[0] for target in TARGETS}
 
 
 def all_of(status: int) -> dict[str, int]:
     return {target.name: status for target in TARGETS}
 
 
-def known(client: ComputeClient) -> bool:
+def is_token_accepted(client: ComputeClient) -> bool:
     return all(status in (200, 403) for status in statuses(client).values())
 
 
@@ -59,7 +59,7 @@ FORGED = (
 @by_service
 @pytest.mark.parametrize("token", FORGED, ids=lambda token: token[:12] or "empty")
 def test_a_forged_token_is_refused(target: Target, token: str, demo: ComputeClient) -> None:
-    status, document, headers = ask(demo, target, "GET", path_for_demo(target), token="-", X_Auth_Token=token)
+    status, document, headers = send_request(demo, target, "GET", path_for_demo(target), token="-", X_Auth_Token=token)
     assert status == 401
     assert headers["www-authenticate"].startswith("Keystone uri=")
     assert document["error"]["code"] == 401
@@ -68,7 +68,7 @@ def test_a_forged_token_is_refused(target: Target, token: str, demo: ComputeClie
 @by_service
 @pytest.mark.parametrize("change", [lambda t: t[:-1], lambda t: t + "0", lambda t: t[::-1], lambda t: t + " x"])
 def test_a_token_with_one_thing_changed_is_refused(target: Target, change: Any, demo: ComputeClient) -> None:
-    assert ask(demo, target, "GET", path_for_demo(target), token=change(demo.token))[0] == 401
+    assert send_request(demo, target, "GET", path_for_demo(target), token=change(demo.token))[0] == 401
 
 
 def test_headers_that_the_middleware_sets_cannot_be_sent(demo: ComputeClient) -> None:
@@ -90,14 +90,14 @@ def test_headers_that_the_middleware_sets_cannot_be_sent(demo: ComputeClient) ->
 
 def test_an_expired_token_is_refused_by_every_service(demo: ComputeClient, shifted: ShiftedClock) -> None:
     mine = login(demo.transport, "demo", "demo")
-    assert known(mine)
+    assert is_token_accepted(mine)
     shifted.ahead = timedelta(hours=25)
     assert statuses(mine) == all_of(401)
 
 
 def test_a_revoked_token_is_refused_by_every_service_at_once(demo: ComputeClient) -> None:
     mine = login(demo.transport, "demo", "demo")
-    assert known(mine)
+    assert is_token_accepted(mine)
     mine.ok("DELETE", "/v3/auth/tokens", service="/identity", status=204, X_Subject_Token=mine.token)
     assert statuses(mine) == all_of(401)
 
@@ -126,16 +126,16 @@ def test_the_token_of_an_account_that_ended_is_refused_by_every_service(how: str
     name = how.replace(" ", "-")
     user, project = member(admin, name)
     theirs = login(admin.transport, name, name)
-    assert known(theirs)
+    assert is_token_accepted(theirs)
     method, path, body = GONE[how]
     admin.ok(method, path.format(user=user, project=project), body, service="/identity")
     assert statuses(theirs) == all_of(401)
 
 
-def test_a_role_that_is_taken_away_takes_the_token_with_it(admin: ComputeClient) -> None:
+def test_removing_a_role_invalidates_the_token(admin: ComputeClient) -> None:
     user, project = member(admin, "unassigned")
     theirs = login(admin.transport, "unassigned", "unassigned")
-    assert known(theirs)
+    assert is_token_accepted(theirs)
     role = admin.get("/v3/roles?name=member", service="/identity")["roles"][0]["id"]
     admin.ok("DELETE", f"/v3/projects/{project}/users/{user}/roles/{role}", service="/identity")
     assert statuses(theirs) == all_of(401)

@@ -14,7 +14,7 @@ def act(client: ComputeClient, server: Any, name: str, body: Any = None, **more:
     return client.ok("POST", f"/servers/{server['id']}/action", {name: body}, **more)
 
 
-def becomes(client: ComputeClient, server: Any, status: str) -> dict[str, Any]:
+def wait_for_status(client: ComputeClient, server: Any, status: str) -> dict[str, Any]:
     """Wait until the server has the given status and no task state, then return it."""
 
     def found() -> dict[str, Any] | None:

@@ -14,7 +14,7 @@ def console(client: ComputeClient, server: dict[str, Any]) -> str:
     return text
 
 
-def newest(client: ComputeClient, server: dict[str, Any]) -> tuple[str, list[tuple[str, str]]]:
+def wait_for_latest_action(client: ComputeClient, server: dict[str, Any]) -> tuple[str, list[tuple[str, str]]]:
     """Wait for the latest instance action to finish; return its name and its (event, result) pairs."""
 
     def found() -> tuple[str, list[tuple[str, str]]] | None:

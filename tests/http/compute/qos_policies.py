@@ -8,7 +8,7 @@ from tests.support.waiting import wait_until
 NET, PLACEMENT = "/networking/v2.0", "/placement"
 
 
-def guarantee(admin: ComputeClient, rate: int) -> str:
+def create_bandwidth_policy(admin: ComputeClient, rate: int) -> str:
     """Create a shared QoS policy that guarantees `rate` kbit/s and return its ID."""
     made = admin.ok("POST", "/qos/policies", {"policy": {"name": "q", "shared": True}}, service=NET)["policy"]["id"]
     rule = {"minimum_bandwidth_rule": {"min_kbps": rate}}

@@ -56,15 +56,15 @@ def test_a_refusal_says_why_and_changes_nothing(
         for vm_state, task in cases:
             text = ACTIONS[name].refusal(uuid, vm_state, task)
             if text is not None and (name, vm_state) != ("unshelve", "shelved"):  # which has a row of its own
-                was = _become(cell, uuid, vm_state, task)
+                was = _set_state(cell, uuid, vm_state, task)
                 assert client.refused(409, "POST", f"/servers/{uuid}/action", {key: body}) == text
                 assert servers.get(cell, uuid) == was
     finally:
-        _become(cell, uuid, "active", None)
+        _set_state(cell, uuid, "active", None)
     assert client.get(history) == before
 
 
-def _become(cell: Database, uuid: str, vm_state: str, task: str | None) -> Server:
+def _set_state(cell: Database, uuid: str, vm_state: str, task: str | None) -> Server:
     with cell.write() as connection:
         assert servers.update(connection, uuid, {"vm_state": vm_state, "task_state": task})
         found = servers.read(connection, uuid)

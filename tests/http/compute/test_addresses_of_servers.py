@@ -116,7 +116,7 @@ def test_a_locked_server_keeps_its_fixed_addresses(old: ComputeClient, servers: 
     old.ok("POST", path, {"unlock": None})
 
 
-def test_an_administrator_has_interfaces_read_anew(
+def test_an_administrator_can_refresh_the_interfaces(
     admin: ComputeClient, old: ComputeClient, servers: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server, path = servers[0], f"/servers/{servers[0]}/action"

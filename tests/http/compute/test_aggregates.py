@@ -50,7 +50,7 @@ def mirrored(admin: ComputeClient, host: str) -> list[str]:
     return list(admin.get(path, service="/placement", OpenStack_API_Version="placement 1.19")["aggregates"])
 
 
-def test_the_answer_of_create_has_neither_hosts_nor_metadata(make: Make, admin: ComputeClient) -> None:
+def test_the_create_response_has_neither_hosts_nor_metadata(make: Make, admin: ComputeClient) -> None:
     made = make("fresh", availability_zone="z-fresh")
     assert set(made) == {"id", "uuid", "name", "availability_zone", "created_at", "updated_at", "deleted_at", "deleted"}
     shown = admin.get(f"/os-aggregates/{made['id']}")["aggregate"]
@@ -76,7 +76,7 @@ def test_create_refuses(admin: ComputeClient, values: dict[str, Any]) -> None:
     admin.refused(400, "POST", "/os-aggregates", {"aggregate": values})
 
 
-def test_a_name_is_given_once(make: Make, admin: ComputeClient) -> None:
+def test_names_are_unique(make: Make, admin: ComputeClient) -> None:
     make("taken")
     other = make("free")
     admin.refused(409, "POST", "/os-aggregates", {"aggregate": {"name": "taken"}})
@@ -85,7 +85,7 @@ def test_a_name_is_given_once(make: Make, admin: ComputeClient) -> None:
 
 
 @pytest.mark.parametrize(("number", "status"), [("abc", 400), ("-1", 404), ("99999", 404), ("9" * 30, 404)])
-def test_an_id_is_a_number_that_is_there(admin: ComputeClient, number: str, status: int) -> None:
+def test_an_id_must_be_numeric_and_exist(admin: ComputeClient, number: str, status: int) -> None:
     path = f"/os-aggregates/{number}"
     admin.refused(status, "GET", path)
     admin.refused(status, "PUT", path, {"aggregate": {"name": "a"}})
@@ -121,7 +121,7 @@ def test_metadata_is_merged_and_null_removes_a_key(make: Make, admin: ComputeCli
     refused(admin, 400, number, "set_metadata", metadata={"k": "v" * 256})
 
 
-def test_hosts_come_and_go_in_placement_too(make: Make, admin: ComputeClient) -> None:
+def test_host_membership_is_mirrored_to_placement(make: Make, admin: ComputeClient) -> None:
     made = make("members")
     changed = act(admin, made["id"], "add_host", host=HOST)["aggregate"]
     assert changed["hosts"] == [HOST]
@@ -135,7 +135,7 @@ def test_hosts_come_and_go_in_placement_too(make: Make, admin: ComputeClient) ->
     admin.refused(404, "GET", f"/os-aggregates/{made['id']}")
 
 
-def test_an_unknown_host_is_told_before_an_unknown_aggregate(admin: ComputeClient) -> None:
+def test_an_unknown_host_is_reported_before_an_unknown_aggregate(admin: ComputeClient) -> None:
     assert "nowhere" in refused(admin, 404, 99999, "add_host", host="nowhere")
 
 

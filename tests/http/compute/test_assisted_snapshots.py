@@ -44,32 +44,32 @@ def reset(admin: ComputeClient, key: str, status: str) -> None:
     admin.ok("POST", f"/snapshots/{key}/action", {"os-reset_status": {"status": status}}, service=VOLUMES)
 
 
-def reported(admin: ComputeClient, key: str) -> tuple[str, str]:
+def get_snapshot_progress(admin: ComputeClient, key: str) -> tuple[str, str]:
     """The status and the progress of a snapshot."""
     found = admin.get(f"/snapshots/{key}", service=VOLUMES)["snapshot"]
     return found["status"], found["os-extended-snapshot-attributes:progress"]
 
 
-def taking(volume: str, key: str, **more: Any) -> dict[str, Any]:
+def build_create_body(volume: str, key: str, **more: Any) -> dict[str, Any]:
     info = {"snapshot_id": key, "type": "qcow2", "new_file": "volume.1"}
     return {"snapshot": {"volume_id": volume, "create_info": info | more}}
 
 
-def test_the_volume_service_is_told_when_a_snapshot_is_taken_or_merged(
+def test_the_volume_service_is_notified_when_a_snapshot_is_taken_or_merged(
     admin: ComputeClient, demo: ComputeClient, volume: str
 ) -> None:
     key = snapshot(admin, demo, volume)
-    made = admin.ok("POST", PATH, taking(volume, key), status=200)
+    made = admin.ok("POST", PATH, build_create_body(volume, key), status=200)
     assert made == {"snapshot": {"id": key, "volumeId": volume}}
-    wait_until(lambda: reported(admin, key) == ("creating", "90%"))
+    wait_until(lambda: get_snapshot_progress(admin, key) == ("creating", "90%"))
     reset(admin, key, "deleting")
     info = json.dumps({"volume_id": volume, "file_to_merge": "volume.1", "merge_target_file": "volume"}).decode()
     admin.ok("DELETE", f"{PATH}/{key}?delete_info={info}", status=204)
-    wait_until(lambda: reported(admin, key) == ("deleting", "90%"))
+    wait_until(lambda: get_snapshot_progress(admin, key) == ("deleting", "90%"))
     reset(admin, key, "available")
 
 
-def test_the_volume_service_is_told_when_a_snapshot_failed(
+def test_the_volume_service_is_notified_when_a_snapshot_failed(
     admin: ComputeClient, demo: ComputeClient, server: dict[str, Any], cell: Database
 ) -> None:
     volume = demo.ok("POST", "/volumes", {"volume": {"size": 1}}, service=VOLUMES)["volume"]["id"]
@@ -78,11 +78,11 @@ def test_the_volume_service_is_told_when_a_snapshot_failed(
     with cell.write() as connection:
         block_devices.insert(connection, str(server["id"]), [lost])  # the guest does not have it
     key = snapshot(admin, demo, volume)
-    admin.ok("POST", PATH, taking(volume, key))
-    wait_until(lambda: reported(admin, key)[0] == "error")
+    admin.ok("POST", PATH, build_create_body(volume, key))
+    wait_until(lambda: get_snapshot_progress(admin, key)[0] == "error")
     reset(admin, key, "deleting")
     admin.ok("DELETE", f'{PATH}/{key}?delete_info={{"volume_id":"{volume}"}}')
-    wait_until(lambda: reported(admin, key)[0] == "error_deleting")
+    wait_until(lambda: get_snapshot_progress(admin, key)[0] == "error_deleting")
     assert "fault" not in demo.get(f"/servers/{server['id']}")["server"]
     with cell.write() as connection:
         block_devices.delete(connection, lost.uuid)
@@ -91,9 +91,9 @@ def test_the_volume_service_is_told_when_a_snapshot_failed(
 
 def test_what_cannot_be_done_is_a_400(admin: ComputeClient, demo: ComputeClient, volume: str) -> None:
     key = ids.new_uuid()
-    assert "attached" in admin.refused(400, "POST", PATH, taking(ids.new_uuid(), key))
-    assert "type" in admin.refused(400, "POST", PATH, taking(volume, key, type="raw"))
+    assert "attached" in admin.refused(400, "POST", PATH, build_create_body(ids.new_uuid(), key))
+    assert "type" in admin.refused(400, "POST", PATH, build_create_body(volume, key, type="raw"))
     for query in ("", "?delete_info=", "?delete_info=7", "?delete_info={}", '?delete_info={"volume_id":7}'):
         assert "delete_info" in admin.refused(400, "DELETE", f"{PATH}/{key}{query}")
     assert admin.at("2.75").status("DELETE", f"{PATH}/{key}?colour=red") == 400
-    assert demo.status("POST", PATH, taking(volume, key)) == 403
+    assert demo.status("POST", PATH, build_create_body(volume, key)) == 403

@@ -12,7 +12,7 @@ from urllib.parse import parse_qs
 
 from kilonova.core import ids, json
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import stage
+from tests.scenario.stage import start_cloud
 from tests.unit.http.listening import listening
 
 PATH = "/os-baremetal-nodes"
@@ -52,7 +52,7 @@ def test_nodes_are_those_of_the_bare_metal_service(tmp_path: Path) -> None:
     ironic = Ironic()
     with listening(ironic) as port:
         config = f"[ironic]\nendpoint_override = http://127.0.0.1:{port}\n"
-        with stage(tmp_path / "state", hosts=1, config=config) as cloud:
+        with start_cloud(tmp_path / "state", hosts=1, config=config) as cloud:
             admin = cloud.admin.at("2.35")
             listed = admin.get(PATH)["nodes"]
             shown = [admin.get(f"{PATH}/{one['id']}")["node"] for one in listed]

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
-from tests.scenario.stage import IMAGE, VOLUME, image, volume, volume_becomes, volume_gone
+from tests.scenario.stage import IMAGE, VOLUME, image, volume, volume_gone, wait_for_volume_status
 
 GIB, MIB = 1024**3, 1024**2
 
@@ -72,7 +72,7 @@ def test_a_server_from_the_image_of_a_volume_backed_server_boots_from_a_copy_of_
     for given, devices in ((made, []), (made, [listed]), ("", [to_volume])):
         server = boot(demo, imageRef=given, block_device_mapping_v2=devices)
         (disk,) = server["os-extended-volumes:volumes_attached"]
-        shown = volume_becomes(demo, disk["id"], "in-use")
+        shown = wait_for_volume_status(demo, disk["id"], "in-use")
         assert (shown["snapshot_id"], shown["attachments"][0]["device"]) == (snapshot, "/dev/vda")
         assert server["image"] == "" if not given else server["image"]["id"] == made
         remove(demo, server["id"])
@@ -133,7 +133,7 @@ def test_a_server_with_an_image_may_have_an_empty_volume_as_its_first_disk(demo:
     refusal = demo.refused(400, "DELETE", f"/servers/{server['id']}/os-volume_attachments/{disk}")
     assert "root device" in refusal
     remove(demo, server["id"])
-    volume_becomes(demo, disk, "available")
+    wait_for_volume_status(demo, disk, "available")
     demo.ok("DELETE", f"/volumes/{disk}", service=VOLUME, status=202)
 
 
@@ -167,7 +167,9 @@ def test_disks_that_cannot_be_had_are_refused(
         {"mappings": '{"virtual": "swap"}'},
     ],
 )
-def test_an_image_whose_devices_are_none_is_refused(demo: ComputeClient, properties: dict[str, str]) -> None:
+def test_an_image_with_invalid_block_device_mappings_is_rejected(
+    demo: ComputeClient, properties: dict[str, str]
+) -> None:
     made = image_with(demo, **properties)
     assert "lock device mapping" in demo.refused(400, "POST", "/servers", request(demo, imageRef=made))
     demo.ok("DELETE", f"/images/{made}", service=IMAGE, status=204)

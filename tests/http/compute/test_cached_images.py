@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from kilonova.virt.simulated.store import GuestStore
-from tests.scenario.stage import stage
+from tests.scenario.stage import start_cloud
 from tests.support.waiting import wait_until
 
 
 def test_the_hosts_of_an_aggregate_load_the_images(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", hosts=3) as cloud:
+    with start_cloud(tmp_path / "state", hosts=3) as cloud:
         admin = cloud.admin.at("2.81")
         image = admin.get("/v2/images", service="/image")["images"][0]["id"]
         made = admin.ok("POST", "/os-aggregates", {"aggregate": {"name": "cached"}})["aggregate"]["id"]

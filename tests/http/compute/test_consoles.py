@@ -14,7 +14,7 @@ from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
 from tests.http.compute.consoles import open_console, token_of
-from tests.scenario.stage import stage
+from tests.scenario.stage import start_cloud
 from tests.support.waiting import wait_until
 
 
@@ -76,7 +76,7 @@ def test_until_2_5_consoles_are_opened_by_actions(demo: ComputeClient, server: d
 def test_spice_consoles_open_where_the_driver_has_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     address = ConsoleAddress("127.0.0.1", 5900, tls_port=5901)
     monkeypatch.setattr(SimulatedDriver, "console_address", lambda *_: address)
-    with stage(tmp_path / "state", hosts=1, config="[spice]\nenabled = true\n") as here:
+    with start_cloud(tmp_path / "state", hosts=1, config="[spice]\nenabled = true\n") as here:
         server = boot(here.demo)
         path = f"/servers/{server['id']}"
         old = here.demo.ok("POST", f"{path}/action", {"os-getSPICEConsole": {"type": "spice-html5"}})["console"]

@@ -116,12 +116,12 @@ def made(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
         demo.ok("DELETE", f"/images/{ids[name]}", service=IMAGE)
 
 
-def filled(value: Any, ids: dict[str, str]) -> Any:
+def substitute_ids(value: Any, ids: dict[str, str]) -> Any:
     """Return the value with each `{name}` placeholder replaced by its ID."""
     if isinstance(value, dict):
-        return {key: filled(inner, ids) for key, inner in value.items() if inner is not None}
+        return {key: substitute_ids(inner, ids) for key, inner in value.items() if inner is not None}
     if isinstance(value, list):
-        return [filled(inner, ids) for inner in value]
+        return [substitute_ids(inner, ids) for inner in value]
     return value.format_map(ids) if isinstance(value, str) else value
 
 
@@ -132,7 +132,7 @@ def test_a_server_is_refused(
     client: ComputeClient = request.getfixturevalue(who).at(version)
     usual = {"name": "refused", "flavorRef": "42", "imageRef": "{image}"}
     usual |= {"networks": "none"} if version != "2.36" else {}
-    said = client.refused(status, "POST", "/servers", {"server": filled(usual | values, made)})
+    said = client.refused(status, "POST", "/servers", {"server": substitute_ids(usual | values, made)})
     assert "Additional properties" not in said
 
 

@@ -12,24 +12,24 @@ import sqlalchemy as sa
 from kilonova.core import clock
 from kilonova.sql.engine import Database
 from tests.http.compute.cloud import ComputeClient, boot, login
-from tests.scenario.stage import NETWORK, Stage, stage
+from tests.scenario.stage import NETWORK, RunningCloud, start_cloud
 
 CELL = "c1c1c1c1-0000-4000-8000-00000000dead"
 PARTS = {"id", "status", "links"}
 
 
 @pytest.fixture(scope="module")
-def found(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Stage, str, str]]:
+def found(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[RunningCloud, str, str]]:
     """A cloud, the ID of a server in a reachable cell, and the ID of a server in a down cell."""
-    with stage(tmp_path_factory.mktemp("down") / "state", hosts=1) as cloud:
+    with start_cloud(tmp_path_factory.mktemp("down") / "state", hosts=1) as cloud:
         (network,) = cloud.demo.get("/networks?name=private", service=NETWORK)["networks"]
         client = cloud.demo.at("2.96")
         here, lost = (boot(client, name=name, networks=[{"uuid": network["id"]}])["id"] for name in ("here", "lost"))
-        lose(cloud, lost)
+        move_to_down_cell(cloud, lost)
         yield cloud, here, lost
 
 
-def lose(cloud: Stage, server: str) -> None:
+def move_to_down_cell(cloud: RunningCloud, server: str) -> None:
     """Move a server to a cell whose database refuses connections."""
     values = {"uuid": CELL, "server": server, "now": str(clock.utcnow())}
     for name, statement in ("api", _ADD_CELL), ("api", _MOVE), ("cell1", _HIDE):
@@ -52,7 +52,7 @@ def listed(client: ComputeClient, query: str = "") -> dict[str, Any]:
     return {server["id"]: server for server in client.get(f"/servers/detail{query}")["servers"]}
 
 
-def test_a_list_has_the_known_attributes_first(found: tuple[Stage, str, str]) -> None:
+def test_a_list_has_the_known_attributes_first(found: tuple[RunningCloud, str, str]) -> None:
     cloud, here, lost = found
     client = cloud.demo.at("2.69")
     index = client.get("/servers")["servers"]
@@ -68,7 +68,7 @@ def test_a_list_has_the_known_attributes_first(found: tuple[Stage, str, str]) ->
 
 
 def test_a_list_leaves_them_out_before_2_69_and_where_it_filters_sorts_or_has_pages(
-    found: tuple[Stage, str, str],
+    found: tuple[RunningCloud, str, str],
 ) -> None:
     cloud, here, _ = found
     assert list(listed(cloud.demo.at("2.68"))) == [here]
@@ -76,7 +76,7 @@ def test_a_list_leaves_them_out_before_2_69_and_where_it_filters_sorts_or_has_pa
         assert list(listed(cloud.demo.at("2.69"), query)) == [here]
 
 
-def test_one_server_has_what_its_request_said(found: tuple[Stage, str, str]) -> None:
+def test_show_returns_the_attributes_from_the_request_spec(found: tuple[RunningCloud, str, str]) -> None:
     cloud, _, lost = found
     server = cloud.demo.at("2.70").get(f"/servers/{lost}")["server"]
     known = {"tenant_id", "created", "user_id", "image", "flavor"}
@@ -87,7 +87,7 @@ def test_one_server_has_what_its_request_said(found: tuple[Stage, str, str]) -> 
     assert cloud.demo.at("2.71").get(f"/servers/{lost}")["server"]["server_groups"] == []
 
 
-def test_everything_else_about_them_is_to_be_tried_again(found: tuple[Stage, str, str]) -> None:
+def test_other_requests_for_a_server_in_a_down_cell_ask_for_a_retry(found: tuple[RunningCloud, str, str]) -> None:
     cloud, _, lost = found
     for method, path, body in (
         ("GET", "/os-instance-actions", None),
@@ -100,7 +100,7 @@ def test_everything_else_about_them_is_to_be_tried_again(found: tuple[Stage, str
     assert cloud.demo.at("2.68").status("GET", f"/servers/{lost}") == 503
 
 
-def test_other_projects_see_nothing_of_them(found: tuple[Stage, str, str]) -> None:
+def test_other_projects_do_not_see_servers_in_a_down_cell(found: tuple[RunningCloud, str, str]) -> None:
     cloud, _, lost = found
     cloud.admin.at("2.69").ok("GET", f"/servers/{lost}")
     other = login(cloud.transport, "alt_demo", "alt_demo").at("2.69")
@@ -108,7 +108,7 @@ def test_other_projects_see_nothing_of_them(found: tuple[Stage, str, str]) -> No
     assert other.get("/servers")["servers"] == []
 
 
-def test_the_rest_of_the_cloud_works(found: tuple[Stage, str, str]) -> None:
+def test_the_rest_of_the_cloud_works(found: tuple[RunningCloud, str, str]) -> None:
     cloud, _, _ = found
     admin = cloud.admin.at("2.96")
     used = cloud.demo.get("/limits")["limits"]["absolute"]["totalInstancesUsed"]
@@ -123,8 +123,8 @@ def test_the_rest_of_the_cloud_works(found: tuple[Stage, str, str]) -> None:
 
 def test_a_deployment_can_refuse_lists_that_lack_servers(tmp_path: Path) -> None:
     option = "[api]\nlist_records_by_skipping_down_cells = false\n"
-    with stage(tmp_path / "state", hosts=1, config=option) as cloud:
+    with start_cloud(tmp_path / "state", hosts=1, config=option) as cloud:
         server = boot(cloud.demo)["id"]
-        lose(cloud, server)
+        move_to_down_cell(cloud, server)
         assert "does not answer" in cloud.demo.at("2.68").refused(500, "GET", "/servers")
         assert [row["id"] for row in cloud.demo.at("2.69").get("/servers")["servers"]] == [server]

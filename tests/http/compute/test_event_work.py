@@ -32,7 +32,9 @@ def test_a_volume_that_is_in_use_grows_with_its_guest(
     assert demo.get(path, service="/volume/v3")["volume"]["size"] == 3
 
 
-def test_a_server_follows_its_machine(admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]) -> None:
+def test_a_power_update_event_changes_the_power_state(
+    admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]
+) -> None:
     def told(tag: str) -> None:
         event = {"name": "power-update", "server_uuid": server["id"], "tag": tag}
         admin.at("2.76").ok("POST", "/os-server-external-events", {"events": [event]})

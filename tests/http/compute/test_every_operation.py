@@ -12,7 +12,7 @@ from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.operation import AnyOp
 from kilonova.http.versions import Version, at, format_version, parse
-from tests.http.bad_input.bodies import least
+from tests.http.bad_input.bodies import build_minimal_value
 from tests.http.bad_input.services import BY_NAME, Case
 from tests.http.compute.cloud import ComputeClient
 
@@ -38,13 +38,13 @@ def case(op: AnyOp, version: Version) -> Case:
 def body(op: AnyOp, version: Version) -> bytes:
     """Return the smallest body that the operation accepts, or empty bytes if it takes none."""
     kind = at(op.body, version)
-    value = None if kind is None else least(kind.schema(version))
+    value = None if kind is None else build_minimal_value(kind.schema(version))
     if op.action:
         return json.dumps({op.action: value}).encode()
     return b"" if kind is None else json.dumps(value).encode()
 
 
-def edges() -> Iterator[Case]:
+def iter_out_of_range_cases() -> Iterator[Case]:
     """Each operation one version before its first and one after its last."""
     served: dict[tuple[str, str, str | None], set[Version]] = {}
     for op in OPS:
@@ -57,7 +57,7 @@ def edges() -> Iterator[Case]:
                 yield case(op, version)
 
 
-def ends() -> Iterator[Case]:
+def iter_not_found_cases() -> Iterator[Case]:
     """Yield each operation that can return 404 for a path ID, at its first and its last microversion."""
     for op in OPS:
         if "{" not in op.path or op.path.startswith(tuple(ELSEWHERE)):
@@ -66,15 +66,15 @@ def ends() -> Iterator[Case]:
         yield from (case(op, version) for version in dict.fromkeys(known[:1] + known[-1:]))
 
 
-@pytest.mark.parametrize("asked", edges(), ids=str)
+@pytest.mark.parametrize("asked", iter_out_of_range_cases(), ids=str)
 def test_an_operation_does_not_exist_outside_its_versions(asked: Case, admin: ComputeClient) -> None:
     status, document = asked.send(admin, body(asked.op, asked.op.range.first or EVERY[0]))
     assert status == 404
     assert "does not exist at microversion" in document["itemNotFound"]["message"]
 
 
-@pytest.mark.parametrize("asked", ends(), ids=str)
-def test_an_operation_says_that_something_is_unknown(asked: Case, admin: ComputeClient) -> None:
+@pytest.mark.parametrize("asked", iter_not_found_cases(), ids=str)
+def test_an_operation_returns_404_for_an_unknown_id(asked: Case, admin: ComputeClient) -> None:
     assert asked.number
     status, document = asked.send(admin, body(asked.op, asked.number))
     assert (status, document["itemNotFound"]["code"]) == (404, 404)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.scenario.stage import becomes, create, stage
+from tests.scenario.stage import create, start_cloud, wait_for_status
 
 HOST = "sim-0001"
 
 
-def test_the_name_of_a_host_is_told_to_administrators_only(tmp_path: Path) -> None:
-    with stage(tmp_path / "state", hosts=1, config="[simulated]\nfaults = spawn@1-9\n") as here:
+def test_the_name_of_a_host_is_shown_to_administrators_only(tmp_path: Path) -> None:
+    with start_cloud(tmp_path / "state", hosts=1, config="[simulated]\nfaults = spawn@1-9\n") as here:
         demo, admin = here.demo.at("2.96"), here.admin.at("2.96")
         server = create(demo, networks="none")
-        fault = becomes(demo, server, "ERROR")["fault"]
+        fault = wait_for_status(demo, server, "ERROR")["fault"]
         assert fault["message"].startswith("The hypervisor failed: ")
         assert HOST not in str(fault)
         (action,) = demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]

@@ -65,7 +65,7 @@ def test_the_power_of_a_host_that_is_down_is_not_changed(admin: ComputeClient) -
 
 
 @pytest.mark.parametrize("body", [{}, {"status": "eNable"}, {"status": "enable", "colour": "red"}])
-def test_a_change_that_is_none_is_refused(admin: ComputeClient, body: dict[str, str]) -> None:
+def test_an_invalid_update_is_rejected(admin: ComputeClient, body: dict[str, str]) -> None:
     assert admin.status("PUT", HOST, body) == 400
 
 

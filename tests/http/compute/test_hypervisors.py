@@ -20,7 +20,7 @@ def nodes(client: ComputeClient, query: str = "") -> list[dict[str, Any]]:
     return list(client.get(f"/os-hypervisors{query}")["hypervisors"])
 
 
-def one(client: ComputeClient, key: object) -> dict[str, Any]:
+def show_hypervisor(client: ComputeClient, key: object) -> dict[str, Any]:
     return dict(client.get(f"/os-hypervisors/{key}")["hypervisor"])
 
 
@@ -28,9 +28,9 @@ def test_ids_are_numbers_and_then_uuids(admin: ComputeClient) -> None:
     old, new = admin.at("2.52"), admin.at("2.53")
     number, uuid = nodes(old)[0]["id"], nodes(new)[0]["id"]
     assert isinstance(number, int)
-    assert one(old, number)["hypervisor_hostname"] == one(new, uuid)["hypervisor_hostname"]
-    assert isinstance(one(old, number)["service"]["id"], int)
-    assert len(one(new, uuid)["service"]["id"]) == 36
+    assert show_hypervisor(old, number)["hypervisor_hostname"] == show_hypervisor(new, uuid)["hypervisor_hostname"]
+    assert isinstance(show_hypervisor(old, number)["service"]["id"], int)
+    assert len(show_hypervisor(new, uuid)["service"]["id"]) == 36
     new.refused(400, "GET", f"/os-hypervisors/{number}")
     new.refused(404, "GET", "/os-hypervisors/5d1dd49e-5b6c-4d7b-9ad4-5d1dd49e5b6c")
     old.refused(404, "GET", f"/os-hypervisors/{uuid}")
@@ -49,7 +49,7 @@ def test_what_a_hypervisor_shows(admin: ComputeClient, version: str, keys: set[s
     client = admin.at(version)
     listed = nodes(client)[0]
     assert set(listed) == BASIC
-    shown = one(client, listed["id"])
+    shown = show_hypervisor(client, listed["id"])
     assert set(shown) == keys
     timeless = {"uptime": ""}  # it begins with the time of day
     assert shown | timeless in [row | timeless for row in client.get("/os-hypervisors/detail")["hypervisors"]]
@@ -77,7 +77,7 @@ def test_pages_follow_their_links(admin: ComputeClient, version: str) -> None:
     assert nodes(client, "?limit=0") == []
 
 
-def test_markers_and_queries_that_cannot_be(admin: ComputeClient) -> None:
+def test_invalid_markers_and_queries_are_rejected(admin: ComputeClient) -> None:
     admin.at("2.33").refused(400, "GET", "/os-hypervisors?marker=99999")
     admin.at("2.33").refused(400, "GET", "/os-hypervisors?marker=abc")
     new = admin.at("2.53")
@@ -113,7 +113,7 @@ def test_servers_on_request(admin: ComputeClient, server: dict[str, Any]) -> Non
     for client, empty in ((admin.at("2.53"), None), (admin.at("2.75"), [])):
         by_name = {node["hypervisor_hostname"]: node for node in nodes(client, "?with_servers=true")}
         assert entry in by_name[host]["servers"]
-        assert entry in one(client, by_name[host]["id"] + "?with_servers=1")["servers"]
+        assert entry in show_hypervisor(client, by_name[host]["id"] + "?with_servers=1")["servers"]
         idle = [node.get("servers") for node in by_name.values() if not node.get("servers")]
         assert idle
         assert all(found == empty for found in idle)
@@ -130,27 +130,27 @@ def test_statistics_are_sums_until_2_87(admin: ComputeClient) -> None:
     admin.at("2.88").refused(404, "GET", "/os-hypervisors/statistics")
 
 
-def test_a_host_tells_its_uptime(admin: ComputeClient) -> None:
+def test_a_host_reports_its_uptime(admin: ComputeClient) -> None:
     uuid = nodes(admin.at("2.87"))[0]["id"]
     assert " up 0 days, " in admin.at("2.87").get(f"/os-hypervisors/{uuid}/uptime")["hypervisor"]["uptime"]
-    assert " up 0 days, " in one(admin.at("2.88"), uuid)["uptime"]
+    assert " up 0 days, " in show_hypervisor(admin.at("2.88"), uuid)["uptime"]
 
 
-def test_a_driver_need_not_tell_an_uptime(admin: ComputeClient, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_driver_need_not_report_an_uptime(admin: ComputeClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kilonova.compute.hypervisors.Hypervisor.uptime", None)
     old, new = admin.at("2.87"), admin.at("2.88")
     uuid = nodes(old)[0]["id"]
     assert "uptime" in old.refused(501, "GET", f"/os-hypervisors/{uuid}/uptime")
-    assert one(new, uuid)["uptime"] is None
+    assert show_hypervisor(new, uuid)["uptime"] is None
     new.refused(404, "GET", f"/os-hypervisors/{uuid}/uptime")
 
 
 def test_the_uptime_of_a_host_that_is_down_is_refused(admin: ComputeClient) -> None:
     client = admin.at("2.53")
-    node = one(client, nodes(client)[0]["id"])
+    node = show_hypervisor(client, nodes(client)[0]["id"])
     service = f"/os-services/{node['service']['id']}"
     client.ok("PUT", service, {"forced_down": True})
-    assert one(client, node["id"])["state"] == "down"
+    assert show_hypervisor(client, node["id"])["state"] == "down"
     client.refused(400, "GET", f"/os-hypervisors/{node['id']}/uptime")
     client.ok("PUT", service, {"forced_down": False})
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import IMAGE, boot, delete, stage
+from tests.scenario.stage import IMAGE, boot, delete, start_cloud
 
 BASE = "http://127.0.0.1:8774"
 CIRROS = "cirros-0.6.3-x86_64-disk"
@@ -76,7 +76,7 @@ def test_an_unknown_image_and_a_later_version_are_not_found(demo: ComputeClient)
 
 def test_links_to_images_begin_as_configured(tmp_path: Path) -> None:
     config = "[api]\nglance_link_prefix = https://images.test/region\ncompute_link_prefix = https://compute.test\n"
-    with stage(tmp_path / "state", hosts=1, config=config) as cloud:
+    with start_cloud(tmp_path / "state", hosts=1, config=config) as cloud:
         image = cloud.demo.get("/images")["images"][0]
     mine, _, alternate = (link["href"] for link in image["links"])
     assert mine == f"https://compute.test/compute/v2.1/images/{image['id']}"

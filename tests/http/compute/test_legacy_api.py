@@ -30,7 +30,7 @@ def closed_objects(schema: Schema, path: tuple[str, ...] = ()) -> Iterator[tuple
         yield from closed_objects(schema["items"], (*path, "[]"))
 
 
-def holding(path: tuple[str, ...], value: Any) -> Any:
+def build_body_with(path: tuple[str, ...], value: Any) -> Any:
     """Return a body that contains only the value, at the given path."""
     for name in reversed(path):
         value = [value] if name == "[]" else {name: value}
@@ -48,7 +48,9 @@ BODIES = {
 @pytest.mark.parametrize("operation", BODIES)
 def test_unknown_members_are_dropped_at_every_level_of_every_body(operation: str) -> None:
     for path in closed_objects(BODIES[operation]):
-        assert clean_legacy_body(BODIES[operation], holding(path, {UNKNOWN: 1})) == holding(path, {}), path
+        assert clean_legacy_body(BODIES[operation], build_body_with(path, {UNKNOWN: 1})) == build_body_with(path, {}), (
+            path
+        )
 
 
 def test_the_documents_need_no_token(demo: ComputeClient) -> None:
@@ -65,7 +67,7 @@ def test_the_documents_need_no_token(demo: ComputeClient) -> None:
         assert (document["id"], document["links"][0]["href"]) == (name, f"{BASE}/compute{href}")
 
 
-def test_a_microversion_is_not_heard_and_not_named(demo: ComputeClient) -> None:
+def test_the_microversion_header_is_ignored_and_not_returned(demo: ComputeClient) -> None:
     header = {"OpenStack_API_Version": "compute 2.104", "X_OpenStack_Nova_API_Version": "9.9"}
     for prefix in "", f"/{demo.project}":
         answer = demo.request("GET", f"{prefix}/flavors/42", service=LEGACY, **header)

@@ -141,7 +141,7 @@ def test_rules_for_addresses_and_for_members_are_created_and_deleted(old: Comput
         ({"parent_group_id": "7"}, "parent_group_id"),
     ],
 )
-def test_a_rule_that_cannot_be_meant_is_refused(old: ComputeClient, wrong: dict[str, Any], said: str) -> None:
+def test_an_invalid_rule_is_rejected(old: ComputeClient, wrong: dict[str, Any], said: str) -> None:
     rule = {"parent_group_id": ids.new_uuid(), "ip_protocol": "tcp", "from_port": 80, "to_port": 80}
     assert said in old.refused(400, "POST", "/os-security-group-rules", {"security_group_rule": rule | wrong})
 

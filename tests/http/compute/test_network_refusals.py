@@ -53,7 +53,7 @@ def network(client: ComputeClient, cidr: str = "127.102.0.0/24", **values: Any) 
     return str(made)
 
 
-def wanted(client: ComputeClient, **values: Any) -> dict[str, Any]:
+def build_server_body(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """The body of a request for a server."""
     image = client.get("/images?status=active", service=IMAGE)["images"][0]["id"]
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image} | values}
@@ -85,7 +85,7 @@ def test_a_server_gets_a_security_group_once_it_is_shared_with_its_project(
 ) -> None:
     group = alt.ok("POST", "/security-groups", {"security_group": {"name": "web"}}, service=NETWORK)["security_group"]
     asked = {"networks": [{"uuid": network(member)}], "security_groups": [{"name": group["id"]}, {"name": "web"}]}
-    assert "not found for project" in member.refused(400, "POST", "/servers", wanted(member, **asked))
+    assert "not found for project" in member.refused(400, "POST", "/servers", build_server_body(member, **asked))
     grant = {"object_type": "security_group", "object_id": group["id"], "action": "access_as_shared"}
     alt.ok("POST", "/rbac-policies", {"rbac_policy": grant | {"target_tenant": member.project}}, service=NETWORK)
     server = boot(member, **asked)
@@ -97,8 +97,8 @@ def test_a_server_gets_a_security_group_once_it_is_shared_with_its_project(
 def test_of_several_networks_one_must_be_chosen(member: ComputeClient) -> None:
     for cidr in "127.102.1.0/24", "127.102.2.0/24":
         network(member, cidr)
-    assert "Multiple possible networks" in member.refused(409, "POST", "/servers", wanted(member))
-    said = member.at("2.37").refused(409, "POST", "/servers", wanted(member, networks="auto"))
+    assert "Multiple possible networks" in member.refused(409, "POST", "/servers", build_server_body(member))
+    said = member.at("2.37").refused(409, "POST", "/servers", build_server_body(member, networks="auto"))
     assert "Multiple possible networks" in said
 
 
@@ -108,7 +108,7 @@ def test_a_network_is_not_made_automatically_without_a_default_external_one(
 ) -> None:
     public = admin.get("/networks?name=public", service=NETWORK)["networks"][0]["id"]
     admin.ok("PUT", f"/networks/{public}", {"network": {"is_default": False}}, service=NETWORK)
-    said = member.at("2.37").refused(400, "POST", "/servers", wanted(member, networks="auto"))
+    said = member.at("2.37").refused(400, "POST", "/servers", build_server_body(member, networks="auto"))
     admin.ok("PUT", f"/networks/{public}", {"network": {"is_default": True}}, service=NETWORK)
     assert "no external network is the default one" in said
 
@@ -116,7 +116,7 @@ def test_a_network_is_not_made_automatically_without_a_default_external_one(
 def test_the_quota_for_ports_holds_for_new_servers(member: ComputeClient, admin: ComputeClient) -> None:
     mine = network(member)
     admin.ok("PUT", f"/quotas/{member.project}", {"quota": {"port": 0}}, service=NETWORK)
-    said = member.refused(403, "POST", "/servers", wanted(member, networks=[{"uuid": mine}]))
+    said = member.refused(403, "POST", "/servers", build_server_body(member, networks=[{"uuid": mine}]))
     assert said.startswith("Quota exceeded for ports: Requested 1, but already used 0 of 0 ports.")
     admin.ok("DELETE", f"/quotas/{member.project}", service=NETWORK)
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.http.compute.interfaces import attach, detach
-from tests.http.compute.qos_policies import NET, PLACEMENT, guarantee
+from tests.http.compute.qos_policies import NET, PLACEMENT, create_bandwidth_policy
 from tests.support.waiting import wait_until
 
 BANDWIDTH = "NET_BW_EGR_KILOBIT_PER_SEC"
@@ -36,7 +36,7 @@ def make_port(admin: ComputeClient, demo: ComputeClient, network: str) -> Iterat
     made: list[tuple[str, str]] = []
 
     def make(rate: int) -> str:
-        policy = guarantee(admin, rate)
+        policy = create_bandwidth_policy(admin, rate)
         port = {"network_id": network, "qos_policy_id": policy}
         made.append((demo.ok("POST", "/ports", {"port": port}, service=NET)["port"]["id"], policy))
         return made[-1][0]
@@ -110,7 +110,7 @@ def test_a_port_is_refused_that_needs_more_than_the_host_has_left(
 def test_a_port_cannot_be_made_for_a_server_on_a_network_with_guarantees(
     admin: ComputeClient, demo: ComputeClient, server: dict[str, Any]
 ) -> None:
-    policy = guarantee(admin, 5)
+    policy = create_bandwidth_policy(admin, 5)
     network = demo.ok("POST", "/networks", {"network": {"qos_policy_id": policy}}, service=NET)["network"]["id"]
     subnet = {"network_id": network, "ip_version": 4, "cidr": "127.102.0.0/24"}
     demo.ok("POST", "/subnets", {"subnet": subnet}, service=NET)

@@ -103,7 +103,7 @@ def test_usage_is_shown_and_is_the_least_limit(admin: ComputeClient, demo: Compu
         {"force": "x"},
     ],
 )
-def test_limits_that_are_none(admin: ComputeClient, path: str, values: dict[str, Any]) -> None:
+def test_invalid_limits_are_rejected(admin: ComputeClient, path: str, values: dict[str, Any]) -> None:
     admin.refused(400, "PUT", path, {"quota_set": values})
     admin.refused(400, "PUT", "/os-quota-class-sets/default", {"quota_class_set": values})
 
@@ -132,13 +132,13 @@ def test_who_may_look_and_change(
     demo.refused(403, "PUT", "/os-quota-class-sets/default", {"quota_class_set": {"cores": 1}})
 
 
-def test_a_project_must_be_one(admin: ComputeClient) -> None:
+def test_the_project_must_exist(admin: ComputeClient) -> None:
     for tail in ("", "/detail", "/defaults"):
         admin.refused(400, "GET", "/os-quota-sets/no-such-project" + tail)
     admin.refused(400, "PUT", "/os-quota-sets/no-such-project", {"quota_set": {"cores": 1}})
 
 
-def test_class_names_have_an_end(admin: ComputeClient) -> None:
+def test_the_length_of_class_names_is_limited(admin: ComputeClient) -> None:
     body = {"quota_class_set": {"cores": 1}}
     admin.refused(400, "PUT", "/os-quota-class-sets/" + "c" * 256, body)
     assert admin.ok("PUT", "/os-quota-class-sets/gold", body)["quota_class_set"]["cores"] == 1

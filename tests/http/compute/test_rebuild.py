@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.actions import IMAGE, act, becomes
+from tests.http.compute.actions import IMAGE, act, wait_for_status
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.http.compute.guest_output import console, newest
+from tests.http.compute.guest_output import console, wait_for_latest_action
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 
@@ -37,25 +37,28 @@ def test_a_server_gets_a_new_root_disk_from_another_image(
     demo: ComputeClient, server: dict[str, Any], other: str
 ) -> None:
     act(demo, server, "reboot", {"type": "HARD"}, status=202)
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
     assert "boot 2 at" in console(demo, server)
     answer = act(demo, server, "rebuild", {"imageRef": other, "name": "new"}, status=202)["server"]
     assert (answer["status"], answer["image"]["id"], answer["name"]) == ("REBUILD", other, "new")
     assert len(answer["adminPass"]) == 12
-    shown = becomes(demo, server, "ACTIVE")
+    shown = wait_for_status(demo, server, "ACTIVE")
     assert (shown["image"]["id"], shown["name"], shown["id"]) == (other, "new", server["id"])
     assert "boot 1 at" in console(demo, server), "the disk is not a new one"
     assert demo.at("2.98").get(f"/servers/{server['id']}")["server"]["image"]["properties"]["os_type"] == "linux"
-    assert newest(demo, server) == ("rebuild", [("compute_rebuild_instance", "Success"), ("rebuild_server", "Success")])
+    assert wait_for_latest_action(demo, server) == (
+        "rebuild",
+        [("compute_rebuild_instance", "Success"), ("rebuild_server", "Success")],
+    )
 
 
 def test_a_stopped_server_is_stopped_afterwards(demo: ComputeClient, server: dict[str, Any]) -> None:
     act(demo, server, "os-stop", status=202)
-    becomes(demo, server, "SHUTOFF")
+    wait_for_status(demo, server, "SHUTOFF")
     act(demo, server, "rebuild", {"imageRef": server["image"]["id"]}, status=202)
-    assert becomes(demo, server, "SHUTOFF")["OS-EXT-STS:power_state"] == 4
+    assert wait_for_status(demo, server, "SHUTOFF")["OS-EXT-STS:power_state"] == 4
     act(demo, server, "os-start", status=202)
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
 
 
 def test_a_server_in_error_is_active_afterwards(
@@ -63,7 +66,7 @@ def test_a_server_in_error_is_active_afterwards(
 ) -> None:
     act(admin, server, "os-resetState", {"state": "error"}, status=202)
     act(demo, server, "rebuild", {"imageRef": server["image"]["id"]}, status=202)
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
 
 
 def test_every_attribute_changes_in_its_version(demo: ComputeClient, server: dict[str, Any]) -> None:
@@ -86,7 +89,7 @@ def test_every_attribute_changes_in_its_version(demo: ComputeClient, server: dic
     }
     answer = act(demo.at("2.94"), server, "rebuild", asked, status=202)["server"]
     assert (answer["adminPass"], answer["user_data"], answer["key_name"]) == ("secret", script, key)
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
     shown = demo.at("2.94").get(f"/servers/{server['id']}")["server"]
     assert {name: shown[name] for name in ("name", "metadata", "description", "key_name", "accessIPv4")} == {
         "name": "web",
@@ -99,7 +102,7 @@ def test_every_attribute_changes_in_its_version(demo: ComputeClient, server: dic
     asked = {"imageRef": server["image"]["id"], "key_name": None, "user_data": None}
     answer = act(demo.at("2.57"), server, "rebuild", asked, status=202)["server"]
     assert (answer["key_name"], answer["user_data"], answer["description"]) == (None, None, "a web server")
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
     demo.ok("DELETE", f"/os-keypairs/{key}")
 
 
@@ -154,11 +157,11 @@ def test_an_image_that_the_host_cannot_run_leads_to_an_error_and_the_old_disk_st
 ) -> None:
     made = image_with(demo, hw_architecture="aarch64")
     act(demo, server, "rebuild", {"imageRef": made}, status=202)
-    shown = becomes(demo, server, "ERROR")
+    shown = wait_for_status(demo, server, "ERROR")
     assert "does not accept the image" in shown["fault"]["message"]
     assert shown["image"]["id"] == server["image"]["id"]
     act(demo, server, "reboot", {"type": "HARD"}, status=202)
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
     assert "boot 2 at" in console(demo, server)
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
 
@@ -166,7 +169,7 @@ def test_an_image_that_the_host_cannot_run_leads_to_an_error_and_the_old_disk_st
 def test_a_trait_that_the_host_does_not_have_is_refused_as_well(demo: ComputeClient, server: dict[str, Any]) -> None:
     made = image_with(demo, **{"trait:HW_GPU_API_VULKAN": "required"})
     act(demo, server, "rebuild", {"imageRef": made}, status=202)
-    assert "HW_GPU_API_VULKAN" in becomes(demo, server, "ERROR")["fault"]["message"]
+    assert "HW_GPU_API_VULKAN" in wait_for_status(demo, server, "ERROR")["fault"]["message"]
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)
 
 
@@ -185,12 +188,15 @@ def test_a_server_on_a_volume_gets_another_image_from_2_93_on(demo: ComputeClien
     refusal = demo.at("2.92").refused(400, "POST", path, {"rebuild": {"imageRef": other}})
     assert "volumes get another image from microversion 2.93 on" in refusal
     act(demo, server, "rebuild", {"imageRef": image}, status=202)
-    assert becomes(demo, server, "ACTIVE")["image"] == ""
+    assert wait_for_status(demo, server, "ACTIVE")["image"] == ""
     volume = server["os-extended-volumes:volumes_attached"][0]["id"]
     answer = act(demo.at("2.93"), server, "rebuild", {"imageRef": other}, status=202)["server"]
     assert (answer["status"], answer["image"]) == ("REBUILD", "")
-    assert becomes(demo, server, "ACTIVE")["image"] == ""
+    assert wait_for_status(demo, server, "ACTIVE")["image"] == ""
     shown = demo.get(f"/v3/{demo.project}/volumes/{volume}", service="/volume")["volume"]
     assert (shown["status"], shown["volume_image_metadata"]["image_id"]) == ("in-use", other)
-    assert newest(demo, server) == ("rebuild", [("compute_rebuild_instance", "Success"), ("rebuild_server", "Success")])
+    assert wait_for_latest_action(demo, server) == (
+        "rebuild",
+        [("compute_rebuild_instance", "Success"), ("rebuild_server", "Success")],
+    )
     remove(demo, server["id"])

@@ -14,7 +14,7 @@ from kilonova.core.server import ServerExtra
 from kilonova.db.queries import requests, servers
 from kilonova.sql.engine import Database
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.stage import VOLUME, image, network, volume, volume_becomes, volume_gone
+from tests.scenario.stage import VOLUME, image, network, volume, volume_gone, wait_for_volume_status
 from tests.unit.db.rows import server as stored_server
 
 Row = dict[str, Any]
@@ -66,7 +66,7 @@ def ids(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
     server = boot(demo)["id"]
     body = {"volumeAttachment": {"volumeId": attached}}
     demo.ok("POST", f"/servers/{server}/os-volume_attachments", body)
-    volume_becomes(demo, attached, "in-use")
+    wait_for_volume_status(demo, attached, "in-use")
     flavor = {"name": "refusing", "id": "refusing", "ram": 64, "vcpus": 1, "disk": 1}
     admin.ok("POST", "/flavors", {"flavor": flavor | {"os-flavor-access:is_public": False}})
     admin.ok("POST", "/flavors/refusing/action", {"addTenantAccess": {"tenant": demo.project}})
@@ -74,15 +74,15 @@ def ids(demo: ComputeClient, admin: ComputeClient) -> Iterator[dict[str, str]]:
     admin.ok("DELETE", "/flavors/refusing")
     remove(demo, server)
     for one in attached, other:
-        volume_becomes(demo, one, "available")
+        wait_for_volume_status(demo, one, "available")
         demo.ok("DELETE", f"/volumes/{one}", service=VOLUME)
         volume_gone(demo, one)
 
 
-def filled(value: Any, ids: dict[str, str]) -> Any:
+def substitute_ids(value: Any, ids: dict[str, str]) -> Any:
     """Return the value with each `{name}` placeholder replaced by its ID."""
     if isinstance(value, dict):
-        return {key: filled(inner, ids) for key, inner in value.items()}
+        return {key: substitute_ids(inner, ids) for key, inner in value.items()}
     return value.format_map(ids) if isinstance(value, str) else value
 
 
@@ -100,14 +100,14 @@ def test_a_request_is_refused(
     part: str,
 ) -> None:
     client: ComputeClient = request.getfixturevalue(who).at(version)
-    method, path = filled(asked, ids).split()
-    assert part in client.refused(status, method, path, filled(body, ids))
+    method, path = substitute_ids(asked, ids).split()
+    assert part in client.refused(status, method, path, substitute_ids(body, ids))
 
 
 # -- a new server ----------------------------------------------------------------------------------------------------
 
 
-def wanted(client: ComputeClient, **values: Any) -> dict[str, Any]:
+def build_server_body(client: ComputeClient, **values: Any) -> dict[str, Any]:
     """The body of a request for a server."""
     return {"server": {"name": "s", "flavorRef": "42", "imageRef": image(client), "networks": "none"} | values}
 
@@ -131,13 +131,13 @@ def flavor(admin: ComputeClient, request: pytest.FixtureRequest) -> Iterator[str
     ids=str,
 )
 def test_a_flavor_can_ask_for_what_is_impossible(demo: ComputeClient, flavor: str, part: str) -> None:
-    assert part in demo.at("2.37").refused(400, "POST", "/servers", wanted(demo, flavorRef=flavor))
+    assert part in demo.at("2.37").refused(400, "POST", "/servers", build_server_body(demo, flavorRef=flavor))
 
 
 def test_one_request_creates_a_thousand_servers_at_most(demo: ComputeClient, admin: ComputeClient) -> None:
     quota = f"/os-quota-sets/{demo.project}"
     admin.ok("PUT", quota, {"quota_set": {"instances": -1, "cores": -1, "ram": -1}})
-    said = demo.at("2.37").refused(400, "POST", "/servers", wanted(demo, min_count=1001))
+    said = demo.at("2.37").refused(400, "POST", "/servers", build_server_body(demo, min_count=1001))
     assert said.startswith("A request can create 1000 servers at most, and this one would create 1001.")
     admin.ok("DELETE", quota)
 
@@ -154,7 +154,7 @@ def test_a_user_does_not_unlock_what_an_administrator_has_locked(
     admin.ok("POST", path, {"unlock": None})
 
 
-def test_a_server_without_a_host_refuses_what_a_host_does(demo: ComputeClient, admin: ComputeClient) -> None:
+def test_a_server_without_a_host_rejects_actions_that_need_one(demo: ComputeClient, admin: ComputeClient) -> None:
     huge = {"name": "huge", "id": "huge", "ram": 40_000, "vcpus": 1, "disk": 900_000}
     admin.ok("POST", "/flavors", {"flavor": huge})
     server = boot(demo, flavorRef="huge")
@@ -213,14 +213,14 @@ def test_a_snapshot_is_not_taken_by_several_servers(demo: ComputeClient, admin: 
     both = [boot(demo)["id"] for _ in range(2)]
     for server in both:
         newer.ok("POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": shared}})
-        volume_becomes(demo, shared, "in-use")
+        wait_for_volume_status(demo, shared, "in-use")
     info = {"snapshot_id": UNKNOWN, "type": "qcow2", "new_file": "f"}
     body = {"snapshot": {"volume_id": shared, "create_info": info}}
     said = admin.refused(400, "POST", "/os-assisted-volume-snapshots", body)
     assert said.startswith(f"Volume {shared} is attached to several instances")
     for server in both:
         remove(demo, server)
-    volume_becomes(demo, shared, "available")
+    wait_for_volume_status(demo, shared, "available")
     demo.ok("DELETE", f"/volumes/{shared}", service=VOLUME)
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
-from tests.http.compute.actions import IMAGE, act, becomes
+from tests.http.compute.actions import IMAGE, act, wait_for_status
 from tests.http.compute.cloud import ComputeClient, boot, remove
 
 
@@ -17,28 +17,28 @@ def test_a_server_starts_from_the_rescue_image_and_back_from_its_own_disk(
 ) -> None:
     if first is not None:
         act(demo, server, first, status=202)
-        becomes(demo, server, "SHUTOFF")
+        wait_for_status(demo, server, "SHUTOFF")
     answer = act(demo, server, "rescue", {"adminPass": "let me in"}, status=200)
     assert answer == {"adminPass": "let me in"}
-    assert becomes(demo, server, "RESCUE")["OS-EXT-STS:power_state"] == 1
+    assert wait_for_status(demo, server, "RESCUE")["OS-EXT-STS:power_state"] == 1
     history = demo.get(f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
     assert history[0]["action"] == "rescue"
     assert "while it is in vm_state rescued" in demo.refused(
         409, "POST", f"/servers/{server['id']}/action", {"rescue": None}
     )
     act(demo, server, "unrescue", status=202)
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
 
 
 def test_without_a_password_one_is_made(demo: ComputeClient, server: dict[str, Any]) -> None:
     assert len(act(demo, server, "rescue")["adminPass"]) == 12
-    becomes(demo, server, "RESCUE")
+    wait_for_status(demo, server, "RESCUE")
 
 
 def test_a_rescued_server_can_be_deleted(demo: ComputeClient) -> None:
     server = boot(demo)
     act(demo, server, "rescue")
-    becomes(demo, server, "RESCUE")
+    wait_for_status(demo, server, "RESCUE")
     remove(demo, server["id"])
 
 
@@ -50,7 +50,7 @@ def test_an_unusable_image_is_refused_and_the_server_is_as_before(demo: ComputeC
     empty = demo.ok("POST", "/images", {"name": "empty"}, service=IMAGE)["id"]
     assert "is queued, not active" in demo.refused(400, "POST", path, {"rescue": {"rescue_image_ref": empty}})
     demo.ok("DELETE", f"/images/{empty}", service=IMAGE)
-    becomes(demo, server, "ACTIVE")
+    wait_for_status(demo, server, "ACTIVE")
 
 
 def test_an_emulated_tpm_cannot_be_rescued(demo: ComputeClient, admin: ComputeClient) -> None:
@@ -86,6 +86,6 @@ def test_a_server_on_a_volume_needs_a_new_microversion_and_an_image_for_it(demo:
     sent = {"X-Auth-Token": demo.token, "Content-Type": "application/octet-stream"}
     assert demo.transport.send("PUT", f"http://cloud{IMAGE}/images/{made}/file", sent, b"rescue")[0] == 204
     demo.at("2.87").ok("POST", path, {"rescue": {"rescue_image_ref": made}})
-    becomes(demo, server, "RESCUE")
+    wait_for_status(demo, server, "RESCUE")
     remove(demo, server["id"])
     demo.ok("DELETE", f"/images/{made}", service=IMAGE)

@@ -65,7 +65,7 @@ def test_create_refuses(demo: ComputeClient, version: str, group: dict[str, Any]
     demo.at(version).refused(400, "POST", "/os-server-groups", {"server_group": {"name": "g"} | group})
 
 
-def test_a_group_is_its_projects(
+def test_a_group_belongs_to_its_project(
     make: Make, demo: ComputeClient, alt: ComputeClient, admin: ComputeClient, reader: ComputeClient
 ) -> None:
     made = make()
@@ -97,7 +97,7 @@ def test_lists_are_cut_by_offset_and_limit(make: Make, demo: ComputeClient) -> N
     demo.at("2.75").refused(400, "GET", "/os-server-groups?marker=x")
 
 
-def test_members_are_the_servers_that_are_there(make: Make, demo: ComputeClient) -> None:
+def test_members_are_the_existing_servers(make: Make, demo: ComputeClient) -> None:
     group = make(policy="affinity")["id"]
     image = demo.get("/v2/images", service="/image")["images"][0]["id"]
     body = {

@@ -56,7 +56,7 @@ def test_filters_are_exact(admin: ComputeClient) -> None:
 
 
 @pytest.mark.parametrize(("number", "status"), [("abc", 400), ("-1", 404), ("9" * 30, 404)])
-def test_an_id_is_a_number_that_is_there(admin: ComputeClient, number: str, status: int) -> None:
+def test_an_id_must_be_numeric_and_exist(admin: ComputeClient, number: str, status: int) -> None:
     assert number in admin.refused(status, "DELETE", f"/os-services/{number}")
 
 

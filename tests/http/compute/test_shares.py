@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.core import ids
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.stage import stage
+from tests.scenario.stage import start_cloud
 from tests.support.waiting import wait_until
 from tests.unit.http.listening import listening
 from tests.workflows.manila import Manila, share
@@ -29,7 +29,7 @@ def clients(manila: Manila, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         config = (
             f"[manila]\nendpoint_override = http://127.0.0.1:{port}/v2\n[DEFAULT]\nmy_shared_fs_storage_ip = 10.8.8.8\n"
         )
-        cloud = stack.enter_context(stage(tmp_path_factory.mktemp("state"), hosts=1, config=config))
+        cloud = stack.enter_context(start_cloud(tmp_path_factory.mktemp("state"), hosts=1, config=config))
         yield cloud.admin.at("2.97"), cloud.demo.at("2.97")
 
 

@@ -106,7 +106,7 @@ def test_without_a_period_the_usage_is_empty(demo: ComputeClient, admin: Compute
 
 
 @pytest.mark.parametrize("period", ["start=2020-01-01", "end=never", DAY.replace("2020-01-02", "2019-01-02")])
-def test_a_period_that_cannot_be_is_refused(admin: ComputeClient, period: str) -> None:
+def test_an_invalid_period_is_rejected(admin: ComputeClient, period: str) -> None:
     assert admin.refused(400, "GET", f"{USAGE}?{period}").startswith("Invalid ")
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.stage import stage
+from tests.scenario.stage import start_cloud
 
 REGISTERED = {"servers": 2, "class:VCPU": 3, "server_key_pairs": 1, "server_groups": 0, "server_metadata_items": 1}
 
@@ -17,7 +17,7 @@ REGISTERED = {"servers": 2, "class:VCPU": 3, "server_key_pairs": 1, "server_grou
 def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ComputeClient, ComputeClient]]:
     """An administrator and a member in a cloud with these limits."""
     config = "[quota]\ndriver = nova.quota.UnifiedLimitsDriver\n"
-    with stage(tmp_path_factory.mktemp("state"), hosts=1, config=config) as cloud:
+    with start_cloud(tmp_path_factory.mktemp("state"), hosts=1, config=config) as cloud:
         refused = cloud.demo.refused(403, "POST", "/servers", new_server(cloud.demo))
         assert "already used 0 of 0 servers" in refused, "a resource that needs a limit has none without one"
         for name, limit in REGISTERED.items():

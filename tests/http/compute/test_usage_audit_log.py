@@ -23,7 +23,7 @@ MONTH = AuditPeriod()
 START, END = MONTH.get_last_completed(clock.utcnow())
 
 
-class Listener:
+class RecordingSender:
     """A notification sender that records notifications. broken: IDs of servers for which sending fails."""
 
     def __init__(self) -> None:
@@ -41,12 +41,12 @@ class Listener:
 
 
 @pytest.fixture
-def listener() -> Listener:
-    return Listener()
+def listener() -> RecordingSender:
+    return RecordingSender()
 
 
 @pytest.fixture
-def auditor(cell: Database, listener: Listener) -> Iterator[UsageAuditor]:
+def auditor(cell: Database, listener: RecordingSender) -> Iterator[UsageAuditor]:
     yield UsageAuditor(cell, MONTH, Notifications(lambda: listener))
     with cell.write() as connection:
         connection.execute(usage_audits.delete())
@@ -97,7 +97,7 @@ def test_before_the_audit_no_host_has_run(admin: ComputeClient, hosts: list[str]
 
 
 def test_each_server_of_the_period_is_notified_once_in_both_formats(
-    admin: ComputeClient, auditor: UsageAuditor, listener: Listener, old: str
+    admin: ComputeClient, auditor: UsageAuditor, listener: RecordingSender, old: str
 ) -> None:
     for _ in range(2):
         auditor.audit()
@@ -114,7 +114,7 @@ def test_each_server_of_the_period_is_notified_once_in_both_formats(
 
 
 def test_a_notification_that_cannot_be_sent_is_counted(
-    admin: ComputeClient, auditor: UsageAuditor, listener: Listener, old: str
+    admin: ComputeClient, auditor: UsageAuditor, listener: RecordingSender, old: str
 ) -> None:
     listener.broken.add(old)
     auditor.audit()
@@ -123,7 +123,7 @@ def test_a_notification_that_cannot_be_sent_is_counted(
 
 
 def test_a_conductor_continues_the_work_of_another_that_has_stopped(
-    admin: ComputeClient, auditor: UsageAuditor, listener: Listener, old: str, cell: Database, hosts: list[str]
+    admin: ComputeClient, auditor: UsageAuditor, listener: RecordingSender, old: str, cell: Database, hosts: list[str]
 ) -> None:
     assert queries.begin(cell, "sim-0001", START, END) is not None
     assert queries.begin(cell, "sim-0001", START, END) is None

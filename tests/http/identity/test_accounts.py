@@ -15,7 +15,7 @@ from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, Identi
 
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/v3", 200), ("/v3/", 200)])
-def test_versions_are_told_to_everybody(nobody: IdentityClient, path: str, status: int) -> None:
+def test_version_discovery_needs_no_token(nobody: IdentityClient, path: str, status: int) -> None:
     answer = nobody.request("GET", path)
     assert answer.status == status
     version = answer.body["version"] if status == 200 else answer.body["versions"]["values"][0]
@@ -73,7 +73,7 @@ def test_starting_again_changes_nothing_but_the_addresses(identity: Identity, ad
     assert all(row["url"].startswith("https://other:1/") for row in after if row["service_id"] != image)
 
 
-def test_a_start_sets_the_service_password_always_and_admins_when_told(
+def test_a_start_always_sets_the_service_password_and_the_admin_password_on_request(
     identity: Identity, nobody: IdentityClient
 ) -> None:
     bootstrap(identity, admin_password="new", service_password="changed", base_url=BASE, reset_admin=True)
@@ -160,7 +160,7 @@ def test_a_malformed_body_is_400_and_makes_nothing(admin: IdentityClient, plural
     assert admin.get(f"/v3/{plural}")[plural] == before
 
 
-def test_a_domain_must_be_off_before_it_goes_and_takes_all_with_it(admin: IdentityClient) -> None:
+def test_a_domain_must_be_disabled_before_its_cascading_delete(admin: IdentityClient) -> None:
     domain = admin.make("domain", name="d")
     user = admin.make("user", name="u", domain_id=domain["id"])
     project = admin.make("project", name="p", domain_id=domain["id"])
@@ -294,7 +294,7 @@ def test_passwords_are_kept_as_hashes_and_shown_to_nobody(admin: IdentityClient,
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(
+def test_unsupported_resources_list_as_empty_and_cannot_be_created(
     admin: IdentityClient, row: UnimplementedApi
 ) -> None:
     path = row.path.replace("{user_id}", id_of(admin, "users", "demo"))

@@ -87,7 +87,7 @@ def test_tokens_of_a_credential_end_with_it(
     assert demo.request("GET", f"{path}/{made['id']}").status == 404
 
 
-def test_limits_stand_on_registered_ones(admin: IdentityClient, demo: IdentityClient) -> None:
+def test_a_limit_needs_a_registered_limit(admin: IdentityClient, demo: IdentityClient) -> None:
     service, project = id_of(admin, "services", "nova"), id_of(admin, "projects", "demo")
     place = {"service_id": service, "region_id": "RegionOne", "resource_name": "servers"}
     limit = {"limits": [{**place, "project_id": project, "resource_limit": 5}]}

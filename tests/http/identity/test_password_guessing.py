@@ -41,7 +41,7 @@ def test_tokens_other_users_and_other_addresses_go_on(nobody: IdentityClient, ad
     assert attempt(nobody.at("192.0.2.2"), PASSWORD, name="admin") == 201
 
 
-def test_a_name_that_nobody_has_is_answered_like_one_that_somebody_has(nobody: IdentityClient) -> None:
+def test_unknown_and_existing_users_get_the_same_responses(nobody: IdentityClient) -> None:
     known = [nobody.request("POST", TOKENS, password_login("admin", "wrong")) for _ in range(11)]
     unknown = [nobody.request("POST", TOKENS, password_login("nobody", "wrong")) for _ in range(11)]
     assert [(one.status, one.body) for one in known] == [(one.status, one.body) for one in unknown]
@@ -49,7 +49,7 @@ def test_a_name_that_nobody_has_is_answered_like_one_that_somebody_has(nobody: I
 
 
 @pytest.mark.integration
-def test_one_user_is_one_however_user_and_domain_are_named(nobody: IdentityClient, admin: IdentityClient) -> None:
+def test_failures_count_per_user_whether_given_by_name_or_id(nobody: IdentityClient, admin: IdentityClient) -> None:
     named: list[dict[str, Any]] = [
         {"id": id_of(admin, "users", "demo")},
         {"name": "demo", "domain": {"id": "default"}},

@@ -140,7 +140,7 @@ def test_a_login_that_says_too_little_is_refused_as_invalid(nobody: IdentityClie
     assert nobody.request("POST", TOKENS_PATH, body).status == 400
 
 
-def test_a_token_buys_a_token_of_another_scope_that_ends_no_later(nobody: IdentityClient) -> None:
+def test_a_rescoped_token_expires_no_later_than_the_original(nobody: IdentityClient) -> None:
     first = login(nobody, "admin", scope="admin")
     body = {
         "auth": {"identity": {"methods": ["token"], "token": {"id": first.token}}, "scope": {"system": {"all": True}}}
@@ -196,7 +196,7 @@ CHANGES: list[tuple[str, str, Any]] = [
 
 
 @pytest.mark.parametrize(("method", "path", "body"), CHANGES)
-def test_a_token_ends_with_what_it_was_given_for(
+def test_a_change_to_its_user_project_or_role_invalidates_a_token(
     admin: IdentityClient, demo: IdentityClient, identity: Identity, method: str, path: str, body: Any
 ) -> None:
     told: list[Revocation] = []

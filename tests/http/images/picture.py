@@ -15,7 +15,7 @@ V20 = "application/openstack-images-v2.0-json-patch"
 BYTES = "application/octet-stream"
 
 
-class Pieces(io.RawIOBase):
+class ChunkedBody(io.RawIOBase):
     """A chunked request body of unknown length. With `breaks`, it ends in a connection reset."""
 
     def __init__(self, pieces: Iterable[bytes], breaks: bool = False) -> None:
@@ -48,7 +48,7 @@ class ImageClient(ApiClient):
     ) -> tuple[int, dict[str, str], Iterable[bytes]]:
         """Send a document, bytes or a file of unknown length. Return the status, the headers and the unread body."""
         environ = {"SCRIPT_NAME": "/image", "CONTENT_TYPE": kind, "HTTP_HOST": "cloud:8774", "SERVER_NAME": "cloud"}
-        if isinstance(body, Pieces):
+        if isinstance(body, ChunkedBody):
             environ, body = environ | {"wsgi.input": body, "CONTENT_LENGTH": None}, None
         if length is not None:
             environ["CONTENT_LENGTH"] = str(length)

@@ -12,7 +12,7 @@ Doc = dict[str, Any]
 
 
 @dataclass(frozen=True)
-class SlowSearch:
+class ReferenceSearch:
     """A brute-force search over all images as the API shows them. members: (image, project) → status."""
 
     images: list[Doc]

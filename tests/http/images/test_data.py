@@ -22,15 +22,15 @@ from kilonova.embedded.images.file_store import ImageFiles
 from kilonova.embedded.images.records import ImageContext
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.sql.engine import Database
-from tests.http.images.picture import ImageClient, Pieces
+from tests.http.images.picture import ChunkedBody, ImageClient
 
 
 @pytest.mark.parametrize("chunked", [False, True])
-def test_bytes_come_back_as_they_went(demo: ImageClient, chunked: bool) -> None:
+def test_a_download_returns_the_uploaded_bytes(demo: ImageClient, chunked: bool) -> None:
     data = bytes(range(256)) * 5000
     image = demo.create(disk_format="raw")["id"]
     pieces = (data[start : start + 70_000] for start in range(0, len(data), 70_000))
-    assert demo.upload(image, Pieces(pieces) if chunked else data).status == 204
+    assert demo.upload(image, ChunkedBody(pieces) if chunked else data).status == 204
     shown = demo.get(f"/v2/images/{image}")
     md5, sha512 = hashlib.md5(data).hexdigest(), hashlib.sha512(data).hexdigest()
     assert {
@@ -55,19 +55,19 @@ def test_bytes_come_back_as_they_went(demo: ImageClient, chunked: bool) -> None:
 
 def test_the_header_of_a_disk_is_read_however_small_the_pieces_are(demo: ImageClient) -> None:
     image, data = demo.create(disk_format="qcow2")["id"], bootstrap.build_empty_qcow2(16 * 2**20)
-    assert demo.upload(image, Pieces([data[:3], data[3:30], data[30:]])).status == 204
+    assert demo.upload(image, ChunkedBody([data[:3], data[3:30], data[30:]])).status == 204
     assert demo.get(f"/v2/images/{image}")["virtual_size"] == 16 * 2**20
 
 
 def test_data_of_another_format_are_refused_and_not_kept(demo: ImageClient, api: ImageContext) -> None:
     image = demo.create(disk_format="qcow2")["id"]
-    assert demo.upload(image, Pieces([b"no disk"])).status == 415
+    assert demo.upload(image, ChunkedBody([b"no disk"])).status == 415
     assert list(api.files.path(image).parent.glob(f"{image}*")) == []
 
 
 def test_an_image_is_never_whole_in_memory(demo: ImageClient, api: ImageContext) -> None:
     image = demo.create()["id"]
-    body = Pieces(b"\0" * 1_000_000 for _ in range(20))
+    body = ChunkedBody(b"\0" * 1_000_000 for _ in range(20))
     assert demo.upload(image, body).status == 204
     assert 0 < body.largest <= 2**20
     assert max(len(piece) for piece in api.files.read_chunks(image)) <= 2**20
@@ -97,7 +97,7 @@ def files(directory: Path) -> list[str]:
 
 def test_an_upload_that_breaks_off_leaves_a_queued_image_and_no_file(demo: ImageClient, directory: Path) -> None:
     image = demo.create()["id"]
-    assert demo.upload(image, Pieces([b"abc"], breaks=True)).status == 500
+    assert demo.upload(image, ChunkedBody([b"abc"], breaks=True)).status == 500
     assert demo.upload(image, b"abc", length=10).status == 400
     assert demo.get(f"/v2/images/{image}")["status"] == "queued"
     assert files(directory) == []
@@ -114,7 +114,7 @@ def test_an_image_deleted_while_its_bytes_come_leaves_no_file(demo: ImageClient,
         assert demo.request("DELETE", f"/v2/images/{image}").status == 204
         yield b"def"
 
-    assert demo.upload(image, Pieces(pieces())).status == 410
+    assert demo.upload(image, ChunkedBody(pieces())).status == 410
     assert files(directory) == []
 
 
@@ -207,7 +207,7 @@ def hang() -> None:
         print(image, flush=True)
         threading.Event().wait()
 
-    demo.upload(image, Pieces(pieces()))
+    demo.upload(image, ChunkedBody(pieces()))
 
 
 def test_a_start_after_a_crash_finishes_deletions(demo: ImageClient, database: Database, directory: Path) -> None:
@@ -233,7 +233,7 @@ def test_a_start_after_a_crash_finishes_deletions(demo: ImageClient, database: D
         "00000000-0000-0000-0000-00000000000G",
     ],
 )
-def test_no_name_but_an_id_reaches_the_disk(tmp_path: Path, name: str) -> None:
+def test_only_image_ids_are_used_as_file_names(tmp_path: Path, name: str) -> None:
     with pytest.raises(ValueError):
         ImageFiles(tmp_path).path(name)
 
@@ -248,7 +248,7 @@ def test_no_name_but_an_id_reaches_the_disk(tmp_path: Path, name: str) -> None:
         "/v2/images//file",
     ],
 )
-def test_a_path_that_climbs_is_404(demo: ImageClient, path: str) -> None:
+def test_path_traversal_is_404(demo: ImageClient, path: str) -> None:
     assert demo.request("GET", path).status == 404
 
 

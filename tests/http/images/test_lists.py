@@ -16,9 +16,9 @@ from kilonova.core import clock
 from kilonova.embedded.images.app import build_image_row, make_app, make_context
 from kilonova.embedded.images.tables import IMAGES, MEMBERS, metadata
 from kilonova.sql.engine import Database
-from tests.databases import KINDS, Shared
+from tests.databases import KINDS, DatabasePool
 from tests.http.images.picture import ImageClient
-from tests.http.images.slow_search import SlowSearch
+from tests.http.images.slow_search import ReferenceSearch
 
 VISIBILITIES = ("public", "private", "shared", "community")
 STATUSES = ("accepted", "pending", "rejected")
@@ -107,7 +107,7 @@ def test_a_page_reads_no_more_for_a_long_list_than_for_a_short_one(database: Dat
 
 
 @pytest.fixture(params=KINDS)
-def filled(request: pytest.FixtureRequest, shared: Shared, tmp_path: Path) -> tuple[Any, SlowSearch]:
+def filled(request: pytest.FixtureRequest, shared: DatabasePool, tmp_path: Path) -> tuple[Any, ReferenceSearch]:
     """The image service with sixty varied images, and the reference search over them."""
     random, database = Random(7), shared.empty(request.param, "images", metadata)
     app = make_app(make_context(database, tmp_path / "bytes"))
@@ -139,7 +139,7 @@ def filled(request: pytest.FixtureRequest, shared: Shared, tmp_path: Path) -> tu
         for image in every.get(f"/v2/images?visibility=all&limit=1000&os_hidden={hidden}")["images"]
     ]
     assert len(images) == 60
-    return app, SlowSearch(images, members)
+    return app, ReferenceSearch(images, members)
 
 
 def query_of(random: Random) -> list[tuple[str, str]]:
@@ -172,7 +172,7 @@ def query_of(random: Random) -> list[tuple[str, str]]:
     return found
 
 
-def test_lists_and_their_pages_are_those_of_a_slow_search(filled: tuple[Any, SlowSearch]) -> None:
+def test_lists_and_their_pages_match_the_reference_search(filled: tuple[Any, ReferenceSearch]) -> None:
     app, slow = filled
     random, found = Random(11), 0
     callers = [

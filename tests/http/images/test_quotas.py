@@ -11,8 +11,8 @@ import pytest
 
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.tables import metadata
-from tests.databases import KINDS, Shared
-from tests.http.images.picture import ImageClient, Pieces
+from tests.databases import KINDS, DatabasePool
+from tests.http.images.picture import ChunkedBody, ImageClient
 from tests.support.api_client import Response
 
 MIB = 1024 * 1024
@@ -25,11 +25,11 @@ def limits() -> dict[str, int]:
 
 
 @pytest.fixture(params=KINDS)
-def app(request: pytest.FixtureRequest, shared: Shared, directory: Path, limits: dict[str, int]) -> Any:
+def app(request: pytest.FixtureRequest, shared: DatabasePool, directory: Path, limits: dict[str, int]) -> Any:
     return make_app(make_context(shared.empty(request.param, "images", metadata), directory, lambda project: limits))
 
 
-def together(*calls: Callable[[], Response]) -> list[int]:
+def send_concurrently(*calls: Callable[[], Response]) -> list[int]:
     """The statuses of requests that are sent at the same moment, in order."""
     start, found = threading.Barrier(len(calls)), []
 
@@ -53,7 +53,7 @@ def test_parallel_creates_make_no_more_images_than_the_limit(
     demo: ImageClient, other: ImageClient, limits: dict[str, int]
 ) -> None:
     limits["image_count_total"] = 3
-    assert together(*[lambda: demo.request("POST", "/v2/images", {})] * 8) == [201] * 3 + [413] * 5
+    assert send_concurrently(*[lambda: demo.request("POST", "/v2/images", {})] * 8) == [201] * 3 + [413] * 5
     assert used(demo)["image_count_total"] == 3
     assert other.request("POST", "/v2/images", {}).status == 201
     refusal = demo.request("POST", "/v2/images", {}).body["message"]
@@ -71,9 +71,9 @@ def test_parallel_uploads_store_no_more_bytes_than_the_limit(
     images = [demo.create()["id"] for _ in range(6)]
 
     def upload(image: str) -> Response:
-        return demo.upload(image, Pieces([b"x" * MIB] * 3) if chunked else b"x" * MIB * 3)
+        return demo.upload(image, ChunkedBody([b"x" * MIB] * 3) if chunked else b"x" * MIB * 3)
 
-    statuses = together(*[lambda image=image: upload(image) for image in images])
+    statuses = send_concurrently(*[lambda image=image: upload(image) for image in images])
     assert statuses.count(204) + statuses.count(413) == 6
     assert statuses.count(204) in ((1, 2, 3) if chunked else (3,))
     stored = sum(path.stat().st_size for path in directory.iterdir())
@@ -98,17 +98,17 @@ def test_an_upload_may_fill_the_limit_to_the_last_byte_and_is_stopped_at_the_nex
             yield b"x" * MIB
 
     image = demo.create()["id"]
-    assert demo.upload(image, Pieces(pieces(1000))).status == 413
+    assert demo.upload(image, ChunkedBody(pieces(1000))).status == 413
     assert len(read) == 7
     assert list(directory.iterdir()) == []
     assert demo.get(f"/v2/images/{image}")["status"] == "queued"
-    assert demo.upload(image, Pieces(pieces(6))).status == 204
+    assert demo.upload(image, ChunkedBody(pieces(6))).status == 204
     assert used(demo)["image_size_total"] == 6
 
 
 def test_an_upload_that_says_it_is_too_large_is_refused_unread(demo: ImageClient, limits: dict[str, int]) -> None:
     limits["image_size_total"] = 1
-    image, body = demo.create()["id"], Pieces([b"x"])
+    image, body = demo.create()["id"], ChunkedBody([b"x"])
     assert demo.upload(image, body, length=MIB + 1).status == 413
     assert body.largest == 0
     assert demo.upload(image, b"x" * MIB).status == 204
@@ -124,13 +124,13 @@ def test_only_so_many_images_are_filled_at_once(demo: ImageClient, limits: dict[
         assert demo.upload(second, b"b").status == 413
         yield b"a"
 
-    assert demo.upload(first, Pieces(pieces())).status == 204
+    assert demo.upload(first, ChunkedBody(pieces())).status == 204
     assert demo.upload(second, b"b").status == 204
 
 
-def test_a_limit_of_minus_one_is_none(demo: ImageClient, limits: dict[str, int]) -> None:
+def test_a_limit_of_minus_one_is_unlimited(demo: ImageClient, limits: dict[str, int]) -> None:
     limits |= dict.fromkeys(("image_count_total", "image_size_total", "image_count_uploading"), -1)
-    assert demo.upload(demo.create()["id"], Pieces([b"x" * MIB] * 5)).status == 204
+    assert demo.upload(demo.create()["id"], ChunkedBody([b"x" * MIB] * 5)).status == 204
     assert demo.get("/v2/info/usage")["usage"]["image_size_total"] == {"limit": -1, "usage": 5}
     assert demo.upload(demo.create()["id"], b"x", length=10**30).status == 413
 
@@ -157,6 +157,6 @@ def test_a_deleted_image_stops_its_upload_soon(demo: ImageClient, directory: Pat
                 assert demo.request("DELETE", f"/v2/images/{image}").status == 204
             yield b"x" * MIB
 
-    assert demo.upload(image, Pieces(pieces())).status == 410
+    assert demo.upload(image, ChunkedBody(pieces())).status == 410
     assert len(read) < 10
     assert list(directory.iterdir()) == []

@@ -14,7 +14,7 @@ from tests.http.images.picture import V20, V21, ImageClient
 
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/versions", 200)])
-def test_versions_are_told_to_everybody(app: Any, path: str, status: int) -> None:
+def test_version_discovery_needs_no_token(app: Any, path: str, status: int) -> None:
     answer = ImageClient(app, None).request("GET", path)
     assert answer.status == status
     first = answer.body["versions"][0]
@@ -22,7 +22,7 @@ def test_versions_are_told_to_everybody(app: Any, path: str, status: int) -> Non
     assert first["links"] == [{"rel": "self", "href": "http://cloud:8774/image/v2/"}]
 
 
-def test_without_a_token_there_is_nothing(app: Any) -> None:
+def test_requests_need_a_token(app: Any) -> None:
     for method, path in (("GET", "/v2/images"), ("POST", "/v2/images"), ("GET", "/v2/schemas/image")):
         assert ImageClient(app, None).request(method, path).status == 401
 
@@ -118,7 +118,7 @@ def test_a_bad_create_is_refused_and_makes_nothing(demo: ImageClient, body: Any,
     assert demo.names() == []
 
 
-def test_administrators_publicize_and_give_away(admin: ImageClient, other: ImageClient) -> None:
+def test_administrators_can_publicize_and_change_the_owner(admin: ImageClient, other: ImageClient) -> None:
     image = admin.create(visibility="public", owner="pother")
     assert image["owner"] == "pother"
     assert other.patch(image["id"], {"op": "replace", "path": "/name", "value": "mine"}).status == 200
@@ -368,9 +368,7 @@ def test_what_is_not_served_is_a_clear_404(demo: ImageClient, path: str) -> None
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(
-    admin: ImageClient, row: UnimplementedApi
-) -> None:
+def test_unsupported_resources_list_as_empty_and_cannot_be_created(admin: ImageClient, row: UnimplementedApi) -> None:
     assert admin.get(row.path)[row.key] == []
     answer = admin.request("POST", row.path, {})
     assert answer.status == 404

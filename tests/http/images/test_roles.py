@@ -31,9 +31,7 @@ def image(demo: ImageClient) -> str:
     return made
 
 
-def test_who_is_shown_the_image_of_another_project_uses_it_and_does_not_change_it(
-    other: ImageClient, image: str
-) -> None:
+def test_a_visible_image_of_another_project_is_read_only(other: ImageClient, image: str) -> None:
     assert {operation: ask(other, operation, image, body) for operation, body in CHANGES.items()} == dict.fromkeys(
         CHANGES, 403
     )

@@ -61,7 +61,7 @@ class Guest:
 
 
 @dataclass(frozen=True)
-class Place:
+class MetadataCloud:
     """A test cloud: its transport, clients for three accounts and its API context."""
 
     transport: WsgiTransport
@@ -85,7 +85,7 @@ class Place:
 
 
 @pytest.fixture(scope="module")
-def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
+def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MetadataCloud]:
     directory = tmp_path_factory.mktemp("metadata")
     vendor, config = directory / "vendor.json", directory / "kilonova.conf"
     vendor.write_bytes(json.dumps(VENDOR))
@@ -115,12 +115,12 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     cloud.start(listen=False)
     transport = WsgiTransport(cloud.app)
     demo, admin, alt = (login(transport, name, name) for name in ("demo", "admin", "alt_demo"))
-    yield Place(transport, demo, admin, alt, worlds[0])
+    yield MetadataCloud(transport, demo, admin, alt, worlds[0])
     cloud.stop()
 
 
 @pytest.fixture(scope="module")
-def guest(place: Place) -> Guest:
+def guest(place: MetadataCloud) -> Guest:
     """A server with a key, user data, a file, metadata and an address."""
     place.demo.ok("POST", "/os-keypairs", {"keypair": {"name": "mine", "public_key": KEY}})
     network = place.demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]

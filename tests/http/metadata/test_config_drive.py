@@ -10,11 +10,11 @@ from kilonova.agent.image_sources import AgentSources
 from kilonova.bus.guest import GuestSpec
 from kilonova.clients.images import ImageNotFound
 from kilonova.core import ids, json
-from tests.http.metadata.conftest import USER_DATA, Guest, Place
+from tests.http.metadata.conftest import USER_DATA, Guest, MetadataCloud
 
 
 @pytest.fixture
-def sources(place: Place) -> AgentSources:
+def sources(place: MetadataCloud) -> AgentSources:
     return AgentSources(place.api.bus, place.api.images)
 
 
@@ -23,7 +23,7 @@ def spec_of(guest: Guest, password: str | None = None) -> GuestSpec:
     return GuestSpec(server["id"], server["name"], "web", "p", "u", 1, 64, 1, admin_password=password)
 
 
-def test_the_config_drive_tells_what_the_metadata_service_does(sources: AgentSources, guest: Guest) -> None:
+def test_the_config_drive_matches_the_metadata_service(sources: AgentSources, guest: Guest) -> None:
     files = sources.config_drive(spec_of(guest))
     for version in guest.lines("/openstack"):
         there = {path.rpartition("/")[2] for path in files if path.startswith(f"openstack/{version}/")}
@@ -45,7 +45,7 @@ def test_only_the_config_drive_has_the_administrators_password(sources: AgentSou
     assert "admin_pass" not in guest.json("/openstack/latest/meta_data.json")
 
 
-def test_an_image_comes_with_its_format_size_and_checksum(sources: AgentSources, place: Place) -> None:
+def test_an_image_comes_with_its_format_size_and_checksum(sources: AgentSources, place: MetadataCloud) -> None:
     image = place.demo.get("/v2/images", service="/image")["images"][0]
     found = sources.image(image["id"])
     data = b"".join(found.pieces)

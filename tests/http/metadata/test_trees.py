@@ -7,7 +7,7 @@ import gzip
 
 import pytest
 
-from tests.http.metadata.conftest import KEY, USER_DATA, VENDOR, Guest, Place
+from tests.http.metadata.conftest import KEY, USER_DATA, VENDOR, Guest, MetadataCloud
 
 EC2_FIRST = [
     "ami-id", "ami-launch-index", "ami-manifest-path", "hostname", "instance-id", "local-ipv4", "public-keys/",
@@ -20,7 +20,7 @@ def address(guest: Guest) -> str:
     return str(found["addr"])
 
 
-def test_the_root_lists_the_versions_of_ec2_to_anybody(place: Place, guest: Guest) -> None:
+def test_the_root_lists_the_versions_of_ec2_to_anybody(place: MetadataCloud, guest: Guest) -> None:
     answer = guest.request("", X_Instance_ID="")
     assert answer.status == 200
     assert answer.data.decode().split("\n") == [
@@ -124,7 +124,7 @@ def test_user_data_come_back_as_the_bytes_that_they_were(guest: Guest) -> None:
     ids=["text", "binary", "compressed"],
 )
 def test_files_of_users_have_a_character_set_in_which_neutrons_proxy_can_decode_them(
-    place: Place, content: bytes, charset: str
+    place: MetadataCloud, content: bytes, charset: str
 ) -> None:
     encoded = base64.b64encode(content).decode()
     guest = place.guest(user_data=encoded, personality=[{"path": "/a", "contents": encoded}])
@@ -198,7 +198,7 @@ def test_vendor_data_are_those_of_the_file(guest: Guest) -> None:
     assert guest.json("/openstack/latest/vendor_data2.json") == {"static": VENDOR}
 
 
-def test_what_a_server_does_not_have_is_not_there(place: Place) -> None:
+def test_what_a_server_does_not_have_is_not_there(place: MetadataCloud) -> None:
     plain = place.guest()
     assert plain.lines("/latest") == ["meta-data/"]
     assert "public-keys/" not in plain.lines("/latest/meta-data")

@@ -20,7 +20,7 @@ from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import PASSWORD
-from tests.http.metadata.conftest import USER_DATA, Guest, Place
+from tests.http.metadata.conftest import USER_DATA, Guest, MetadataCloud
 from tests.http.metadata.vendor import configured, serving
 from tests.support.waiting import wait_until
 from tests.unit.http.listening import listening
@@ -28,7 +28,9 @@ from tests.unit.http.listening import listening
 PATH = "/openstack/latest/vendor_data2.json"
 
 
-def front(place: Place, guest: Guest, settings: MetadataSettings, **limits: Any) -> AbstractContextManager[int]:
+def serve_metadata(
+    place: MetadataCloud, guest: Guest, settings: MetadataSettings, **limits: Any
+) -> AbstractContextManager[int]:
     """Serve the metadata service for one guest on an HTTP server; the context manager yields the port."""
     app = MetadataApp(place.api, settings)
     address = guest.server["addresses"]["private"][0]["addr"]
@@ -45,13 +47,13 @@ def get(port: int, path: str = PATH) -> tuple[int, bytes]:
 
 
 def test_each_service_is_asked_about_the_server_once_while_its_data_are_cached(
-    place: Place, guest: Guest, tmp_path: Path
+    place: MetadataCloud, guest: Guest, tmp_path: Path
 ) -> None:
     with serving() as one, serving(answer=("200 OK", b'["a"]')) as two:
         targets = (
             f"vendordata_dynamic_targets = one@http://127.0.0.1:{one.port}/v/?a=b, two@http://127.0.0.1:{two.port}"
         )
-        with front(place, guest, configured(tmp_path, targets)) as port:
+        with serve_metadata(place, guest, configured(tmp_path, targets)) as port:
             for _ in range(2):
                 status, body = get(port)
                 assert (status, json.loads(body)) == (200, {"static": {}, "one": {"role": "web"}, "two": ["a"]})
@@ -72,13 +74,13 @@ def test_each_service_is_asked_about_the_server_once_while_its_data_are_cached(
 
 
 def test_guests_do_not_wait_for_the_service_that_another_guest_waits_for(
-    place: Place, guest: Guest, tmp_path: Path
+    place: MetadataCloud, guest: Guest, tmp_path: Path
 ) -> None:
     with serving() as slow:
         uncached = "metadata_cache_expiration = 0\n"
         settings = configured(tmp_path, f"{uncached}vendordata_dynamic_targets = slow@http://127.0.0.1:{slow.port}")
         slow.open.clear()
-        with front(place, guest, settings, workers=1, most_workers=1) as port, ThreadPoolExecutor(3) as pool:
+        with serve_metadata(place, guest, settings, workers=1, most_workers=1) as port, ThreadPoolExecutor(3) as pool:
             waiting = [pool.submit(get, port) for _ in range(3)]
             wait_until(lambda: len(slow.asked) == 3)
             assert get(port, "/openstack/latest/meta_data.json")[0] == 200
@@ -89,21 +91,21 @@ def test_guests_do_not_wait_for_the_service_that_another_guest_waits_for(
 
 @pytest.mark.parametrize("answer", [("500 Oops", b""), ("404 Not Found", b"{}"), ("200 OK", b"<html>")])
 def test_a_bad_answer_is_empty_or_an_error_for_the_guest_as_configured(
-    place: Place, guest: Guest, tmp_path: Path, answer: tuple[str, bytes]
+    place: MetadataCloud, guest: Guest, tmp_path: Path, answer: tuple[str, bytes]
 ) -> None:
     with serving(answer=answer) as service:
         api = f"vendordata_dynamic_targets = broken@http://127.0.0.1:{service.port}"
-        with front(place, guest, configured(tmp_path, api)) as port:
+        with serve_metadata(place, guest, configured(tmp_path, api)) as port:
             assert json.loads(get(port)[1]) == {"static": {}, "broken": {}}
         fatal = configured(tmp_path, api + "\nvendordata_dynamic_failure_fatal = true")
-        with front(place, guest, fatal) as port:
+        with serve_metadata(place, guest, fatal) as port:
             status, body = get(port)
             assert (status, b"There are no vendor data from broken" in body) == (503, True)
             service.answer = ("200 OK", b"")
             assert json.loads(get(port)[1]) == {"static": {}, "broken": {}}, "an error is not cached"
 
 
-def test_a_service_gets_a_token_of_the_configured_user(place: Place, guest: Guest, tmp_path: Path) -> None:
+def test_a_service_gets_a_token_of_the_configured_user(place: MetadataCloud, guest: Guest, tmp_path: Path) -> None:
     with serving() as service, listening(place.transport.app) as cloud:
         settings = configured(
             tmp_path,
@@ -111,14 +113,16 @@ def test_a_service_gets_a_token_of_the_configured_user(place: Place, guest: Gues
             f"auth_type = password\nauth_url = http://127.0.0.1:{cloud}/identity/v3\nusername = demo\n"
             f"password = {PASSWORD}\nproject_name = demo\nuser_domain_id = default\nproject_domain_id = default",
         )
-        with front(place, guest, settings) as port:
+        with serve_metadata(place, guest, settings) as port:
             assert json.loads(get(port)[1])["v"] == {"role": "web"}
     (token,) = service.tokens
     shown = place.admin.get("/v3/auth/tokens", service="/identity", X_Subject_Token=str(token))["token"]
     assert shown["user"]["name"] == "demo"
 
 
-def test_the_config_drive_has_the_same_data_after_one_request(place: Place, guest: Guest, tmp_path: Path) -> None:
+def test_the_config_drive_has_the_same_data_after_one_request(
+    place: MetadataCloud, guest: Guest, tmp_path: Path
+) -> None:
     with serving() as service:
         settings = configured(tmp_path, f"vendordata_dynamic_targets = v@http://127.0.0.1:{service.port}")
         files = config_drive.build_files(

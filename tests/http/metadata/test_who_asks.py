@@ -13,11 +13,11 @@ from kilonova.metadata.app import MetadataApp
 from kilonova.metadata.lookup import sign
 from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.http.metadata.conftest import Guest, Place
+from tests.http.metadata.conftest import Guest, MetadataCloud
 
 PATH = "/openstack/latest/meta_data.json"
 PASSWORD = "/openstack/latest/password"
-NOBODY = "11111111-2222-3333-4444-555555555555"
+UNKNOWN_ID = "11111111-2222-3333-4444-555555555555"
 
 
 @pytest.mark.parametrize("name", ["X_Instance_ID", "X_Tenant_ID", "X_Instance_ID_Signature"])
@@ -28,30 +28,30 @@ def test_a_request_without_one_of_the_proxys_headers_is_bad(guest: Guest, name: 
 
 
 @pytest.mark.parametrize("signature", [sign("another secret", "x"), "é", "0"])
-def test_who_does_not_have_the_secret_is_refused(guest: Guest, signature: str) -> None:
+def test_a_request_not_signed_with_the_secret_is_rejected(guest: Guest, signature: str) -> None:
     assert guest.request(PATH, X_Instance_ID_Signature=signature).status == 403
-    assert guest.request(PATH, X_Instance_ID=NOBODY).status == 403  # the signature is that of another server
+    assert guest.request(PATH, X_Instance_ID=UNKNOWN_ID).status == 403  # the signature is that of another server
 
 
-def test_a_server_of_another_project_is_not_found(guest: Guest, place: Place) -> None:
+def test_a_server_of_another_project_is_not_found(guest: Guest, place: MetadataCloud) -> None:
     assert guest.request(PATH).status == 200
     assert guest.request(PATH, X_Tenant_ID=place.admin.project).status == 404
 
 
 def test_a_server_that_is_not_there_is_not_found(guest: Guest) -> None:
     secret = "between the proxy and us"
-    for server in (NOBODY, "no uuid", f"{NOBODY}, {NOBODY}"):
+    for server in (UNKNOWN_ID, "no uuid", f"{UNKNOWN_ID}, {UNKNOWN_ID}"):
         assert guest.request(PATH, X_Instance_ID=server, X_Instance_ID_Signature=sign(secret, server)).status == 404
 
 
-def test_without_a_proxy_the_address_says_who_asks(guest: Guest, place: Place) -> None:
+def test_without_a_proxy_the_source_address_identifies_the_server(guest: Guest, place: MetadataCloud) -> None:
     address = guest.server["addresses"]["private"][0]["addr"]
     assert place.straight(guest, address).json(PATH)["uuid"] == guest.server["id"]
     assert place.straight(guest, "127.101.99.99").request(PATH).status == 404
     assert place.straight(guest, "no address").request(PATH).status == 404
 
 
-def test_an_address_that_two_servers_have_is_nobodys(guest: Guest, place: Place) -> None:
+def test_an_address_that_two_servers_have_is_nobodys(guest: Guest, place: MetadataCloud) -> None:
     address = guest.server["addresses"]["private"][0]["addr"]
     made = place.demo.ok("POST", "/v2.0/networks", {"network": {"name": "twin"}}, service="/networking")["network"]
     body = {"subnet": {"network_id": made["id"], "ip_version": 4, "cidr": "127.101.0.0/16"}}
@@ -66,7 +66,7 @@ def test_an_address_that_two_servers_have_is_nobodys(guest: Guest, place: Place)
 
 
 def test_a_port_that_only_names_another_server_as_its_device_does_not_open_that_servers_data(
-    guest: Guest, place: Place
+    guest: Guest, place: MetadataCloud
 ) -> None:
     network = place.alt.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
     own = boot(place.alt.at("2.42"), networks=[{"uuid": network}])
@@ -80,7 +80,7 @@ def test_a_port_that_only_names_another_server_as_its_device_does_not_open_that_
         remove(place.alt, own["id"])
 
 
-def test_a_port_of_ones_own_that_the_server_was_not_given_does_not_count(guest: Guest, place: Place) -> None:
+def test_a_port_of_ones_own_that_the_server_was_not_given_does_not_count(guest: Guest, place: MetadataCloud) -> None:
     network = place.demo.get("/v2.0/networks?name=private", service="/networking")["networks"][0]["id"]
     body = {"port": {"network_id": network, "device_id": guest.server["id"]}}
     port = place.demo.ok("POST", "/v2.0/ports", body, service="/networking")["port"]
@@ -96,7 +96,7 @@ def name_device(client: ComputeClient, server: str, device: str) -> None:
     client.ok("PUT", f"/v2.0/ports/{port['id']}", {"port": {"device_id": device}}, service="/networking")
 
 
-class Later:
+class AdjustableClock:
     """A clock that a test advances by setting `seconds`."""
 
     def __init__(self) -> None:
@@ -112,8 +112,8 @@ class Later:
         self._real.sleep(seconds)
 
 
-def test_what_was_read_is_kept_for_some_seconds(guest: Guest, place: Place) -> None:
-    address, later = guest.server["addresses"]["private"][0]["addr"], Later()
+def test_metadata_is_cached_for_some_seconds(guest: Guest, place: MetadataCloud) -> None:
+    address, later = guest.server["addresses"]["private"][0]["addr"], AdjustableClock()
     path = f"/servers/{guest.server['id']}/metadata/role"
     before = clock.install(later)  # type: ignore[arg-type]
     try:
@@ -129,7 +129,7 @@ def test_what_was_read_is_kept_for_some_seconds(guest: Guest, place: Place) -> N
         place.demo.ok("PUT", path, {"meta": {"role": "web"}})
 
 
-def test_a_password_is_written_once(place: Place) -> None:
+def test_a_password_is_written_once(place: MetadataCloud) -> None:
     guest = place.guest()
     assert guest.get(PASSWORD) == b""
     assert guest.request(PASSWORD, "POST", b"x" * 1021).status == 400
@@ -141,7 +141,7 @@ def test_a_password_is_written_once(place: Place) -> None:
     assert guest.get(PASSWORD).decode() == long
 
 
-def test_a_user_reads_the_password_that_the_guest_has_set_and_clears_it(place: Place) -> None:
+def test_a_user_reads_the_password_that_the_guest_has_set_and_clears_it(place: MetadataCloud) -> None:
     guest = place.guest()
     path = f"/servers/{guest.server['id']}/os-server-password"
     assert place.demo.get(path) == {"password": ""}
@@ -160,11 +160,11 @@ def test_a_user_reads_the_password_that_the_guest_has_set_and_clears_it(place: P
     ("method", "path"),
     [("POST", PATH), ("PUT", PASSWORD), ("DELETE", PASSWORD), ("POST", "/openstack/2012-08-10/password"), ("POST", "")],
 )
-def test_all_else_is_only_read(guest: Guest, method: str, path: str) -> None:
+def test_other_paths_are_read_only(guest: Guest, method: str, path: str) -> None:
     assert guest.request(path, method, b"x").status == 400
 
 
-def test_a_network_service_that_is_away_is_said_to_be(place: Place) -> None:
+def test_an_unreachable_network_service_is_reported(place: MetadataCloud) -> None:
     class Away:
         def list_ports(self, **_: object) -> None:
             raise Unavailable("The network service is away.")

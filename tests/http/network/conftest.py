@@ -19,7 +19,7 @@ from tests.support.api_client import ApiClient, Response, call_wsgi
 
 
 @dataclass
-class Remembered:
+class RecordingNotifier:
     """A notifier that records the event batches it is sent. The first `failures` sends fail."""
 
     batches: list[list[dict[str, str]]] = field(default_factory=list)
@@ -69,12 +69,12 @@ def database(tmp_path: Path) -> Database:
 
 
 @pytest.fixture
-def notifier() -> Remembered:
-    return Remembered()
+def notifier() -> RecordingNotifier:
+    return RecordingNotifier()
 
 
 @pytest.fixture
-def app(database: Database, notifier: Remembered) -> Iterator[AppWithEvents]:
+def app(database: Database, notifier: RecordingNotifier) -> Iterator[AppWithEvents]:
     """After each test, the usage of quotas agrees with the resources."""
     topology.bootstrap(database, admin_project="padmin", demo_project="pdemo")
     yield make_app(database, notifier=notifier)

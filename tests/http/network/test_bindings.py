@@ -23,7 +23,7 @@ def _states(service: Any, port: str, query: str = "") -> dict[str, str]:
     return {binding["host"]: binding["status"] for binding in service.get(f"{port}/bindings{query}")["bindings"]}
 
 
-def test_activation_moves_the_port_and_tells_compute(app: Any, notifier: Any, service: Any, port: str) -> None:
+def test_activation_moves_the_port_and_notifies_compute(app: Any, notifier: Any, service: Any, port: str) -> None:
     assert _states(service, port) == {"a": "ACTIVE", "b": "INACTIVE"}
     assert service.call("PUT", f"{port}/bindings/b/activate")[1]["status"] == "ACTIVE"
     assert _states(service, port, "?status=INACTIVE") == {"a": "INACTIVE"}

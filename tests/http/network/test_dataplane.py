@@ -24,10 +24,12 @@ from kilonova.embedded.network.dataplane import (
     security_group_rules,
 )
 from kilonova.sql.engine import Database
-from tests.http.network.conftest import NetworkClient, Remembered
+from tests.http.network.conftest import NetworkClient, RecordingNotifier
 
 
-def test_a_port_is_not_reported_active_for_a_host_that_it_has_left(database: Database, notifier: Remembered) -> None:
+def test_a_port_is_not_reported_active_for_a_host_that_it_has_left(
+    database: Database, notifier: RecordingNotifier
+) -> None:
     app = make_app(database, notifier=notifier, wired=True)
     client = NetworkClient(app, "p", ("admin", "service"))
     network = client.make("network")["id"]
@@ -103,7 +105,7 @@ def test_one_project_cannot_take_all_ports_on_the_loopback(
     assert {forward.port for forward in forwards[:2]} == {5, 22}
 
 
-def test_a_simulated_cloud_does_not_import_the_wires() -> None:
+def test_a_simulated_cloud_does_not_import_the_data_plane() -> None:
     program = (
         "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up_process; "
         "sys.exit('kilonova.embedded.network.dataplane' in sys.modules)"

@@ -105,7 +105,7 @@ def test_subnets_of_one_network_may_not_overlap(demo: Any) -> None:
         {"allocation_pools": [{"start": "10.2.0.5", "end": "10.2.0.9"}, {"start": "10.2.0.9", "end": "10.2.0.12"}]},
     ],
 )
-def test_a_subnet_that_cannot_be_is_a_400(demo: Any, body: dict[str, Any]) -> None:
+def test_an_invalid_subnet_is_a_400(demo: Any, body: dict[str, Any]) -> None:
     network = demo.make("network")["id"]
     base = {"network_id": network, "ip_version": 4, "cidr": "10.2.0.0/24"}
     assert demo.call("POST", "/subnets", {"subnet": base | body})[0] == 400
@@ -165,14 +165,14 @@ def test_a_quota_stops_a_project_with_409_and_can_be_raised(demo: Any, admin: An
     assert demo.call("GET", "/quotas/pother")[0] == 403
 
 
-def test_creates_at_once_never_pass_a_quota(demo: Any, admin: Any) -> None:
+def test_concurrent_creates_never_exceed_a_quota(demo: Any, admin: Any) -> None:
     admin.call("PUT", "/quotas/pdemo", {"quota": {"network": 4}})
     with ThreadPoolExecutor(8) as pool:
         answers = list(pool.map(lambda _: demo.call("POST", "/networks", {"network": {}}), range(16)))
     assert sorted(status for status, _ in answers) == [201] * 3 + [409] * 13
 
 
-def test_several_at_once_are_made_all_or_none(demo: Any) -> None:
+def test_a_bulk_create_is_atomic(demo: Any) -> None:
     status, document = demo.call("POST", "/networks", {"networks": [{"name": "one"}, {"name": "two"}]})
     assert (status, [row["name"] for row in document["networks"]]) == (201, ["one", "two"])
     network = document["networks"][0]["id"]
@@ -193,7 +193,7 @@ def test_documents_name_what_is_served_and_unknown_paths_are_neutrons_404(demo: 
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(admin: Any, row: UnimplementedApi) -> None:
+def test_unsupported_resources_list_as_empty_and_cannot_be_created(admin: Any, row: UnimplementedApi) -> None:
     public = admin.get("/networks?name=public")["networks"][0]["id"]
     address = admin.make("floatingip", floating_network_id=public)["id"]
     path = row.path.removeprefix("/v2.0").replace("{id}", address)

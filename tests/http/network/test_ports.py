@@ -80,7 +80,7 @@ def test_addresses_that_cannot_be_had(demo: Any, network: str, fixed: dict[str, 
     assert len(demo.get("/ports?network_id=" + network)["ports"]) == 1
 
 
-def test_a_full_subnet_is_said_and_a_freed_address_is_found_again(demo: Any, network: str) -> None:
+def test_a_full_subnet_is_reported_and_a_freed_address_is_reused(demo: Any, network: str) -> None:
     _subnet(demo, network, "10.1.0.0/29")
     ports = [demo.make("port", network_id=network) for _ in range(5)]
     assert sorted(ip for port in ports for ip in _ips(port)) == [f"10.1.0.{last}" for last in range(2, 7)]
@@ -160,7 +160,7 @@ def test_binding_is_for_services_and_hidden_from_users(demo: Any, service: Any, 
     assert service.put("port", port["id"], binding__vnic_type="normal")[0] == 409
 
 
-def test_the_life_of_a_servers_port_is_told_to_compute(
+def test_lifecycle_events_of_a_servers_port_are_sent_to_compute(
     app: Any, notifier: Any, demo: Any, admin: Any, service: Any, network: str
 ) -> None:
     _subnet(demo, network, "10.1.0.0/24")
@@ -194,7 +194,7 @@ def test_the_life_of_a_servers_port_is_told_to_compute(
     }
 
 
-def test_what_compute_does_itself_is_told_to_it_too(app: Any, notifier: Any, service: Any, network: str) -> None:
+def test_compute_is_notified_of_its_own_changes_too(app: Any, notifier: Any, service: Any, network: str) -> None:
     made = service.make(
         "port",
         network_id=network,
@@ -225,9 +225,7 @@ def test_events_that_compute_does_not_take_are_sent_again(app: Any, notifier: An
     assert notifier.names == ["network-vif-plugged"]
 
 
-def test_after_a_restart_what_was_just_plugged_is_told_again(
-    app: Any, notifier: Any, service: Any, network: str
-) -> None:
+def test_recent_plug_events_are_sent_again_after_a_restart(app: Any, notifier: Any, service: Any, network: str) -> None:
     service.make(
         "port",
         network_id=network,

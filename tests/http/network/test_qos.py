@@ -73,9 +73,7 @@ def test_a_rule_belongs_to_the_policy_and_type_of_its_path(manager: Any) -> None
         ("dscp_marking", {"dscp_mark": 8, "direction": "egress"}, 400, "HTTPBadRequest"),
     ],
 )
-def test_rules_that_cannot_be_are_refused(
-    manager: Any, kind: str, values: dict[str, Any], status: int, error: str
-) -> None:
+def test_invalid_rules_are_rejected(manager: Any, kind: str, values: dict[str, Any], status: int, error: str) -> None:
     gold = policy(manager)
     assert rule(manager, gold, "minimum_bandwidth", min_kbps=100)[0] == 201
     assert rule(manager, gold, "minimum_packet_rate", min_kpps=100)[0] == 201

@@ -49,7 +49,7 @@ def test_a_router_joins_subnets_and_stays_while_it_does(other: Any, subnet: dict
     assert other.call("DELETE", f"/routers/{router['id']}")[0] == 204
 
 
-def test_a_port_can_be_an_interface_and_bad_wishes_are_refused(other: Any, subnet: dict[str, Any]) -> None:
+def test_a_port_can_be_an_interface_and_invalid_requests_are_rejected(other: Any, subnet: dict[str, Any]) -> None:
     router = other.make("router")["id"]
     port = other.make("port", network_id=subnet["network_id"])["id"]
     assert _interface(other, "add", router, port_id=port)[1]["port_id"] == port
@@ -70,7 +70,7 @@ def test_a_gateway_must_be_external_and_can_be_set_and_cleared(other: Any, subne
     assert other.put("router", router, external_gateway_info=None)[1]["router"]["external_gateway_info"] is None
 
 
-def test_a_floating_ip_needs_a_way_and_follows_its_port(
+def test_a_floating_ip_needs_a_router_and_follows_its_port(
     demo: Any, other: Any, subnet: dict[str, Any], public: str
 ) -> None:
     port = other.make("port", network_id=subnet["network_id"])
@@ -104,7 +104,9 @@ def test_a_floating_ip_needs_a_way_and_follows_its_port(
     assert other.call("DELETE", f"/floatingips/{free['id']}")[0] == 204
 
 
-def test_a_floating_ip_is_told_to_the_server_it_leads_to(app: Any, notifier: Any, demo: Any, public: str) -> None:
+def test_a_floating_ip_association_sends_an_event_for_the_server(
+    app: Any, notifier: Any, demo: Any, public: str
+) -> None:
     private = demo.get("/networks?name=private")["networks"][0]["id"]
     port = demo.make("port", network_id=private, device_id=SERVER, device_owner="compute:nova")["id"]
     made = demo.make("floatingip", floating_network_id=public, port_id=port)
@@ -204,7 +206,7 @@ def test_a_rule_that_means_nothing_is_a_400(other: Any, rule: dict[str, Any]) ->
     assert other.call("POST", "/security-group-rules", {"security_group_rule": body})[0] == 400
 
 
-def test_a_rule_with_ports_and_no_protocol_is_told_what_to_set(other: Any) -> None:
+def test_the_error_for_a_rule_with_ports_and_no_protocol_says_what_to_set(other: Any) -> None:
     group = other.make("security_group", name="web")["id"]
     body = {"security_group_id": group, "direction": "ingress", "port_range_min": 22, "port_range_max": 22}
     document = other.call("POST", "/security-group-rules", {"security_group_rule": body})[1]

@@ -17,7 +17,7 @@ CLASSES: Final = {1: "VCPU", 2: "CUSTOM_TWO", 3: "CUSTOM_THREE"}
 TRAITS: Final = {1: "HW_CPU_X86_AVX2", 2: "CUSTOM_TWO", 3: "CUSTOM_THREE", SHARES: "MISC_SHARES_VIA_AGGREGATE"}
 
 
-def make_names(client: PlacementClient) -> None:
+def create_custom_names(client: PlacementClient) -> None:
     """Create the custom resource classes and traits that the generated providers use."""
     for kind, names in (("resource_classes", CLASSES), ("traits", TRAITS)):
         for name in names.values():
@@ -64,7 +64,7 @@ def query_string(query: Query) -> str:
     return urlencode(pairs)
 
 
-def askable(query: Query) -> Query:
+def drop_empty_groups(query: Query) -> Query:
     """Return the query without its empty request groups, which a query string cannot express."""
     return replace(query, groups=tuple(group for group in query.groups if parameters(group)))
 
@@ -81,7 +81,7 @@ def is_refused(query: Query) -> bool:
     )
 
 
-def found_by_rule(query: Query, choices: set[tuple[str, ...]]) -> list[str]:
+def build_expected_candidates(query: Query, choices: set[tuple[str, ...]]) -> list[str]:
     """Return the expected candidates, as sorted JSON texts, for the choices of the brute-force search."""
     slots = reference._slots(query)
     found = []
@@ -119,7 +119,7 @@ def summaries(document: dict[str, Any]) -> dict[str, Any]:
     return {uuid: one | {"traits": sorted(one["traits"])} for uuid, one in found.items()}
 
 
-def updated(earlier: dict[str, Any] | None, answer: dict[str, Any]) -> dict[str, Any]:
+def apply_changes(earlier: dict[str, Any] | None, answer: dict[str, Any]) -> dict[str, Any]:
     """Apply an incremental response to an earlier full one by replacing the provider trees that changed."""
     if "changed" not in answer:
         return answer
@@ -137,7 +137,7 @@ def updated(earlier: dict[str, Any] | None, answer: dict[str, Any]) -> dict[str,
     }
 
 
-def summaries_by_rule(api: list[ProviderRecord], shown: set[str], *, nested: bool) -> dict[str, Any]:
+def build_expected_summaries(api: list[ProviderRecord], shown: set[str], *, nested: bool) -> dict[str, Any]:
     """Return the expected provider summaries for the given provider UUIDs."""
     uuids = {facts.id: uuid_of(facts.uuid) for facts in api}
     found: dict[str, Any] = {}
@@ -168,8 +168,8 @@ def check(client: PlacementClient, api: list[ProviderRecord], query: Query) -> N
         return
     assert answer.status == 200, answer.data
     every = reference.find(api, query, SHARES)
-    assert candidates(answer.body) == found_by_rule(query, every)
+    assert candidates(answer.body) == build_expected_candidates(query, every)
     root_of = {facts.uuid: facts.root_id for facts in api}
     roots = {root_of[uuid] for choice in every for uuid in choice}
     shown = {uuid_of(facts.uuid) for facts in api if facts.root_id in roots}
-    assert summaries(answer.body) == summaries_by_rule(api, shown, nested=True)
+    assert summaries(answer.body) == build_expected_summaries(api, shown, nested=True)

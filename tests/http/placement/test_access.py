@@ -26,13 +26,15 @@ def service(tmp_path: Path) -> Iterator[Make]:
     def make(text: str = "", **headers: str) -> PlacementClient:
         path = tmp_path / "kilonova.conf"
         path.write_text("[api]\nauth_strategy = noauth2\n" + text)
-        return _Headed(create_placement_app(load([path], application="placement", warn=False), database), headers)
+        return _FixedHeadersClient(
+            create_placement_app(load([path], application="placement", warn=False), database), headers
+        )
 
     yield make
     database.dispose()
 
 
-class _Headed(PlacementClient):
+class _FixedHeadersClient(PlacementClient):
     """A client that adds fixed headers to every request and has no other credentials."""
 
     def __init__(self, app: Any, headers: dict[str, str]) -> None:
@@ -73,7 +75,7 @@ def test_roles_in_a_header_stand_for_those_of_a_token(service: Make) -> None:
         {"REMOTE_ADDR": "127.0.0.1", "HTTP_FORWARDED": "for=192.0.2.7"},
     ],
 )
-def test_whoever_comes_from_another_machine_is_not_believed(service: Make, headers: dict[str, str]) -> None:
+def test_noauth_rejects_remote_clients(service: Make, headers: dict[str, str]) -> None:
     app = service(**ADMIN).app
     outside = PlacementClient(lambda environ, start: app(environ | headers, start), who=None)(
         "GET", "/", X_AUTH_TOKEN="admin"
@@ -103,7 +105,7 @@ def test_a_policy_file_is_obeyed(service: Make, tmp_path: Path) -> None:
     assert somebody("GET", "/resource_classes").status == 403
 
 
-def test_pages_of_allowed_origins_may_call(service: Make) -> None:
+def test_cors_allows_the_configured_origins(service: Make) -> None:
     client = service("[cors]\nallowed_origin = https://dashboard.example.com\n", **ADMIN)
     allowed = client("GET", "/traits", ORIGIN="https://dashboard.example.com")
     assert allowed.headers["access-control-allow-origin"] == "https://dashboard.example.com"

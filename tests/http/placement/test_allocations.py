@@ -11,7 +11,7 @@ from kilonova.core import clock, ids
 from tests.http.placement.conftest import PlacementClient, allocation
 
 
-def test_a_consumer_is_born_changed_and_ended(client: PlacementClient) -> None:
+def test_a_consumer_is_created_updated_and_deleted(client: PlacementClient) -> None:
     host, consumer = client.provider("host", VCPU=8, MEMORY_MB=1024), ids.new_uuid()
     path = f"/allocations/{consumer}"
     assert client("GET", path).body == {"allocations": {}}
@@ -199,7 +199,7 @@ def _reshaped(root: str, child: str, consumer: str, generation: int = 1) -> dict
     }
 
 
-def test_reshaping_moves_stock_and_use_to_a_child(client: PlacementClient) -> None:
+def test_reshaping_moves_inventory_and_allocations_to_a_child(client: PlacementClient) -> None:
     root = client.provider("root", VCPU=4, DISK_GB=100)
     child, consumer = client.provider("child", root), ids.new_uuid()
     client.claim(consumer, {root: {"VCPU": 4, "DISK_GB": 10}})

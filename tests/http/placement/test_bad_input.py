@@ -66,7 +66,7 @@ QUERIES: dict[str, tuple[str, tuple[str, ...], tuple[str, ...]]] = {
 
 
 @pytest.mark.parametrize("parameter", QUERIES)
-def test_a_value_that_hurts_is_refused_by_the_name_of_its_parameter(client: PlacementClient, parameter: str) -> None:
+def test_the_error_for_an_invalid_value_names_the_parameter(client: PlacementClient, parameter: str) -> None:
     start, values, words = QUERIES[parameter]
     for value in values:
         answer = client("GET", start + quote(value, safe="%:,!;"))
@@ -137,7 +137,7 @@ def test_very_many_groups_traits_and_aggregates_are_answered(client: PlacementCl
 
 @pytest.mark.parametrize("path", [f"/resource_providers/{{}}{rest}" for rest in ("", "/usages", "/traits")])
 @pytest.mark.parametrize("uuid", ["x", "\0", "a\0", "é", "٠" * 32, "x" * 9_000, UUID + "\n", "..", "%00", "{uuid}"])
-def test_a_provider_that_cannot_be_is_not_found(client: PlacementClient, path: str, uuid: str) -> None:
+def test_an_invalid_provider_id_is_not_found(client: PlacementClient, path: str, uuid: str) -> None:
     client("POST", "/resource_providers", {"name": "host", "uuid": UUID})
     answer = client("GET", path.format(uuid.encode().decode("latin-1")))
     assert answer.status == 404
@@ -145,7 +145,7 @@ def test_a_provider_that_cannot_be_is_not_found(client: PlacementClient, path: s
 
 
 @pytest.mark.parametrize("consumer", ["x", "é", "٠" * 32, "x" * 9_000, UUID + "\n", "{consumer}", UUID[:-1] + "١"])
-def test_a_consumer_that_cannot_be_is_refused(client: PlacementClient, consumer: str) -> None:
+def test_an_invalid_consumer_id_is_rejected(client: PlacementClient, consumer: str) -> None:
     host = client.provider("host", VCPU=5)
     path = f"/allocations/{consumer.encode().decode('latin-1')}"
     answer = client("PUT", path, allocation({host: {"VCPU": 1}}))
@@ -177,7 +177,7 @@ def test_a_consumer_is_the_same_in_whatever_form_its_uuid_is_written(client: Pla
         "CUSTOM_\x7f",
     ],
 )
-def test_a_name_that_may_not_be_is_refused(client: PlacementClient, name: str) -> None:
+def test_an_invalid_name_is_rejected(client: PlacementClient, name: str) -> None:
     for path in ("/traits/", "/resource_classes/"):
         answer = client("PUT", path + name.encode().decode("latin-1"))
         assert answer.status == 400
@@ -201,7 +201,7 @@ def test_a_name_that_may_not_be_is_refused(client: PlacementClient, name: str) -
         ("placement 1.3\0", 400),
     ],
 )
-def test_a_version_that_is_none_is_refused(client: PlacementClient, given: str, status: int) -> None:
+def test_an_invalid_version_is_rejected(client: PlacementClient, given: str, status: int) -> None:
     header = given.encode().decode("latin-1")
     answer = client.at(None)("GET", "/resource_providers", OPENSTACK_API_VERSION=header)
     assert answer.status in (400, 406), answer.data[:200]

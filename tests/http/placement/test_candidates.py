@@ -194,7 +194,7 @@ def test_a_parameter_that_is_newer_than_the_version_is_refused(client: Placement
     assert client.at(f"1.{int(since[2:]) - 1}")("GET", path).status == 400
 
 
-def test_leading_zeros_are_no_suffix_before_words_are(client: PlacementClient) -> None:
+def test_a_suffix_with_leading_zeros_is_invalid_before_string_suffixes(client: PlacementClient) -> None:
     assert client.at("1.32")("GET", "/allocation_candidates?resources01=VCPU:1").status == 400
     assert client.at("1.33")("GET", "/allocation_candidates?resources01=VCPU:1").status == 200
 

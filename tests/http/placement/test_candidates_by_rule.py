@@ -20,17 +20,17 @@ from kilonova.sql.engine import Database
 from tests.http.placement.by_rule import (
     CLASSES,
     TRAITS,
-    askable,
+    build_expected_candidates,
+    build_expected_summaries,
     candidate,
     candidates,
     check,
-    found_by_rule,
+    create_custom_names,
+    drop_empty_groups,
     is_refused,
-    make_names,
     parameters,
     query_string,
     summaries,
-    summaries_by_rule,
     uuid_of,
 )
 from tests.http.placement.conftest import PlacementClient, allocation
@@ -54,7 +54,7 @@ def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PlacementClien
     database = Database(f"sqlite:///{tmp_path_factory.mktemp('rule')}/placement.db")
     prepare(database)
     client = PlacementClient(make_app(database))
-    make_names(client)
+    create_custom_names(client)
     yield client
     database.dispose()
 
@@ -64,7 +64,7 @@ def _ok(client: PlacementClient, method: str, path: str, body: Any = None) -> No
     assert answer.status < 300, (method, path, answer.data)
 
 
-def _settle(client: PlacementClient, api: list[ProviderRecord]) -> None:
+def _create_providers(client: PlacementClient, api: list[ProviderRecord]) -> None:
     """Create the providers through the API. Allocations are written before the unit constraints are set."""
     used: dict[str, dict[str, int]] = {}
     uuids = {None: None} | {facts.id: uuid_of(facts.uuid) for facts in api}
@@ -72,14 +72,16 @@ def _settle(client: PlacementClient, api: list[ProviderRecord]) -> None:
         uuid, parent = uuid_of(facts.uuid), uuids[facts.parent_id]
         body = {"name": facts.name, "uuid": uuid} | ({} if parent is None else {"parent_provider_uuid": parent})
         _ok(client, "POST", "/resource_providers", body)
-        _stock(client, uuid, {CLASSES[id_]: {"total": numbers[0]} for id_, numbers in facts.inventories.items()})
+        _put_inventories(
+            client, uuid, {CLASSES[id_]: {"total": numbers[0]} for id_, numbers in facts.inventories.items()}
+        )
         taken = {CLASSES[id_]: numbers[1] for id_, numbers in facts.inventories.items() if numbers[1]}
         used |= {uuid: taken} if taken else {}
     if used:
         _ok(client, "PUT", f"/allocations/{CONSUMER}", allocation(used))
     for facts in api:
         uuid = uuid_of(facts.uuid)
-        _stock(
+        _put_inventories(
             client,
             uuid,
             {
@@ -91,7 +93,7 @@ def _settle(client: PlacementClient, api: list[ProviderRecord]) -> None:
         client.aggregates(uuid, *map(uuid_of, facts.aggregates))
 
 
-def _stock(client: PlacementClient, uuid: str, inventories: dict[str, Any]) -> None:
+def _put_inventories(client: PlacementClient, uuid: str, inventories: dict[str, Any]) -> None:
     body = {"inventories": inventories, "resource_provider_generation": client.generation(uuid)}
     _ok(client, "PUT", f"/resource_providers/{uuid}/inventories", body)
 
@@ -104,16 +106,16 @@ def _clear(client: PlacementClient, api: list[ProviderRecord]) -> None:
 
 
 @fuzz
-@given(api=worlds(), asked=st.lists(queries().map(askable), min_size=3, max_size=3), limit=st.integers(1, 3))
-def test_the_newest_version_answers_what_trying_everything_gives(
+@given(api=worlds(), asked=st.lists(queries().map(drop_empty_groups), min_size=3, max_size=3), limit=st.integers(1, 3))
+def test_the_newest_version_matches_the_brute_force_search(
     service: PlacementClient, api: list[ProviderRecord], asked: list[Query], limit: int
 ) -> None:
-    _settle(service, api)
+    _create_providers(service, api)
     try:
         for query in asked:
             check(service, api, query)
             if not is_refused(query):
-                every = found_by_rule(query, reference.find(api, query, SHARES))
+                every = build_expected_candidates(query, reference.find(api, query, SHARES))
                 some = service("GET", f"/allocation_candidates?{query_string(replace(query, limit=limit))}").body
                 assert len(some["allocation_requests"]) == min(limit, len(every))
                 assert set(candidates(some)) <= set(every)
@@ -139,10 +141,10 @@ def _as_in_1_28(query: Query) -> Query:
 @pytest.mark.integration
 @fuzz
 @given(api=worlds(), asked=st.lists(queries(nested=False).map(_as_in_1_28), min_size=3, max_size=3))
-def test_before_nesting_the_answers_are_those_of_trying_everything(
+def test_versions_before_nesting_match_the_brute_force_search(
     service: PlacementClient, api: list[ProviderRecord], asked: list[Query]
 ) -> None:
-    _settle(service, api)
+    _create_providers(service, api)
     try:
         for query in asked:
             parts = [part for part in query_string(query).split("&") if not part.startswith("required")]
@@ -155,9 +157,9 @@ def test_before_nesting_the_answers_are_those_of_trying_everything(
                 continue
             assert answer.status == 200, answer.data
             every = reference.find(api, query, SHARES)
-            without = sorted(candidate(json.loads(one)[0], None) for one in found_by_rule(query, every))
+            without = sorted(candidate(json.loads(one)[0], None) for one in build_expected_candidates(query, every))
             assert candidates(answer.body) == without
             used = {uuid_of(uuid) for choice in every for uuid in choice}
-            assert summaries(answer.body) == summaries_by_rule(api, used, nested=False)
+            assert summaries(answer.body) == build_expected_summaries(api, used, nested=False)
     finally:
         _clear(service, api)

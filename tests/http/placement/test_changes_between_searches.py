@@ -28,13 +28,13 @@ from kilonova.sql.engine import Database
 from tests.http.placement.by_rule import (
     CLASSES,
     TRAITS,
-    askable,
+    apply_changes,
     candidates,
     check,
-    make_names,
+    create_custom_names,
+    drop_empty_groups,
     query_string,
     summaries,
-    updated,
     uuid_of,
 )
 from tests.http.placement.conftest import PlacementClient
@@ -51,10 +51,10 @@ sides = st.integers(0, 1)
 numbers = st.integers(0, 9)
 classes = st.sampled_from(sorted(CLASSES))
 kinds = st.sampled_from(sorted(NAMES))
-asked = queries().map(askable)
+asked = queries().map(drop_empty_groups)
 
 
-class Service(RuleBasedStateMachine):
+class PlacementStateMachine(RuleBasedStateMachine):
     """A Hypothesis state machine of two Placement processes on one database, and a model of that database.
 
     `api` holds the model's providers by number, `names` the numbers of the existing classes and traits. template: a
@@ -114,7 +114,7 @@ class Service(RuleBasedStateMachine):
         if reply.status != 200 or "position" not in reply.body:
             self.answers.pop(which, None)
             return
-        self.answers[which] = updated(earlier, reply.body)
+        self.answers[which] = apply_changes(earlier, reply.body)
         whole = self.sides[side]("GET", path).body
         assert candidates(self.answers[which]) == candidates(whole)
         assert summaries(self.answers[which]) == summaries(whole)
@@ -276,12 +276,12 @@ def _has_room(facts: ProviderRecord, wanted: dict[int, int]) -> bool:
 
 @pytest.mark.integration
 @pytest.mark.parametrize("reused", [False, True], ids=["new ids", "ids that come again"])
-def test_answers_equal_those_of_trying_everything_after_any_changes(reused: bool, tmp_path: Path) -> None:
+def test_responses_match_the_brute_force_search_after_any_changes(reused: bool, tmp_path: Path) -> None:
     template = tmp_path / "template.db"
     database = Database(f"sqlite:///{template}")
     prepare(database)
-    make_names(PlacementClient(make_app(database, policy=POLICY)))
+    create_custom_names(PlacementClient(make_app(database, policy=POLICY)))
     database.dispose()
-    machine = type("Machine", (Service,), {"template": template, "reused": reused})
+    machine = type("Machine", (PlacementStateMachine,), {"template": template, "reused": reused})
     often = settings(max_examples=30, stateful_step_count=40, deadline=None, suppress_health_check=list(HealthCheck))
     run_state_machine_as_test(machine, settings=often)

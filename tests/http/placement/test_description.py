@@ -93,7 +93,7 @@ def test_bodies_change_with_the_versions(client: PlacementClient) -> None:
         ("1.36", "without resources"),
     ],
 )
-def test_groups_with_suffixes_are_told_in_words(client: PlacementClient, version: str, said: str | None) -> None:
+def test_groups_with_suffixes_are_described_in_prose(client: PlacementClient, version: str, said: str | None) -> None:
     found = described(client, version)["paths"]["/allocation_candidates"]["get"].get("description")
     assert found is None if said is None else said in found
 

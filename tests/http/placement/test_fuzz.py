@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from kilonova.placement.app import make_app
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
-from tests.http.bad_input.bodies import places, with_value
+from tests.http.bad_input.bodies import iter_field_paths, with_value
 from tests.http.placement.conftest import PlacementClient
 from tests.support.api_client import Response
 
@@ -168,7 +168,7 @@ def _bodies(version: str, path: str, method: str) -> st.SearchStrategy[Any]:
     if request is None:
         return st.none()
     schema = request["content"]["application/json"]["schema"]
-    spots = st.sampled_from(list(places(schema)))
+    spots = st.sampled_from(list(iter_field_paths(schema)))
     wrong = st.builds(lambda place, value: with_value(schema, place, value), spots, VALUES)
     return st.one_of(_fitting(schema), wrong)
 

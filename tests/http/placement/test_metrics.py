@@ -25,7 +25,7 @@ Samples = dict[tuple[str, str], float]
 CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 
 
-class Service(PlacementClient):
+class AdminClient(PlacementClient):
     """A Placement client that sends every request as the administrator."""
 
     def __call__(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
@@ -37,7 +37,7 @@ class Service(PlacementClient):
         return {(name.removeprefix("kilonova_placement_"), what): value for (name, what), value in found.items()}
 
 
-Make = Callable[..., Service]
+Make = Callable[..., AdminClient]
 
 
 @pytest.fixture
@@ -52,10 +52,10 @@ def database(tmp_path: Path) -> Iterator[Database]:
 def make(tmp_path: Path, database: Database) -> Make:
     """Makes a service as a configuration file says."""
 
-    def service(text: str = "") -> Service:
+    def service(text: str = "") -> AdminClient:
         path = tmp_path / "kilonova.conf"
         path.write_text("[api]\nauth_strategy = noauth2\n" + text)
-        return Service(
+        return AdminClient(
             _at_root(create_placement_app(load([path], application="placement", warn=False), database)), who=None
         )
 
@@ -67,11 +67,11 @@ def _at_root(app: Any) -> Any:
 
 
 @pytest.fixture
-def service(make: Make) -> Service:
+def service(make: Make) -> AdminClient:
     return make()
 
 
-def test_metrics_need_no_token_and_the_rest_does(service: Service) -> None:
+def test_metrics_need_no_token_and_the_rest_does(service: AdminClient) -> None:
     stranger = PlacementClient(service.app, who=None)
     answer = stranger("GET", "/metrics", HTTP_ACCEPT="text/plain")
     assert (answer.status, stranger("GET", "/traits").status) == (200, 401)
@@ -82,7 +82,7 @@ def test_metrics_that_are_turned_off_are_an_unknown_path(make: Make) -> None:
     assert make("[prometheus]\nenabled = false\n")("GET", "/metrics").status == 404
 
 
-def test_requests_are_counted_by_route(service: Service) -> None:
+def test_requests_are_counted_by_route(service: AdminClient) -> None:
     uuid = service.provider("one", VCPU=4)
     service("GET", f"/resource_providers/{uuid}")
     service("GET", f"/resource_providers/{ids.new_uuid()}")
@@ -93,14 +93,14 @@ def test_requests_are_counted_by_route(service: Service) -> None:
     assert not any(uuid in what for _, what in numbers)
 
 
-def short_of_work(monkeypatch: pytest.MonkeyPatch) -> None:
+def exhaust_search_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let searches end at once: the built-in bound takes a second to reach."""
     read = candidate_query.parse
     monkeypatch.setattr(candidate_query, "parse", lambda req, names: replace(read(req, names), steps=-1))
 
 
 def test_searches_are_counted_with_what_they_found_and_whether_they_were_cut(
-    service: Service, monkeypatch: pytest.MonkeyPatch
+    service: AdminClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("a", "b"):
         root = service.provider(name)
@@ -111,12 +111,12 @@ def test_searches_are_counted_with_what_they_found_and_whether_they_were_cut(
     assert (before["candidates_count", ""], before["candidates_sum", ""]) == (1, 4)
     assert before["candidate_search_seconds_count", ""] == 1
     assert before["candidate_searches_cut_total", ""] == 0
-    short_of_work(monkeypatch)
+    exhaust_search_budget(monkeypatch)
     service("GET", CANDIDATES)
     assert service.numbers()["candidate_searches_cut_total", ""] == 1
 
 
-def test_claims_and_what_they_meet_are_counted_by_kind(service: Service) -> None:
+def test_claims_and_what_they_meet_are_counted_by_kind(service: AdminClient) -> None:
     uuid, consumer = service.provider("one", VCPU=4), ids.new_uuid()
     assert service.claim(consumer, {uuid: {"VCPU": 3}}).status == 204
     assert service.claim(consumer, {uuid: {"VCPU": 3}}).status == 409  # it exists by now
@@ -130,14 +130,14 @@ def test_claims_and_what_they_meet_are_counted_by_kind(service: Service) -> None
     assert conflicts == {"consumer": 1, "no_room": 1, "provider": 1}
 
 
-def test_a_claim_of_several_consumers_counts_each(service: Service) -> None:
+def test_a_claim_of_several_consumers_counts_each(service: AdminClient) -> None:
     uuid = service.provider("one", VCPU=4)
     body = {ids.new_uuid(): allocation({uuid: {"VCPU": 1}}) for _ in range(3)}
     assert service("POST", "/allocations", body).status == 204
     assert service.numbers()["claims_total", ""] == 3
 
 
-def test_the_snapshot_is_told_as_the_last_request_left_it(service: Service) -> None:
+def test_snapshot_metrics_reflect_the_last_request(service: AdminClient) -> None:
     assert service.numbers()["snapshot_providers", ""] == 0
     uuid = service.provider("one", VCPU=4)
     service.provider("two", VCPU=4)
@@ -157,8 +157,8 @@ def test_the_snapshot_is_told_as_the_last_request_left_it(service: Service) -> N
     assert second["snapshot_looked_timestamp_seconds", ""] >= first["snapshot_looked_timestamp_seconds", ""] > 1e9
 
 
-def test_the_line_of_a_search_has_what_came_of_it(
-    service: Service, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+def test_the_access_log_line_of_a_search_has_its_result(
+    service: AdminClient, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     root = service.provider("root")
     for name in ("a", "b"):
@@ -166,7 +166,7 @@ def test_the_line_of_a_search_has_what_came_of_it(
     caplog.clear()
     with caplog.at_level(logging.INFO, logger="kilonova.access"):
         service("GET", CANDIDATES)
-        short_of_work(monkeypatch)
+        exhaust_search_budget(monkeypatch)
         service("GET", CANDIDATES)
         service("GET", "/traits")
     whole, cut, other = (record.getMessage() for record in caplog.records if record.name == "kilonova.access")

@@ -18,7 +18,7 @@ def test_the_version_document_needs_no_token(client: PlacementClient) -> None:
     assert client.nobody()("GET", "").status == 200
 
 
-def test_everything_else_needs_one(client: PlacementClient) -> None:
+def test_other_requests_need_a_token(client: PlacementClient) -> None:
     for method, path in (("GET", "/resource_providers"), ("PUT", "/allocations/x"), ("GET", "/nowhere")):
         assert client.nobody()(method, path).status == 401
 
@@ -71,7 +71,7 @@ def test_a_provider_has_the_keys_and_links_of_its_version(
     assert (len(found), len(found["links"])) == (keys, links)
 
 
-def test_dates_stand_on_bodies_from_1_15_on(client: PlacementClient) -> None:
+def test_responses_have_last_modified_from_1_15_on(client: PlacementClient) -> None:
     uuid = client.provider("a", VCPU=1)
     for path in ("", "/inventories", "/usages", "/aggregates", "/traits", "/allocations"):
         old = client.at("1.14")("GET", f"/resource_providers/{uuid}{path}")
@@ -375,7 +375,7 @@ def test_traits_are_made_given_and_taken(client: PlacementClient) -> None:
     assert client("DELETE", "/traits/CUSTOM_GOLD").status == 404
 
 
-def test_standard_names_stand_in_a_new_service(client: PlacementClient) -> None:
+def test_a_new_service_has_the_standard_names(client: PlacementClient) -> None:
     traits = client("GET", "/traits").body["traits"]
     classes = [one["name"] for one in client("GET", "/resource_classes").body["resource_classes"]]
     assert {"COMPUTE_NODE", "HW_CPU_X86_AVX2", "MISC_SHARES_VIA_AGGREGATE"} <= set(traits)

@@ -13,7 +13,7 @@ from kilonova.placement.app import make_app
 from kilonova.placement.candidates import search, snapshot_update
 from kilonova.placement.metrics import METRICS
 from tests.http.placement.conftest import PlacementClient
-from tests.unit.core.metric_values import look
+from tests.unit.core.metric_values import read_samples
 
 CANDIDATES = "/allocation_candidates?resources=VCPU:1"
 
@@ -27,7 +27,7 @@ def metered(client: PlacementClient) -> PlacementClient:
 
 
 def _failures(client: PlacementClient) -> dict[str, float]:
-    numbers = look(client.app.service.api.meters)
+    numbers = read_samples(client.app.service.api.meters)
     return {what: n for (name, what), n in numbers.items() if name == "kilonova_placement_snapshot_failures_total"}
 
 

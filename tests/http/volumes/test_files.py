@@ -20,7 +20,7 @@ from tests.http.volumes.conftest import IMAGE, SERVER, VolumeClient
 from tests.support.waiting import wait_until
 
 
-class OneImage:
+class FakeImageService:
     """An image service whose downloads wait half way while `flowing` is not set."""
 
     def __init__(self) -> None:
@@ -38,8 +38,8 @@ class OneImage:
 
 
 @pytest.fixture
-def images() -> OneImage:
-    return OneImage()
+def images() -> FakeImageService:
+    return FakeImageService()
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ def started(database: Database, folder: Path, images: Any) -> AppWithEvents:
 
 
 @pytest.fixture
-def app(database: Database, folder: Path, images: OneImage) -> Iterator[AppWithEvents]:
+def app(database: Database, folder: Path, images: FakeImageService) -> Iterator[AppWithEvents]:
     made = started(database, folder, images)
     yield made
     made.stop()
@@ -89,7 +89,7 @@ def test_copies_have_the_data_of_their_moment_and_outlive_their_source(demo: Vol
 
 
 def test_a_slow_download_delays_no_other_volume_and_is_deleted_only_by_force(
-    demo: VolumeClient, admin: VolumeClient, folder: Path, images: OneImage
+    demo: VolumeClient, admin: VolumeClient, folder: Path, images: FakeImageService
 ) -> None:
     images.flowing.clear()
     slow = demo.make(imageRef=IMAGE["id"])["id"]
@@ -102,7 +102,7 @@ def test_a_slow_download_delays_no_other_volume_and_is_deleted_only_by_force(
 
 
 def test_no_host_gets_a_volume_while_its_content_is_replaced(
-    demo: VolumeClient, folder: Path, images: OneImage
+    demo: VolumeClient, folder: Path, images: FakeImageService
 ) -> None:
     volume = demo.make()["id"]
     write(folder, volume, b"the old content")
@@ -117,7 +117,7 @@ def test_no_host_gets_a_volume_while_its_content_is_replaced(
 
 
 def test_the_next_start_finishes_jobs_and_deletes_only_orphans_without_data(
-    demo: VolumeClient, database: Database, folder: Path, images: OneImage, caplog: pytest.LogCaptureFixture
+    demo: VolumeClient, database: Database, folder: Path, images: FakeImageService, caplog: pytest.LogCaptureFixture
 ) -> None:
     demo.app.stop()
     volume = demo.make(imageRef=IMAGE["id"])["id"]
@@ -132,7 +132,7 @@ def test_the_next_start_finishes_jobs_and_deletes_only_orphans_without_data(
 
 
 def test_a_refused_image_gives_a_volume_in_error_without_its_data(
-    demo: VolumeClient, folder: Path, images: OneImage
+    demo: VolumeClient, folder: Path, images: FakeImageService
 ) -> None:
     images.record["disk_format"] = "qcow2"
     assert content(demo, folder, demo.make(imageRef=IMAGE["id"])["id"], "error") == b""

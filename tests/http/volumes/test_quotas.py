@@ -11,12 +11,12 @@ import sqlalchemy as sa
 from kilonova.embedded.volumes.app import make_app
 from kilonova.embedded.volumes.tables import METADATA, USAGE
 from kilonova.sql.engine import Database
-from tests.databases import KINDS, Shared
+from tests.databases import KINDS, DatabasePool
 from tests.statements import recorded
 
 
 @pytest.fixture(params=KINDS)
-def database(shared: Shared, request: pytest.FixtureRequest) -> Database:
+def database(shared: DatabasePool, request: pytest.FixtureRequest) -> Database:
     return shared.empty(request.param, "volumes", METADATA)
 
 

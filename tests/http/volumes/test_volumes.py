@@ -130,7 +130,7 @@ def test_a_volume_from_an_image_is_bootable_and_knows_its_image(demo: Any) -> No
         {"imageRef": IMAGE["id"], "source_volid": "x"},
     ],
 )
-def test_a_create_that_cannot_be_is_a_400(demo: Any, body: dict[str, Any]) -> None:
+def test_an_invalid_create_is_a_400(demo: Any, body: dict[str, Any]) -> None:
     status, document = demo.call("POST", "/volumes", {"volume": {"size": 1} | body})
     assert (status, document["badRequest"]["code"]) == (400, 400)
     assert demo.ok("GET", "/volumes")["volumes"] == []
@@ -196,7 +196,7 @@ def test_the_default_quota_class_holds_for_projects_without_quotas_of_their_own(
     assert demo.call("PUT", "/os-quota-class-sets/default", {"quota_class_set": {"volumes": 9}})[0] == 403
 
 
-def test_creates_at_once_never_pass_a_quota(demo: Any) -> None:
+def test_concurrent_creates_never_exceed_a_quota(demo: Any) -> None:
     with ThreadPoolExecutor(8) as pool:
         answers = list(pool.map(lambda _: demo.call("POST", "/volumes", {"volume": {"size": 1}})[0], range(20)))
     assert sorted(answers) == [202] * 10 + [413] * 10
@@ -274,7 +274,7 @@ def test_what_is_not_served_says_so(demo: Any) -> None:
 
 
 @pytest.mark.parametrize("row", [row for row in NOT_SERVED if row.key], ids=lambda row: row.path)
-def test_what_can_never_be_there_has_an_empty_list_and_is_not_created(
+def test_unsupported_resources_list_as_empty_and_cannot_be_created(
     demo: Any, admin: Any, row: UnimplementedApi
 ) -> None:
     path = row.path.removeprefix("/v3")

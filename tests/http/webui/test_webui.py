@@ -42,7 +42,7 @@ def sign_in(client: ComputeClient, method: str, body: Any, **headers: str) -> Re
     return replace(client, token="").request("POST", f"/sign-in/{method}", body, service="/page", **headers)
 
 
-def test_browsers_get_the_page_and_other_clients_json(admin: ComputeClient) -> None:
+def test_browsers_get_the_web_ui_and_other_clients_json(admin: ComputeClient) -> None:
     page = admin.request("GET", "/", service="", Accept=BROWSER)
     assert page.body.startswith("<!doctype html>")
     assert page.headers["content-security-policy"].startswith("default-src 'none'")
@@ -100,7 +100,7 @@ def test_the_command_says_that_no_cloud_runs(tmp_path: Path, capsys: pytest.Capt
     assert "kilonova up" in capsys.readouterr().err
 
 
-def test_the_page_is_no_way_around_the_limit_on_wrong_passwords(admin: ComputeClient) -> None:
+def test_the_web_ui_enforces_the_limit_on_wrong_passwords(admin: ComputeClient) -> None:
     for password in ("wrong", "wrong", PASSWORD):
         answer = sign_in(admin, "password", {"user": "alt_demo", "project": "alt_demo", "password": password})
     assert "Too many wrong passwords" in answer.body["unauthorized"]["message"]

@@ -94,7 +94,7 @@ def test_clients_use_a_published_port_and_the_next_container_keeps_their_servers
     assert listed == "second ACTIVE\nfirst ACTIVE\n"
 
 
-def test_the_laboratory_exists_on_the_loopback_address_of_the_host(podman: Podman) -> None:
+def test_the_lab_exists_on_the_loopback_address_of_the_host(podman: Podman) -> None:
     port = free_port()
     with running(podman, "--network=host", IMAGE, "--host", "127.0.0.1", "--port", port) as container:
         clouds = yaml.safe_load(podman("exec", container, "cat", "/var/lib/kilonova/clouds.yaml"))["clouds"]

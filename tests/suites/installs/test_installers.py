@@ -43,7 +43,7 @@ def shell(index: str, tmp_path: Path) -> Shell:
 
 
 @pytest.mark.parametrize("install", [pip, pipx, uvx])
-def test_an_installed_cloud_has_apis_page_and_laboratory(shell: Shell, install: Callable[[Shell], list[str]]) -> None:
+def test_an_installed_cloud_has_apis_web_ui_and_lab(shell: Shell, install: Callable[[Shell], list[str]]) -> None:
     kilonova = install(shell)
     greeting = shell(*kilonova, "up", "--detach", "--port", "0", *NETWORKS)
     try:

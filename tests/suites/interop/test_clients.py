@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from tests.scenario.cloud_command import Command
-from tests.suites.clients import answers, cloud, output
+from tests.suites.clients import cloud, output, run_openstack_commands
 
 __all__ = ["cloud"]
 
@@ -27,7 +27,9 @@ def test_a_command_works_or_is_refused_with_its_reason(cloud: Command, tmp_path:
     (tmp_path / "ud").write_text("#cloud-config\n")
     rows = [line.partition(" => ") for line in (HERE / name).read_text().splitlines() if not line.startswith("#")]
     wrong = []
-    for (command, _, refusal), (code, text) in zip(rows, answers(cloud, [row[0] for row in rows]), strict=True):
+    for (command, _, refusal), (code, text) in zip(
+        rows, run_openstack_commands(cloud, [row[0] for row in rows]), strict=True
+    ):
         print(f"$ {command}\n{text}")
         if bool(code) != bool(refusal) or refusal not in text:
             wrong.append(f"{command} => {text.strip()}")

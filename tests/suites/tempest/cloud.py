@@ -12,9 +12,9 @@ from kilonova.conf.load import load
 from kilonova.embedded.volumes import app as volumes
 from kilonova.http.versions import format_version
 from tests.http.compute.cloud import PASSWORD, ComputeClient
-from tests.http.compute.qos_policies import guarantee
+from tests.http.compute.qos_policies import create_bandwidth_policy
 from tests.ports import free_port
-from tests.scenario.stage import NETWORK, Stage, image, network, serving, stage
+from tests.scenario.stage import NETWORK, RunningCloud, create_http_server, image, network, start_cloud
 
 HOSTS: Final = 4
 _TEMPLATE = Path(__file__).with_name("tempest.conf")
@@ -25,9 +25,9 @@ def cloud(directory: Path) -> Iterator[Path]:
     """Run a cloud in this process. The folder that it yields has tempest.conf."""
     config = scheduler_config()
     config += "[simulated]\nsnapshot_delay = 3\n"  # a test asks for a second image while the first is being saved
-    with stage(directory / "cloud", hosts=HOSTS, port=free_port(), config=config) as made:
+    with start_cloud(directory / "cloud", hosts=HOSTS, port=free_port(), config=config) as made:
         _offer_bandwidth(made)
-        server = serving(made.cloud)
+        server = create_http_server(made.cloud)
         server.start()
         try:
             yield write_settings(directory / "tempest", made.admin, made.cloud.base_url, PASSWORD, image(made.admin))
@@ -35,11 +35,11 @@ def cloud(directory: Path) -> Iterator[Path]:
             server.stop()
 
 
-def _offer_bandwidth(made: Stage) -> None:
+def _offer_bandwidth(made: RunningCloud) -> None:
     """Hosts offer bandwidth once a policy guarantees some, and tempest looks for it before it makes its own."""
     physical = {"provider:network_type": "flat", "provider:physical_network": "data"}
     made.admin.ok("POST", "/networks", {"network": physical | {"project_id": made.demo.project}}, service=NETWORK)
-    guarantee(made.admin, 1)
+    create_bandwidth_policy(made.admin, 1)
 
 
 def _filters() -> str:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.bus.in_process import LocalBus
-from tests.unit.agent.fakes import Inline, Placement
+from tests.unit.agent.fakes import InlineExecutor, Placement
 
 
 @pytest.fixture
@@ -16,7 +16,7 @@ def placement() -> Placement:
 
 @pytest.fixture
 def bus() -> Iterator[LocalBus]:
-    made = LocalBus(Inline())
+    made = LocalBus(InlineExecutor())
     yield made
     made.close()
 

@@ -12,7 +12,7 @@ from kilonova.core import ids
 from kilonova.core.errors import Conflict, Unavailable
 
 
-class Inline:
+class InlineExecutor:
     """An executor that runs each function synchronously, so a cast has been handled when it returns."""
 
     def submit(self, function: Any, *arguments: Any) -> None:

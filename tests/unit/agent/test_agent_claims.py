@@ -38,14 +38,14 @@ SETTINGS = AgentSettings(
 )
 
 
-def driver_of(directory: Path, hardware: Hardware = HARDWARE) -> SimulatedDriver:
+def build_driver(directory: Path, hardware: Hardware = HARDWARE) -> SimulatedDriver:
     settings = SimulatedSettings(hosts=2, sizes=Sizes(16, 8192, 100), hardware=hardware)
     return SimulatedDriver(str(directory / "guests.db"), settings=settings)
 
 
 @pytest.fixture
 def driver(tmp_path: Path) -> Iterator[SimulatedDriver]:
-    made = driver_of(tmp_path)
+    made = build_driver(tmp_path)
     yield made
     made.close()
 
@@ -123,9 +123,9 @@ def test_a_repeated_spawn_has_what_it_had(driver: SimulatedDriver, claims: Claim
 
 
 def test_what_is_held_survives_the_agent_and_the_driver(tmp_path: Path) -> None:
-    first = driver_of(tmp_path)
+    first = build_driver(tmp_path)
     made = spawn(first, Claims(first, SETTINGS), guest(2, requests=gpu(), cpu_policy="dedicated"))
-    second = driver_of(tmp_path)  # and the first was not closed: it was killed
+    second = build_driver(tmp_path)  # and the first was not closed: it was killed
     claims = Claims(second, SETTINGS)
     assert len(pinned(claims)) == 2
     assert spawn(second, claims, guest(2, requests=gpu())).pci_devices != made.pci_devices
@@ -208,7 +208,7 @@ def test_a_host_reports_what_its_operator_gives_to_guests(driver: SimulatedDrive
 
 
 def test_a_host_without_cells_or_devices_reports_neither(tmp_path: Path) -> None:
-    plain = driver_of(tmp_path, Hardware())
+    plain = build_driver(tmp_path, Hardware())
     claims = Claims(plain, AgentSettings())
     assert not claims.has_dedicated_hardware(HOST)
     assert claims.get_free_resources([HOST]) == {}
@@ -265,4 +265,4 @@ def test_a_card_is_reported_to_placement_whole_or_in_functions(driver: Simulated
 )
 def test_hardware_that_cannot_be_is_refused(tmp_path: Path, hardware: Hardware) -> None:
     with pytest.raises(HardwareInvalid):
-        driver_of(tmp_path, hardware)
+        build_driver(tmp_path, hardware)

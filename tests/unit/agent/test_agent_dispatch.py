@@ -28,7 +28,7 @@ from tests.support.waiting import wait_until
 from tests.unit.agent.fakes import spawn, ticket
 
 
-class Desk:
+class DispatchHarness:
     """An agent's command dispatcher, plus the conductor's end of the bus to collect its reports."""
 
     def __init__(self, bus: LocalBus, directory: Path, *faults: str, rows: tuple[Command, ...] | None = None) -> None:
@@ -57,8 +57,8 @@ class Desk:
 
 
 @pytest.fixture
-def desk(bus: LocalBus, directory: Path) -> Iterator[Desk]:
-    made = Desk(bus, directory)
+def desk(bus: LocalBus, directory: Path) -> Iterator[DispatchHarness]:
+    made = DispatchHarness(bus, directory)
     yield made
     made.driver.close()
 
@@ -68,7 +68,7 @@ def test_a_command_row_without_a_function_is_refused_with_what_to_add() -> None:
         check_complete(["guest_spawn", "guest_dance"], COMMANDS)
 
 
-def test_a_build_is_spawned_paused_started_and_reported(desk: Desk) -> None:
+def test_a_build_is_spawned_paused_started_and_reported(desk: DispatchHarness) -> None:
     asked = spawn("s1")
     desk.send(guest_commands.guest_spawn, guest_commands.Spawn(asked.ticket, asked.guest, paused=True))
     desk.send(guest_commands.guest_power, Power(ticket(step="resume"), "running"))
@@ -80,7 +80,7 @@ def test_a_build_is_spawned_paused_started_and_reported(desk: Desk) -> None:
     assert desk.moved == ["sim-0001"]
 
 
-def test_a_command_sent_twice_is_done_once_and_reported_twice_also_after_a_restart(desk: Desk) -> None:
+def test_a_command_sent_twice_is_done_once_and_reported_twice_also_after_a_restart(desk: DispatchHarness) -> None:
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     desk.send(guest_commands.guest_power, Power(ticket(step="reboot"), "reboot-hard"))
     desk.restart()
@@ -89,7 +89,9 @@ def test_a_command_sent_twice_is_done_once_and_reported_twice_also_after_a_resta
     assert "boot 2 at" in desk.driver.console_output("sim-0001", "s1")
 
 
-def test_a_command_whose_result_was_not_recorded_before_a_kill_is_done_again_without_a_second_guest(desk: Desk) -> None:
+def test_a_command_whose_result_was_not_recorded_before_a_kill_is_done_again_without_a_second_guest(
+    desk: DispatchHarness,
+) -> None:
     desk.driver.start("sim-0001", spawn("s1").guest)  # and here the agent was killed
     desk.restart()
     desk.send(guest_commands.guest_spawn, spawn("s1"))
@@ -97,13 +99,13 @@ def test_a_command_whose_result_was_not_recorded_before_a_kill_is_done_again_wit
     assert len(desk.driver.guests("sim-0001")) == 1
 
 
-def test_a_repeated_command_is_reported_under_the_ticket_that_asks(desk: Desk) -> None:
+def test_a_repeated_command_is_reported_under_the_id_of_the_repeat(desk: DispatchHarness) -> None:
     desk.send(guest_commands.guest_spawn, spawn("s1", epoch=1))
     desk.send(guest_commands.guest_spawn, spawn("s1", epoch=2))
     assert [r.ticket.epoch for r in desk.reports] == [1, 2]
 
 
-def test_an_older_epoch_does_nothing_and_is_not_reported_also_after_a_restart(desk: Desk) -> None:
+def test_an_older_epoch_does_nothing_and_is_not_reported_also_after_a_restart(desk: DispatchHarness) -> None:
     desk.send(guest_commands.guest_spawn, spawn("s1", epoch=2))
     desk.restart()
     desk.send(guest_commands.guest_destroy, Destroy(ticket(step="undo", epoch=1)))
@@ -114,7 +116,7 @@ def test_an_older_epoch_does_nothing_and_is_not_reported_also_after_a_restart(de
 def test_a_failure_is_reported_with_its_code_and_whether_another_host_is_worth_trying(
     bus: LocalBus, directory: Path
 ) -> None:
-    desk = Desk(bus, directory, "spawn@1", "spawn@2!")
+    desk = DispatchHarness(bus, directory, "spawn@1", "spawn@2!")
     for number in (1, 2):
         desk.send(guest_commands.guest_spawn, spawn("s1", attempt=number))
     assert [(r.ok, r.error_code, r.retriable) for r in desk.reports] == [
@@ -124,7 +126,7 @@ def test_a_failure_is_reported_with_its_code_and_whether_another_host_is_worth_t
     assert desk.reports[0].error.startswith("The hypervisor failed: ")
 
 
-def test_a_host_that_is_not_served_and_a_guest_that_is_not_there_are_reported(desk: Desk) -> None:
+def test_a_host_that_is_not_served_and_a_guest_that_is_not_there_are_reported(desk: DispatchHarness) -> None:
     desk.send(guest_commands.guest_spawn, spawn("s1", host="elsewhere"))
     desk.send(guest_commands.guest_device, DeviceChange(ticket(step="attach"), Disk(volume_id="v")))
     assert [r.error_code for r in desk.reports] == ["host_unknown", "guest_not_found"]
@@ -134,14 +136,14 @@ def test_an_unexpected_error_is_reported_as_internal(bus: LocalBus, directory: P
     def explode(_driver: Any, _claims: Any, _asked: Any) -> dict[str, Any]:
         raise ZeroDivisionError("boom")
 
-    desk = Desk(bus, directory, rows=(Command(guest_commands.guest_spawn, explode),))
+    desk = DispatchHarness(bus, directory, rows=(Command(guest_commands.guest_spawn, explode),))
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     assert (desk.reports[0].ok, desk.reports[0].error_code) == (False, "internal")
     assert "boom" in desk.reports[0].error
     assert desk.dispatch.list_in_flight() == ()
 
 
-def test_a_report_that_nobody_takes_is_given_when_the_command_comes_again(desk: Desk) -> None:
+def test_an_undelivered_report_is_sent_again_when_the_command_is_repeated(desk: DispatchHarness) -> None:
     desk._withdraw()
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     desk.bus.serve("conductor", {"verb_report": lambda _ctx, report: desk.reports.append(report)})
@@ -149,7 +151,7 @@ def test_a_report_that_nobody_takes_is_given_when_the_command_comes_again(desk: 
     assert [r.ok for r in desk.reports] == [True]
 
 
-class Slow:
+class BlockingCommands:
     """Command handlers that block until released, and record their order and peak concurrency."""
 
     def __init__(self) -> None:
@@ -171,11 +173,11 @@ class Slow:
 
 
 @pytest.fixture
-def slow(bus: LocalBus, directory: Path) -> Iterator[tuple[Slow, Desk]]:
-    work = Slow()
+def slow(bus: LocalBus, directory: Path) -> Iterator[tuple[BlockingCommands, DispatchHarness]]:
+    work = BlockingCommands()
     rows = (guest_commands.guest_power, guest_commands.guest_reboot)
     commands = (Command(guest_commands.guest_spawn, work.run, build=True), *(Command(row, work.run) for row in rows))
-    desk = Desk(bus, directory, rows=commands)
+    desk = DispatchHarness(bus, directory, rows=commands)
     desk.driver.quick = False
     desk.restart()
     yield work, desk
@@ -183,12 +185,14 @@ def slow(bus: LocalBus, directory: Path) -> Iterator[tuple[Slow, Desk]]:
     desk.dispatch.stop()
 
 
-def finish(work: Slow, desk: Desk, reports: int) -> None:
+def finish(work: BlockingCommands, desk: DispatchHarness, reports: int) -> None:
     work.go.set()
     wait_until(lambda: len(desk.reports) >= reports)
 
 
-def test_commands_of_one_server_run_one_after_the_other_in_their_order(slow: tuple[Slow, Desk]) -> None:
+def test_commands_of_one_server_run_one_after_the_other_in_their_order(
+    slow: tuple[BlockingCommands, DispatchHarness],
+) -> None:
     work, desk = slow
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     for step in ("b", "c", "d"):
@@ -200,8 +204,8 @@ def test_commands_of_one_server_run_one_after_the_other_in_their_order(slow: tup
     assert work.most == 1
 
 
-def test_a_command_in_hand_that_comes_again_is_ignored_but_reported_under_the_newer_epoch(
-    slow: tuple[Slow, Desk],
+def test_a_resent_running_command_is_ignored_but_reported_under_the_newer_epoch(
+    slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
     work, desk = slow
     desk.send(guest_commands.guest_spawn, spawn("s1", epoch=1))
@@ -213,7 +217,9 @@ def test_a_command_in_hand_that_comes_again_is_ignored_but_reported_under_the_ne
     assert [r.ticket.epoch for r in desk.reports] == [2]
 
 
-def test_a_command_that_waits_behind_another_is_dropped_when_a_newer_epoch_comes(slow: tuple[Slow, Desk]) -> None:
+def test_a_command_that_waits_behind_another_is_dropped_when_a_newer_epoch_comes(
+    slow: tuple[BlockingCommands, DispatchHarness],
+) -> None:
     work, desk = slow
     desk.send(guest_commands.guest_spawn, spawn("s1", epoch=1))
     desk.send(guest_commands.guest_power, Power(ticket(step="old", epoch=1), "paused"))
@@ -223,7 +229,9 @@ def test_a_command_that_waits_behind_another_is_dropped_when_a_newer_epoch_comes
     assert "w1/old/1" not in work.order
 
 
-def test_a_command_that_waits_and_comes_again_under_a_newer_epoch_is_done(slow: tuple[Slow, Desk]) -> None:
+def test_a_command_that_waits_and_comes_again_under_a_newer_epoch_is_done(
+    slow: tuple[BlockingCommands, DispatchHarness],
+) -> None:
     work, desk = slow
     desk.send(guest_commands.guest_power, Power(ticket(step="first", workflow="w0"), "running"))
     desk.send(guest_commands.guest_power, Power(ticket(step="behind", epoch=1), "paused"))
@@ -233,7 +241,9 @@ def test_a_command_that_waits_and_comes_again_under_a_newer_epoch_is_done(slow: 
     assert [(r.ticket.step, r.ticket.epoch) for r in desk.reports][1] == ("behind", 2)
 
 
-def test_a_command_that_meets_a_locked_or_full_disk_is_done_later_and_those_behind_it_after_it(desk: Desk) -> None:
+def test_a_command_that_meets_a_locked_or_full_disk_is_done_later_and_those_behind_it_after_it(
+    desk: DispatchHarness,
+) -> None:
     with closing(sqlite3.connect(desk.directory / "guests.db", isolation_level=None)) as backup:
         backup.execute("BEGIN IMMEDIATE")
         desk.send(guest_commands.guest_spawn, spawn("s1"))
@@ -245,7 +255,7 @@ def test_a_command_that_meets_a_locked_or_full_disk_is_done_later_and_those_behi
 
 
 def test_an_urgent_command_passes_the_one_that_runs_and_is_followed_by_those_of_others(
-    slow: tuple[Slow, Desk],
+    slow: tuple[BlockingCommands, DispatchHarness],
 ) -> None:
     work, desk = slow
     desk.send(guest_commands.guest_power, Power(ticket(step="stuck", workflow="w0"), "reboot-soft"))
@@ -278,7 +288,7 @@ def test_a_guest_that_a_passed_build_makes_after_its_removal_is_removed_again(bu
         Command(guest_commands.guest_spawn, build, build=True),
         Command(guest_commands.guest_destroy, remove, removes=True),
     )
-    desk = Desk(bus, directory, rows=rows)
+    desk = DispatchHarness(bus, directory, rows=rows)
     desk.driver.quick = False
     desk.restart()
     desk.send(guest_commands.guest_spawn, spawn("s1"))
@@ -291,7 +301,7 @@ def test_a_guest_that_a_passed_build_makes_after_its_removal_is_removed_again(bu
     assert desk.driver.guests("sim-0001") == []
 
 
-def test_a_hard_reboot_makes_the_guest_anew_from_its_spec_and_keeps_its_disks(desk: Desk) -> None:
+def test_a_hard_reboot_makes_the_guest_anew_from_its_spec_and_keeps_its_disks(desk: DispatchHarness) -> None:
     asked = spawn("s1")
     desk.send(guest_commands.guest_spawn, asked)
     changed = msgspec.structs.replace(asked.guest, vifs=(Vif("port-1", "fa:16:3e:00:00:07"),))
@@ -301,19 +311,19 @@ def test_a_hard_reboot_makes_the_guest_anew_from_its_spec_and_keeps_its_disks(de
     assert "fa:16:3e:00:00:07" in log
 
 
-def test_a_hard_reboot_of_a_conductor_one_release_older_is_understood(desk: Desk) -> None:
+def test_a_hard_reboot_of_a_conductor_one_release_older_is_understood(desk: DispatchHarness) -> None:
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     desk.send(guest_commands.guest_power, Power(ticket(step="reboot"), "reboot-hard"))
     assert [report.result for report in desk.reports] == [{"power_state": states.RUNNING}] * 2
     assert "boot 2 at" in desk.driver.console_output("sim-0001", "s1")
 
 
-def test_a_guest_that_is_lost_is_not_started_with_an_empty_disk(desk: Desk) -> None:
+def test_a_guest_that_is_lost_is_not_started_with_an_empty_disk(desk: DispatchHarness) -> None:
     desk.send(guest_commands.guest_power, Power(ticket(step="start"), "running", guest=spawn("s1").guest))
     assert [report.error_code for report in desk.reports] == ["guest_not_found"]
 
 
-def test_a_guest_is_rescued_and_unrescued(desk: Desk) -> None:
+def test_a_guest_is_rescued_and_unrescued(desk: DispatchHarness) -> None:
     guest = spawn("s1").guest
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     desk.send(guest_commands.guest_rescue, guest_commands.Rescue(ticket(step="rescue"), guest, Image("image-1")))
@@ -324,7 +334,7 @@ def test_a_guest_is_rescued_and_unrescued(desk: Desk) -> None:
 
 
 def test_a_rebuilt_guest_has_a_new_disk_or_still_the_old_one(bus: LocalBus, directory: Path) -> None:
-    desk, guest = Desk(bus, directory, "destroy@1"), spawn("s1").guest
+    desk, guest = DispatchHarness(bus, directory, "destroy@1"), spawn("s1").guest
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     desk.send(guest_commands.guest_power, Power(ticket(step="reboot"), "reboot-soft"))
     desk.send(guest_commands.guest_rebuild, guest_commands.Rebuild(ticket(step="first"), guest))
@@ -335,13 +345,15 @@ def test_a_rebuilt_guest_has_a_new_disk_or_still_the_old_one(bus: LocalBus, dire
 
 
 def test_a_report_says_when_the_guest_is_as_it_was(bus: LocalBus, directory: Path) -> None:
-    desk = Desk(bus, directory, "power@1~")
+    desk = DispatchHarness(bus, directory, "power@1~")
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     desk.send(guest_commands.guest_power, Power(ticket(step="suspend"), "suspended"))
     assert desk.reports[1].error_code == calls.GUEST_UNHARMED
 
 
-def test_builds_at_once_are_bounded_and_do_not_hold_up_other_commands(slow: tuple[Slow, Desk]) -> None:
+def test_builds_at_once_are_bounded_and_do_not_hold_up_other_commands(
+    slow: tuple[BlockingCommands, DispatchHarness],
+) -> None:
     work, desk = slow
     for number in range(12):
         desk.send(guest_commands.guest_spawn, spawn(f"s{number}", workflow=f"w{number}"))
@@ -353,7 +365,9 @@ def test_builds_at_once_are_bounded_and_do_not_hold_up_other_commands(slow: tupl
     finish(work, desk, 13)
 
 
-def test_guests_that_ignore_a_shutdown_do_not_hold_up_the_commands_of_others(slow: tuple[Slow, Desk]) -> None:
+def test_guests_that_ignore_a_shutdown_do_not_hold_up_the_commands_of_others(
+    slow: tuple[BlockingCommands, DispatchHarness],
+) -> None:
     work, desk = slow
     for number in range(40):
         desk.send(guest_commands.guest_power, Power(ticket(f"s{number}", workflow=f"w{number}"), "shutdown"))
@@ -361,7 +375,7 @@ def test_guests_that_ignore_a_shutdown_do_not_hold_up_the_commands_of_others(slo
     finish(work, desk, 40)
 
 
-def test_console_output_gives_the_last_lines_asked_for(desk: Desk) -> None:
+def test_console_output_gives_the_last_lines_asked_for(desk: DispatchHarness) -> None:
     from kilonova.agent.commands import get_console_output
 
     desk.send(guest_commands.guest_spawn, spawn("s1"))
@@ -377,7 +391,7 @@ def test_console_output_gives_the_last_lines_asked_for(desk: Desk) -> None:
     assert lines(100000) == whole == lines(-1)
 
 
-def test_a_command_of_a_workflow_that_another_one_has_overridden_is_not_carried_out(desk: Desk) -> None:
+def test_a_command_of_a_workflow_that_another_one_has_overridden_is_not_carried_out(desk: DispatchHarness) -> None:
     desk.send(guest_commands.guest_spawn, spawn("s1"))
     old, new = ticket(step="power", workflow="w-old"), ticket(step="power", workflow="w-new", overrides=("w-old",))
     desk.send(guest_commands.guest_power, Power(new, "reboot-hard"))

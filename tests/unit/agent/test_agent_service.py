@@ -106,7 +106,7 @@ def test_ready_means_that_conductor_and_placement_know_the_hosts(cloud: Cloud, a
     }
 
 
-def test_a_restart_tells_nothing_anew_and_has_a_higher_epoch(cloud: Cloud, agent: Agent) -> None:
+def test_a_restart_reports_nothing_again_and_has_a_higher_epoch(cloud: Cloud, agent: Agent) -> None:
     agent.stop()
     cloud.reported.clear()
     cloud.placement.writes.clear()
@@ -118,7 +118,7 @@ def test_a_restart_tells_nothing_anew_and_has_a_higher_epoch(cloud: Cloud, agent
     assert (cloud.reported, cloud.placement.writes) == ([], [])
 
 
-def test_more_hosts_after_a_restart_are_told_and_the_old_ones_not(cloud: Cloud, agent: Agent) -> None:
+def test_only_new_hosts_are_reported_after_a_restart(cloud: Cloud, agent: Agent) -> None:
     agent.stop()
     cloud.reported.clear()
     again = cloud.agent(4)
@@ -147,7 +147,7 @@ def test_hosts_that_are_gone_after_a_restart_are_no_longer_the_agents(cloud: Clo
     assert [(row.host, row.agent) for row in found] == [("sim-0001", "a1"), ("sim-0002", "a1"), ("sim-0003", None)]
 
 
-def test_a_conductor_with_an_empty_database_is_told_everything(cloud: Cloud, agent: Agent) -> None:
+def test_all_hosts_are_reported_to_a_conductor_with_an_empty_database(cloud: Cloud, agent: Agent) -> None:
     cloud.end_conductor()
     cloud.build()
     cloud.conduct()
@@ -165,7 +165,7 @@ def test_an_agent_waits_for_its_conductor(directory: Path, bus: LocalBus, placem
     agent.stop()
 
 
-def test_usage_is_reported_with_the_next_beat_not_with_each_build(cloud: Cloud, agent: Agent) -> None:
+def test_usage_is_reported_with_the_next_heartbeat_not_with_each_build(cloud: Cloud, agent: Agent) -> None:
     cloud.reported.clear()
     for number in range(5):
         cloud.bus.cast(guest_commands.guest_spawn, spawn(f"s{number}", workflow=f"w{number}"), to="a1")
@@ -193,7 +193,7 @@ def test_usage_that_was_not_reported_before_a_kill_is_reported_after_it(cloud: C
     assert cloud.node().running_vms == 1
 
 
-def test_reports_that_fail_are_sent_with_a_later_beat(cloud: Cloud, agent: Agent) -> None:
+def test_failed_reports_are_sent_with_a_later_heartbeat(cloud: Cloud, agent: Agent) -> None:
     cloud.bus.cast(guest_commands.guest_spawn, spawn("s1"), to="a1")
     cloud.end_conductor()
     agent._heartbeat()
@@ -210,14 +210,14 @@ def test_a_refresh_brings_the_disabled_trait_at_once(cloud: Cloud, agent: Agent)
     assert "COMPUTE_STATUS_DISABLED" not in traits(cloud, "sim-0001")
 
 
-def test_a_lost_refresh_is_made_good_by_a_beat_that_asks(cloud: Cloud, agent: Agent) -> None:
+def test_a_heartbeat_recovers_from_a_lost_refresh(cloud: Cloud, agent: Agent) -> None:
     cloud.disable("sim-0002")
     agent._ask_at = 0.0
     agent._heartbeat()
     wait_until(lambda: "COMPUTE_STATUS_DISABLED" in traits(cloud, "sim-0002"))
 
 
-def test_a_host_disabled_while_the_agent_was_away_gets_the_trait(cloud: Cloud, agent: Agent) -> None:
+def test_a_host_disabled_while_the_agent_was_down_gets_the_trait(cloud: Cloud, agent: Agent) -> None:
     agent.stop()
     cloud.disable("sim-0003")
     again = cloud.agent()
@@ -261,7 +261,7 @@ def test_threads_do_not_grow_with_the_hosts(cloud: Cloud) -> None:
     agent.stop()
 
 
-def test_beats_come_by_the_clock(cloud: Cloud) -> None:
+def test_heartbeats_are_sent_periodically(cloud: Cloud) -> None:
     agent = cloud.agent(settings=AgentSettings(report_interval=0.02))
     agent.start()
 
@@ -274,7 +274,7 @@ def test_beats_come_by_the_clock(cloud: Cloud) -> None:
     agent.stop()
 
 
-def test_a_host_is_disabled_while_its_hypervisor_is_silent(cloud: Cloud) -> None:
+def test_a_host_is_disabled_while_its_hypervisor_is_unreachable(cloud: Cloud) -> None:
     silent = {"sim-0001", "sim-0002"}
 
     class Ailing(SimulatedDriver):

@@ -38,7 +38,7 @@ def test_another_workflow_of_the_server_begins_with_a_low_epoch(directory: Path)
     assert state.admit(ticket(workflow="delete", epoch=0))
 
 
-def test_a_ticket_is_stale_once_a_newer_one_was_admitted(directory: Path) -> None:
+def test_a_command_id_is_stale_once_a_newer_one_was_admitted(directory: Path) -> None:
     state = AgentState(directory)
     state.admit(ticket(epoch=1))
     assert not state.is_stale(ticket(epoch=1))
@@ -59,7 +59,7 @@ def test_results_outlive_the_process_and_are_bounded(directory: Path) -> None:
     assert kept.result == {"number": 6}
 
 
-def test_prints_are_kept_by_kind_and_forgotten_by_host(directory: Path) -> None:
+def test_fingerprints_are_stored_by_kind_and_deleted_by_host(directory: Path) -> None:
     state = AgentState(directory)
     state.store_fingerprints("report", {"a": b"1", "b": b"2"})
     state.store_fingerprints("provider", {"a": b"3"})

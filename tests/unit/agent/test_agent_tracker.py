@@ -16,7 +16,7 @@ from tests.support.waiting import wait_until
 from tests.unit.agent.fakes import Placement
 
 
-class Rig:
+class TrackerHarness:
     def __init__(self, placement: Placement, directory: Path, hosts: int = 3, settings=None) -> None:
         directory.mkdir(exist_ok=True)
         self.placement = placement
@@ -35,13 +35,13 @@ class Rig:
 
 
 @pytest.fixture
-def rig(placement: Placement, directory: Path) -> Iterator[Rig]:
-    made = Rig(placement, directory)
+def rig(placement: Placement, directory: Path) -> Iterator[TrackerHarness]:
+    made = TrackerHarness(placement, directory)
     yield made
     made.tracker.stop()
 
 
-def test_new_hosts_get_a_provider_with_inventory_and_traits(rig: Rig) -> None:
+def test_new_hosts_get_a_provider_with_inventory_and_traits(rig: TrackerHarness) -> None:
     rig.start()
     row = rig.placement.named("sim-0002")
     assert row["uuid"] == rig.driver.identity("sim-0002").uuid
@@ -51,31 +51,35 @@ def test_new_hosts_get_a_provider_with_inventory_and_traits(rig: Rig) -> None:
     assert rig.placement.lists == 0
 
 
-def test_after_a_restart_one_list_is_read_and_nothing_is_sent(rig: Rig, placement: Placement, directory: Path) -> None:
+def test_after_a_restart_one_list_is_read_and_nothing_is_sent(
+    rig: TrackerHarness, placement: Placement, directory: Path
+) -> None:
     rig.start()
     placement.writes.clear()
-    again = Rig(placement, directory)
+    again = TrackerHarness(placement, directory)
     again.start()
     assert placement.writes == []
 
 
 def test_many_hosts_are_compared_with_one_list(placement: Placement, directory: Path) -> None:
-    Rig(placement, directory, 30).start()
-    again = Rig(placement, directory, 30)
+    TrackerHarness(placement, directory, 30).start()
+    again = TrackerHarness(placement, directory, 30)
     again.start()
     assert placement.lists == 1
 
 
-def test_after_a_restart_what_placement_lost_is_made_again(rig: Rig, placement: Placement, directory: Path) -> None:
+def test_after_a_restart_what_placement_lost_is_made_again(
+    rig: TrackerHarness, placement: Placement, directory: Path
+) -> None:
     rig.start()
     del placement.providers[rig.driver.identity("sim-0003").uuid]
     placement.writes.clear()
-    Rig(placement, directory).start()
+    TrackerHarness(placement, directory).start()
     assert {name for _, name in placement.writes} == {"sim-0003"}
     assert placement.named("sim-0003")["inventory"]["DISK_GB"]["total"] == 4096
 
 
-def test_a_disabled_host_gets_the_trait_and_loses_it_again(rig: Rig) -> None:
+def test_a_disabled_host_gets_the_trait_and_loses_it_again(rig: TrackerHarness) -> None:
     rig.start()
     for disabled in (["sim-0002"], []):
         rig.placement.writes.clear()
@@ -85,7 +89,7 @@ def test_a_disabled_host_gets_the_trait_and_loses_it_again(rig: Rig) -> None:
         assert rig.placement.writes == [("traits", "sim-0002")]
 
 
-def test_hosts_not_asked_about_keep_their_status(rig: Rig) -> None:
+def test_hosts_not_asked_about_keep_their_status(rig: TrackerHarness) -> None:
     rig.start()
     rig.tracker.set_disabled(rig.hosts, ["sim-0002"])
     rig.tracker.set_disabled(["sim-0001"], [])
@@ -93,7 +97,7 @@ def test_hosts_not_asked_about_keep_their_status(rig: Rig) -> None:
     assert "COMPUTE_STATUS_DISABLED" in rig.placement.named("sim-0002")["traits"]
 
 
-def test_what_others_set_on_a_provider_stays(rig: Rig) -> None:
+def test_what_others_set_on_a_provider_stays(rig: TrackerHarness) -> None:
     rig.start()
     row = rig.placement.named("sim-0001")
     row["traits"].append("CUSTOM_FAST")
@@ -106,7 +110,7 @@ def test_what_others_set_on_a_provider_stays(rig: Rig) -> None:
     assert row["inventory"]["VCPU"]["allocation_ratio"] == 9.0
 
 
-def test_a_provider_changed_by_somebody_else_meanwhile_is_read_again(rig: Rig) -> None:
+def test_a_provider_changed_by_somebody_else_meanwhile_is_read_again(rig: TrackerHarness) -> None:
     times = iter((True, True, False, False, False, False, False, False, False))
 
     def meddle(row: dict[str, Any]) -> None:
@@ -118,7 +122,7 @@ def test_a_provider_changed_by_somebody_else_meanwhile_is_read_again(rig: Rig) -
     assert "COMPUTE_NODE" in rig.placement.named("sim-0001")["traits"]
 
 
-def test_placement_may_come_later(rig: Rig) -> None:
+def test_placement_may_come_later(rig: TrackerHarness) -> None:
     rig.placement.down = True
     rig.tracker.start(rig.hosts)
     assert not rig.tracker.first_done.wait(0.05)
@@ -128,7 +132,7 @@ def test_placement_may_come_later(rig: Rig) -> None:
     assert len(rig.placement.providers) == 3
 
 
-def test_a_name_taken_by_another_provider_holds_up_nobody(rig: Rig) -> None:
+def test_a_name_taken_by_another_provider_holds_up_nobody(rig: TrackerHarness) -> None:
     rig.placement.providers["x"] = {"uuid": "x", "name": "sim-0001", "generation": 0, "inventory": {}, "traits": []}
     rig.start()
     assert {row["name"] for row in rig.placement.providers.values()} == set(rig.hosts)
@@ -139,21 +143,21 @@ def test_a_name_taken_by_another_provider_holds_up_nobody(rig: Rig) -> None:
 
 
 def test_the_first_hosts_are_done_first(placement: Placement, directory: Path) -> None:
-    rig = Rig(placement, directory, FIRST_BATCH_SIZE + 20)
+    rig = TrackerHarness(placement, directory, FIRST_BATCH_SIZE + 20)
     rig.start()
     made = [name for part, name in placement.writes if part == "provider"]
     assert set(made[:FIRST_BATCH_SIZE]) == set(rig.hosts[:FIRST_BATCH_SIZE])
     assert len(made) == FIRST_BATCH_SIZE + 20
 
 
-def test_no_thread_stays_when_there_is_nothing_to_do(rig: Rig) -> None:
+def test_no_thread_stays_when_there_is_nothing_to_do(rig: TrackerHarness) -> None:
     rig.start()
     wait_until(lambda: not rig.tracker._threads)
 
 
 @pytest.mark.parametrize("report_only", [False, True])
 def test_only_the_agents_own_providers_of_cards_are_deleted(placement, directory, report_only):
-    rig = Rig(placement, directory, 1, AgentSettings(report_in_placement=True, report_only=report_only))
+    rig = TrackerHarness(placement, directory, 1, AgentSettings(report_in_placement=True, report_only=report_only))
     root = rig.driver.identity("sim-0001").uuid
     ours, foreign = provider_uuid(root, "0000:8a:00.0"), ids.new_uuid()
     placement.ensure_provider(ours, "sim-0001_0000:8A:00.0", root)

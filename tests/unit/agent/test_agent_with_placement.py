@@ -23,7 +23,7 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.support.waiting import wait_until
 
 
-class Counting:
+class WriteCountingApp:
     """A WSGI wrapper that authenticates requests to Placement as an admin and counts the writes."""
 
     def __init__(self, app: Any) -> None:
@@ -39,18 +39,20 @@ class Counting:
 
 
 @pytest.fixture
-def app(tmp_path: Path) -> Iterator[Counting]:
+def app(tmp_path: Path) -> Iterator[WriteCountingApp]:
     database = Database(f"sqlite:///{tmp_path}/placement.db")
     prepare(database)
-    yield Counting(make_app(database))
+    yield WriteCountingApp(make_app(database))
     database.dispose()
 
 
-def client(app: Counting) -> HttpPlacement:
+def client(app: WriteCountingApp) -> HttpPlacement:
     return HttpPlacement(RestClient("placement", "http://local", WsgiTransport(app), FixedToken("token")))
 
 
-def bring(app: Counting, directory: Path, count: int = 3, disabled: tuple[str, ...] = ()) -> SimulatedDriver:
+def run_tracker(
+    app: WriteCountingApp, directory: Path, count: int = 3, disabled: tuple[str, ...] = ()
+) -> SimulatedDriver:
     """Start a resource tracker, wait until it has synchronised its hosts with Placement, and stop it."""
     driver = SimulatedDriver(str(directory / "guests.db"), hosts=count)
     tracker = ResourceTracker(client(app), driver, AgentState(directory), AgentSettings())
@@ -63,26 +65,26 @@ def bring(app: Counting, directory: Path, count: int = 3, disabled: tuple[str, .
     return driver
 
 
-def test_placement_offers_new_hosts_and_a_restart_writes_nothing(app: Counting, tmp_path: Path) -> None:
-    driver = bring(app, tmp_path)
+def test_placement_offers_new_hosts_and_a_restart_writes_nothing(app: WriteCountingApp, tmp_path: Path) -> None:
+    driver = run_tracker(app, tmp_path)
     found = client(app).get_allocation_candidates("resources=VCPU:8,MEMORY_MB:16384,DISK_GB:160&required=COMPUTE_NODE")
     assert found is not None
     assert set(found.provider_summaries) == {driver.identity(host).uuid for host in driver.hosts()}
     assert app.writes == 9
-    bring(app, tmp_path)
+    run_tracker(app, tmp_path)
     assert app.writes == 9
 
 
 def test_an_agent_that_lost_its_memory_finds_its_providers_and_keeps_what_others_set(
-    app: Counting, tmp_path: Path
+    app: WriteCountingApp, tmp_path: Path
 ) -> None:
-    uuid = bring(app, tmp_path, 1).identity("sim-0001").uuid
+    uuid = run_tracker(app, tmp_path, 1).identity("sim-0001").uuid
     placement = client(app)
     placement.ensure_trait("CUSTOM_FAST")
     names, generation = placement.get_traits(uuid)
     placement.set_traits(uuid, [*names, "CUSTOM_FAST"], generation)
     for path in tmp_path.glob("agent.db*"):
         path.unlink()
-    bring(app, tmp_path, 1, disabled=("sim-0001",))
+    run_tracker(app, tmp_path, 1, disabled=("sim-0001",))
     assert {"CUSTOM_FAST", "COMPUTE_STATUS_DISABLED", "OWNER_NOVA"} <= set(placement.get_traits(uuid)[0])
     assert placement.get_inventory(uuid)[0]["MEMORY_MB"]["reserved"] == 512

@@ -32,7 +32,7 @@ class HostIsFull(Conflict):
     code, message = "suite_host_is_full", "Host {host} holds {count} servers."
 
 
-class Line:
+class BusPair:
     """A client bus and a server bus on the same transport.
 
     stopped: the error that a caller gets from an address whose server has stopped.
@@ -53,20 +53,20 @@ class Line:
         self.client, self.server, self.close, self.stopped, self.another = client, server, close, stopped, another
 
 
-def local_line(_request: pytest.FixtureRequest) -> Line:
+def open_local_pair(_request: pytest.FixtureRequest) -> BusPair:
     bus = LocalBus()
-    return Line(bus, bus, bus.close)
+    return BusPair(bus, bus, bus.close)
 
 
-def rabbit_line(request: pytest.FixtureRequest) -> Line:
+def open_rabbit_pair(request: pytest.FixtureRequest) -> BusPair:
     url: str = request.getfixturevalue("rabbit_url")  # before the import, which is dear
     from kilonova.bus.amqp import AmqpBus
 
     conf = load([], {"rpc_response_timeout": 2, "transport_url": url})
-    opened: list[_Noting] = []
+    opened: list[_QueueRecordingBus] = []
 
     def open_one() -> Bus:
-        opened.append(_Noting(AmqpBus(conf)))
+        opened.append(_QueueRecordingBus(AmqpBus(conf)))
         return opened[-1]
 
     def close() -> None:
@@ -78,10 +78,10 @@ def rabbit_line(request: pytest.FixtureRequest) -> Line:
         remove_queues(url, {name for bus in opened for name in bus.queues})
 
     # The queue of an address outlives its server, so that what is sent to it over a restart is kept.
-    return Line(open_one(), open_one(), close, stopped=RpcTimeout, another=open_one)
+    return BusPair(open_one(), open_one(), close, stopped=RpcTimeout, another=open_one)
 
 
-class _Noting:
+class _QueueRecordingBus:
     """A bus wrapper that records the queues that its servers create."""
 
     def __init__(self, bus: Bus) -> None:
@@ -93,11 +93,14 @@ class _Noting:
         return self._bus.serve(topic, handlers, address=address)
 
 
-transports: dict[str, Callable[[pytest.FixtureRequest], Line]] = {"local": local_line, "rabbitmq": rabbit_line}
+transports: dict[str, Callable[[pytest.FixtureRequest], BusPair]] = {
+    "local": open_local_pair,
+    "rabbitmq": open_rabbit_pair,
+}
 
 
 @pytest.fixture(params=sorted(transports))
-def line(request: pytest.FixtureRequest) -> Iterator[Line]:
+def line(request: pytest.FixtureRequest) -> Iterator[BusPair]:
     made = transports[request.param](request)
     with preserved():
         yield made
@@ -125,13 +128,13 @@ def _naming(name: str) -> Handler:
 
 
 class Conformance:
-    def test_a_call_answers_with_the_handlers_reply(self, line: Line) -> None:
+    def test_a_call_answers_with_the_handlers_reply(self, line: BusPair) -> None:
         line.server.serve(
             "agent", {"console_output": lambda ctx, r: calls.ConsoleText(r.host * (r.length or 0))}, address="a1"
         )
         assert line.client.call(calls.console_output, _console(), to="a1", ctx=_ctx()) == calls.ConsoleText("h1h1h1")
 
-    def test_messages_arrive_equal_and_as_other_objects(self, line: Line) -> None:
+    def test_messages_arrive_equal_and_as_other_objects(self, line: BusPair) -> None:
         spec = RequestSpec("p", "u", FlavorSpec(1, "1", "f", 64, 1, 1, extra_specs={"a": "b"}), num_instances=2)
         sent = calls.SelectDestinations(spec, ("s1", "s2"))
         seen: list[Any] = []
@@ -149,7 +152,7 @@ class Conformance:
         assert answer == chosen
         assert answer is not chosen
 
-    def test_a_cast_is_handled_once_in_another_thread(self, line: Line) -> None:
+    def test_a_cast_is_handled_once_in_another_thread(self, line: BusPair) -> None:
         seen: list[tuple[int, Any]] = []
         came = threading.Event()
 
@@ -163,7 +166,7 @@ class Conformance:
         assert [request for _, request in seen] == [calls.WakeWorkflow("api", "w1")]
         assert seen[0][0] != threading.get_ident()
 
-    def test_the_context_crosses_and_the_callers_stays(self, line: Line) -> None:
+    def test_the_context_crosses_and_the_callers_stays(self, line: BusPair) -> None:
         seen: list[Any] = []
 
         def handler(ctx: Context, _request: Any) -> calls.ConsoleText:
@@ -178,7 +181,7 @@ class Conformance:
         assert seen == [(mine.to_message(), mine.request_id)]
         assert current() is mine
 
-    def test_log_lines_of_a_handler_carry_the_request_id(self, line: Line, caplog: pytest.LogCaptureFixture) -> None:
+    def test_log_lines_of_a_handler_carry_the_request_id(self, line: BusPair, caplog: pytest.LogCaptureFixture) -> None:
         found: list[Any] = []
         came = threading.Event()
 
@@ -199,7 +202,7 @@ class Conformance:
         assert came.wait(WAIT)
         assert found == ["req-00000000-0000-4000-8000-00000000000a"]
 
-    def test_a_domain_error_is_raised_again_as_its_class_with_text_and_details(self, line: Line) -> None:
+    def test_a_domain_error_is_raised_again_as_its_class_with_text_and_details(self, line: BusPair) -> None:
         def handler(_ctx: Context, _request: Any) -> Any:
             raise HostIsFull(host="h1", count=9)
 
@@ -211,7 +214,7 @@ class Conformance:
         assert caught.value.status == 409
 
     @pytest.mark.background_errors
-    def test_an_unexpected_error_crosses_as_internal_without_its_words(self, line: Line) -> None:
+    def test_an_unexpected_error_crosses_as_internal_without_its_words(self, line: BusPair) -> None:
         def handler(_ctx: Context, _request: Any) -> Any:
             raise ZeroDivisionError("secret")
 
@@ -221,7 +224,7 @@ class Conformance:
         assert type(caught.value) is KilonovaError
         assert "secret" not in str(caught.value)
 
-    def test_nobody_serves_is_said_at_once_for_an_address_and_for_a_topic(self, line: Line) -> None:
+    def test_nobody_serves_is_said_at_once_for_an_address_and_for_a_topic(self, line: BusPair) -> None:
         line.server.serve("agent", {"console_output": lambda ctx, r: calls.ConsoleText("")}, address="a1")
         with pytest.raises(NoConsumer, match="a2"):
             line.client.call(calls.console_output, _console(), to="a2", ctx=_ctx())
@@ -232,20 +235,20 @@ class Conformance:
                 ctx=_ctx(),
             )
 
-    def test_a_server_that_stopped_is_nobody(self, line: Line) -> None:
+    def test_a_server_that_stopped_is_nobody(self, line: BusPair) -> None:
         stop = line.server.serve("agent", {"console_output": lambda ctx, r: calls.ConsoleText("")}, address="a1")
         line.client.call(calls.console_output, _console(), to="a1", ctx=_ctx())
         stop()
         with pytest.raises(line.stopped):
             line.client.call(calls.console_output, _console(), to="a1", ctx=_ctx())
 
-    def test_addresses_are_kept_apart(self, line: Line) -> None:
+    def test_addresses_are_kept_apart(self, line: BusPair) -> None:
         for name in ("a1", "a2"):
             line.server.serve("agent", {"console_output": _naming(name)}, address=name)
         for name in ("a2", "a1"):
             assert line.client.call(calls.console_output, _console(), to=name, ctx=_ctx()).output == name
 
-    def test_an_addressed_server_also_takes_what_is_sent_to_its_topic(self, line: Line) -> None:
+    def test_an_addressed_server_also_takes_what_is_sent_to_its_topic(self, line: BusPair) -> None:
         came: list[str] = []
         both = threading.Event()
 
@@ -263,7 +266,7 @@ class Conformance:
             line.client.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"), ctx=_ctx())
         assert both.wait(WAIT)
 
-    def test_no_call_is_made_inside_a_write_transaction(self, line: Line) -> None:
+    def test_no_call_is_made_inside_a_write_transaction(self, line: BusPair) -> None:
         line.server.serve("agent", {"console_output": lambda ctx, r: calls.ConsoleText("")}, address="a1")
         database = Database("sqlite://")
         with database.write(), pytest.raises(RuntimeError, match="transaction"):
@@ -272,7 +275,7 @@ class Conformance:
         database.dispose()
 
     @pytest.mark.background_errors
-    def test_a_wrong_request_or_reply_type_or_kind_of_sending_is_refused(self, line: Line) -> None:
+    def test_a_wrong_request_or_reply_type_or_kind_of_sending_is_refused(self, line: BusPair) -> None:
         line.server.serve("agent", {"console_output": lambda ctx, r: calls.HeartbeatReply()}, address="a1")
         with pytest.raises(TypeError):
             line.client.call(calls.console_output, calls.WakeWorkflow("a", "b"), to="a1", ctx=_ctx())  # type: ignore[misc]
@@ -283,12 +286,12 @@ class Conformance:
         with pytest.raises(TypeError):
             line.client.call(calls.wake_workflow, calls.WakeWorkflow("a", "b"), ctx=_ctx())
 
-    def test_serving_a_row_of_another_topic_is_refused(self, line: Line) -> None:
+    def test_serving_a_row_of_another_topic_is_refused(self, line: BusPair) -> None:
         for name in ("guest_spawn", "no_such_row"):
             with pytest.raises(ValueError, match=name):
                 line.server.serve("conductor", {name: lambda ctx, r: None})
 
-    def test_a_handler_may_call_back_through_the_bus(self, line: Line) -> None:
+    def test_a_handler_may_call_back_through_the_bus(self, line: BusPair) -> None:
         line.server.serve("agent", {"console_output": lambda ctx, r: calls.ConsoleText("inner")}, address="a1")
 
         def handler(_ctx: Context, _request: Any) -> calls.Destinations:
@@ -303,7 +306,7 @@ class Conformance:
                 ctx=_ctx(),
             )
 
-    def test_closing_lets_casts_end_and_loses_none(self, line: Line) -> None:
+    def test_closing_lets_casts_end_and_loses_none(self, line: BusPair) -> None:
         began: list[str] = []
         ended: list[str] = []
         first, every, release = threading.Event(), threading.Event(), threading.Event()

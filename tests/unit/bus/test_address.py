@@ -16,10 +16,10 @@ from kilonova.bus.transport_url import parse_location
         ("rabbit://u:p@[::1]/v", "rabbit://[::1]:5672/v"),
     ],
 )
-def test_the_same_place(one: str, other: str) -> None:
+def test_urls_of_the_same_virtual_host(one: str, other: str) -> None:
     assert parse_location(one) == parse_location(other)
 
 
 @pytest.mark.parametrize("other", ["rabbit://u:p@a/w", "rabbit://u:p@b/v", "rabbit://u:p@a:5673/v", "rabbit://u:p@a"])
-def test_another_place(other: str) -> None:
+def test_urls_of_different_virtual_hosts(other: str) -> None:
     assert parse_location("rabbit://u:p@a/v") != parse_location(other)

@@ -83,7 +83,7 @@ def bus(rabbit_url: str) -> Iterator[AmqpBus]:
     remove_queues(rabbit_url, ["agent", "agent.a1", "agent.a2", "scheduler", "scheduler.any", "conductor"])
 
 
-def test_connecting_to_a_broker_where_nobody_is_takes_no_answer(bus: AmqpBus) -> None:
+def test_connecting_to_a_broker_needs_no_consumer(bus: AmqpBus) -> None:
     bus.connect()
     with pytest.raises(NoConsumer):
         bus.cast(calls.wake_workflow, calls.WakeWorkflow("api", "w"))
@@ -159,7 +159,7 @@ def test_a_long_call_whose_server_dies_ends_long_before_its_time(bus: AmqpBus) -
         bus.call(calls.select_destinations, CHOICE)
 
 
-def test_who_dies_with_a_long_call_is_noticed_before_a_short_call_would_end(
+def test_a_dead_server_of_a_long_call_is_noticed_within_the_short_timeout(
     bus: AmqpBus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(amqp, "_CALL_MONITOR_TIMEOUT", 2)

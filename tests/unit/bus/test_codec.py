@@ -13,7 +13,7 @@ from kilonova.bus.rpc_method import Call
 from kilonova.core.errors import KINDS, Conflict, KilonovaError, NotFound
 
 
-class Strange(NotFound):
+class CustomInitError(NotFound):
     """An error whose constructor takes other arguments than its base class."""
 
     code, message = "codec_strange", "?"
@@ -35,8 +35,8 @@ def test_every_kind_crosses_as_itself(kind: type[KilonovaError]) -> None:
 
 
 def test_an_error_with_its_own_init_is_revived_without_it() -> None:
-    found = _cross(Strange("a", 7))
-    assert (type(found), str(found), found.details) == (Strange, "a7", {"one": "a"})
+    found = _cross(CustomInitError("a", 7))
+    assert (type(found), str(found), found.details) == (CustomInitError, "a7", {"one": "a"})
 
 
 def test_a_code_unknown_here_falls_back_to_the_kind() -> None:

@@ -23,7 +23,7 @@ from tests.rabbitmq import virtual_host
 EVENT, WHO = "thing.done", "nova-thing:h1"
 
 
-class Sent:
+class RecordingSender:
     """A notification sender that records what it sends, and can be made to block or fail."""
 
     def __init__(self) -> None:
@@ -48,55 +48,55 @@ def configured(tmp_path: Path, text: str, **options: Any) -> Any:
     return load([file], options, warn=False)
 
 
-def tell(to: Notifications, number: int = 1, *, versioned: bool = True) -> None:
+def send_notification(to: Notifications, number: int = 1, *, versioned: bool = True) -> None:
     to.send(EVENT, lambda: {"number": number}, WHO, versioned=versioned, ctx=Context(request_id="req-1"))
 
 
-def test_what_was_told_is_sent_in_order_before_the_end() -> None:
-    sent = Sent()
+def test_queued_notifications_are_sent_in_order_before_closing() -> None:
+    sent = RecordingSender()
     made = Notifications(lambda: sent)
     made.start()
     for number in range(5):
-        tell(made, number)
+        send_notification(made, number)
     made.stop()
     assert [row.payload["number"] for row in sent.seen] == [0, 1, 2, 3, 4]
     assert (sent.seen[0].publisher, sent.seen[0].context["request_id"], made.sent) == (WHO, "req-1", 5)
     assert sent.closed
 
 
-def test_who_tells_never_waits_and_what_finds_no_room_is_dropped_and_counted(
+def test_a_full_queue_never_blocks_and_dropped_notifications_are_counted(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    made = Notifications(Sent, queued=2)  # not started: nothing leaves the queue
+    made = Notifications(RecordingSender, queued=2)  # not started: nothing leaves the queue
     with caplog.at_level(logging.WARNING):
         for number in range(5):
-            tell(made, number)
+            send_notification(made, number)
     assert made.dropped == 3
     assert len(caplog.records) == 1, "it is said once a minute"
 
 
 def test_what_cannot_be_sent_is_counted_and_the_next_is_tried() -> None:
-    sent = Sent()
+    sent = RecordingSender()
     sent.fails = True
     made = Notifications(lambda: sent)
     made.start()
-    tell(made)
+    send_notification(made)
     made.stop()
     assert (made.sent, made.dropped) == (0, 1)
 
 
 def test_a_payload_that_cannot_be_made_hurts_nobody() -> None:
-    sent = Sent()
+    sent = RecordingSender()
     made = Notifications(lambda: sent)
     made.start()
     made.send(EVENT, lambda: {"x": 1 // 0}, WHO, versioned=True)
-    tell(made, 2)
+    send_notification(made, 2)
     made.stop()
     assert [row.payload["number"] for row in sent.seen] == [2]
 
 
 def test_a_format_that_nobody_wants_is_not_even_made() -> None:
-    made = Notifications(Sent, frozenset((True,)), queued=1)
+    made = Notifications(RecordingSender, frozenset((True,)), queued=1)
     for _ in range(3):
         made.send(EVENT, lambda: {"x": 1 // 0}, WHO, versioned=False)
     assert (made.is_enabled(versioned=True), made.is_enabled(versioned=False), made.dropped) == (True, False, 0)
@@ -106,7 +106,7 @@ def test_a_format_that_nobody_wants_is_not_even_made() -> None:
 def test_without_a_driver_nothing_is_made(tmp_path: Path, text: str) -> None:
     made = from_conf(configured(tmp_path, text))
     made.start()
-    tell(made)
+    send_notification(made)
     made.stop()
     assert not made.is_enabled(versioned=True)
     assert not made.is_enabled(versioned=False)
@@ -141,7 +141,7 @@ def test_the_log_driver_writes_them_into_the_log(tmp_path: Path, caplog: pytest.
     made = from_conf(configured(tmp_path, text))
     made.start()
     with caplog.at_level(logging.INFO):
-        tell(made)
+        send_notification(made)
         made.stop()
     (record,) = [row for row in caplog.records if row.name == f"oslo.messaging.notification.{EVENT}"]
     said = json.loads(record.getMessage())
@@ -149,7 +149,7 @@ def test_the_log_driver_writes_them_into_the_log(tmp_path: Path, caplog: pytest.
     assert said["payload"] == {"number": 1}
 
 
-def test_whoever_must_know_what_was_sent_sends_it_himself(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_caller_that_needs_confirmation_sends_synchronously(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     sender = from_conf(configured(tmp_path, "[oslo_messaging_notifications]\ndriver = log\n")).open_sender()
     with caplog.at_level(logging.INFO):
         sender.send(Notification(EVENT, WHO, {}, versioned=False, context={}, error=True))
@@ -180,8 +180,8 @@ versioned_notifications_topics = new
 """
     made = from_conf(configured(tmp_path, text))
     made.start()
-    tell(made, 1, versioned=True)
-    tell(made, 2, versioned=False)
+    send_notification(made, 1, versioned=True)
+    send_notification(made, 2, versioned=False)
     made.stop()
     assert made.sent == 2
     assert [message["payload"] for message in messages(broker, "new.info")] == [{"number": 1}]

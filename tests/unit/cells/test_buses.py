@@ -12,7 +12,7 @@ from kilonova.bus.interface import BrokerUnavailable, Handler, NoConsumer
 from kilonova.cells.bus_routing import CellBuses
 
 
-class Heard:
+class RecordingBus:
     """A fake bus that records its calls, casts and served topics."""
 
     def __init__(self, name: str) -> None:
@@ -38,15 +38,15 @@ class Heard:
 
 
 @pytest.fixture
-def heard() -> dict[str, Heard]:
-    return {"top": Heard("top")}
+def heard() -> dict[str, RecordingBus]:
+    return {"top": RecordingBus("top")}
 
 
 @pytest.fixture
-def buses(heard: dict[str, Heard]) -> CellBuses:
-    def open_bus(address: str) -> Heard:
+def buses(heard: dict[str, RecordingBus]) -> CellBuses:
+    def open_bus(address: str) -> RecordingBus:
         assert address not in heard
-        heard[address] = Heard(address)
+        heard[address] = RecordingBus(address)
         return heard[address]
 
     return CellBuses(
@@ -57,7 +57,7 @@ def buses(heard: dict[str, Heard]) -> CellBuses:
     )
 
 
-def test_a_wake_up_goes_to_the_conductors_of_its_database(buses: CellBuses, heard: dict[str, Heard]) -> None:
+def test_a_wake_up_goes_to_the_conductors_of_its_database(buses: CellBuses, heard: dict[str, RecordingBus]) -> None:
     for database in ("api", "c1", "c2", "c3", "c1"):
         buses.cast(calls.wake_workflow, calls.WakeWorkflow(database, "w"))
     assert [one[1].database for one in heard["top"].got] == ["api", "c3"]
@@ -65,28 +65,28 @@ def test_a_wake_up_goes_to_the_conductors_of_its_database(buses: CellBuses, hear
     assert [one[1].database for one in heard["amqp://two"].got] == ["c2"]
 
 
-def test_events_are_parted_by_cell(buses: CellBuses, heard: dict[str, Heard]) -> None:
+def test_events_are_split_by_cell(buses: CellBuses, heard: dict[str, RecordingBus]) -> None:
     events = calls.Events(tuple(calls.Event(cell, f"s{n}", "x") for n, cell in enumerate(("c1", "c2", "c1"))))
     buses.cast(calls.deliver_events, events)
     assert [event.server for event in heard["amqp://one"].got[0][1].events] == ["s0", "s2"]
     assert [event.server for event in heard["amqp://two"].got[0][1].events] == ["s1"]
 
 
-def test_a_call_to_an_agent_goes_to_the_cell_it_is_in(buses: CellBuses, heard: dict[str, Heard]) -> None:
+def test_a_call_to_an_agent_goes_to_the_cell_it_is_in(buses: CellBuses, heard: dict[str, RecordingBus]) -> None:
     answer: Any = buses.call(calls.console_output, calls.GetConsoleOutput("h", "s"), to="a2")
     assert answer == "amqp://two"
     with pytest.raises(NoConsumer):
         buses.call(calls.console_output, calls.GetConsoleOutput("h", "s"), to="nobody")
 
 
-def test_the_scheduler_is_in_the_region(buses: CellBuses, heard: dict[str, Heard]) -> None:
+def test_the_scheduler_is_in_the_region(buses: CellBuses, heard: dict[str, RecordingBus]) -> None:
     buses.cast(calls.hosts_changed, calls.HostsChanged())
     assert heard["top"].got[0][0] == "hosts_changed"
 
 
-def test_a_process_of_a_cell_reaches_the_region(heard: dict[str, Heard]) -> None:
-    def open_bus(address: str) -> Heard:
-        return heard.setdefault(address, Heard(address))
+def test_a_process_of_a_cell_reaches_the_region(heard: dict[str, RecordingBus]) -> None:
+    def open_bus(address: str) -> RecordingBus:
+        return heard.setdefault(address, RecordingBus(address))
 
     of_cell = CellBuses(heard["top"], open_bus, {"api": "amqp://region", "c1": None}.__getitem__, {"a1": "c1"}.get)
     of_cell.cast(calls.hosts_changed, calls.HostsChanged())
@@ -96,10 +96,10 @@ def test_a_process_of_a_cell_reaches_the_region(heard: dict[str, Heard]) -> None
     assert [one[0] for one in heard["top"].got] == ["console_output"]
 
 
-def test_a_bus_that_could_not_be_opened_is_tried_again(heard: dict[str, Heard]) -> None:
-    answers: list[Any] = [BrokerUnavailable(), Heard("amqp://one")]
+def test_a_bus_that_could_not_be_opened_is_tried_again(heard: dict[str, RecordingBus]) -> None:
+    answers: list[Any] = [BrokerUnavailable(), RecordingBus("amqp://one")]
 
-    def open_bus(address: str) -> Heard:
+    def open_bus(address: str) -> RecordingBus:
         found = answers.pop(0)
         if isinstance(found, Exception):
             raise found
@@ -112,7 +112,7 @@ def test_a_bus_that_could_not_be_opened_is_tried_again(heard: dict[str, Heard]) 
     assert answers == []
 
 
-def test_closing_closes_every_bus(buses: CellBuses, heard: dict[str, Heard]) -> None:
+def test_closing_closes_every_bus(buses: CellBuses, heard: dict[str, RecordingBus]) -> None:
     buses.cast(calls.wake_workflow, calls.WakeWorkflow("c1", "w"))
     buses.close()
     assert all(bus.closed for bus in heard.values())

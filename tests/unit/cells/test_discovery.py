@@ -94,7 +94,7 @@ def test_new_hosts_of_every_cell_are_taken_in_and_named(site: Site, caplog: pyte
     assert [record.getMessage() for record in caplog.records] == ["Discovered 2 new hosts: one:h1, two:h2"]
 
 
-def test_only_the_first_by_name_of_the_schedulers_that_are_up_looks(site: Site) -> None:
+def test_only_the_first_live_scheduler_by_name_discovers_hosts(site: Site) -> None:
     site.add_host(0, "h1")
     site.add_scheduler("s1")
     site.add_scheduler("s0", silent_for=3600)
@@ -118,7 +118,7 @@ def test_a_host_that_another_cell_has_is_warned_of_once(site: Site, caplog: pyte
     assert site.mapped() == {"h1": site.uuids[0]}
 
 
-def test_a_cell_that_is_away_keeps_no_other_from_its_hosts(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_down_cell_does_not_block_discovery_in_other_cells(site: Site, caplog: pytest.LogCaptureFixture) -> None:
     site.add_host(1, "h2")
 
     def opened(url: str) -> Database:

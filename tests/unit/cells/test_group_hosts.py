@@ -79,7 +79,7 @@ def region(api: Database, cell: Database) -> Region:
     return Region(api, cell)
 
 
-def at_once(region: Region, group: str, hosts: list[str]) -> Counter[str]:
+def reserve_concurrently(region: Region, group: str, hosts: list[str]) -> Counter[str]:
     """Reserve hosts for several servers concurrently; return the number of reservations per host."""
     all_have_looked, look = threading.Barrier(len(hosts)), queries.list_member_hosts
 
@@ -99,19 +99,19 @@ def at_once(region: Region, group: str, hosts: list[str]) -> Counter[str]:
 @pytest.mark.parametrize("most", [1, 2])
 def test_a_host_gets_no_more_members_than_allowed_however_many_come_at_once(region: Region, most: int) -> None:
     group = region.group("anti-affinity", **({} if most == 1 else {"max_server_per_host": most}))
-    assert at_once(region, group, ["a"] * AT_ONCE) == {"a": most}
+    assert reserve_concurrently(region, group, ["a"] * AT_ONCE) == {"a": most}
     assert Counter(host for _, host in group_hosts.list_member_hosts(region, group)) == {"a": most}
 
 
 def test_members_that_are_to_be_together_agree_on_one_host(region: Region) -> None:
     group = region.group("affinity")
-    got = at_once(region, group, ["a", "b"] * (AT_ONCE // 2))
+    got = reserve_concurrently(region, group, ["a", "b"] * (AT_ONCE // 2))
     assert list(got.values()) == [AT_ONCE // 2]
 
 
 def test_soft_policies_refuse_nothing(region: Region) -> None:
     for policy in ("soft-affinity", "soft-anti-affinity"):
-        assert at_once(region, region.group(policy), ["a", "a", "b"]) == {"a": 2, "b": 1}
+        assert reserve_concurrently(region, region.group(policy), ["a", "a", "b"]) == {"a": 2, "b": 1}
 
 
 def test_servers_of_one_request_get_all_their_hosts_or_none(region: Region) -> None:
@@ -159,7 +159,7 @@ def test_members_of_a_group_older_than_the_table_count_from_the_first_look(regio
     with region.api.write() as connection:
         connection.execute(sa.update(instance_groups).values(hosts_recorded=None))
     assert group_hosts.list_member_hosts(region, group) == {(there, "a")}
-    assert at_once(region, group, ["a", "b", "b", "a"]) == {"b": 1}
+    assert reserve_concurrently(region, group, ["a", "b", "b", "a"]) == {"b": 1}
     with region.api.read() as connection:
         assert connection.execute(sa.select(instance_groups.c.hosts_recorded)).scalars() == [True]
     assert {host for _, host in group_hosts.list_member_hosts(region, group)} == {"a", "b"}

@@ -9,7 +9,7 @@ from kilonova.clients.rest import Body, FixedToken, RestClient, TokenSource, Tra
 from kilonova.core import json
 
 
-class Scripted:
+class ScriptedTransport:
     """A fake HTTP transport that returns the given responses in order.
 
     Each is (status, document or bytes), or the class TransportError to fail the request. `asked` records each request
@@ -48,6 +48,6 @@ class Scripted:
         return [document for _, _, _, document in self.asked]
 
 
-def rest(transport: Scripted, tokens: TokenSource | None = None, **options: Any) -> RestClient:
+def rest(transport: ScriptedTransport, tokens: TokenSource | None = None, **options: Any) -> RestClient:
     """A client of a service at http://svc."""
     return RestClient("thing", "http://svc", transport, tokens or FixedToken("tok"), **options)

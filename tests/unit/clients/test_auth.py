@@ -17,7 +17,7 @@ from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable
 from kilonova.conf.load import load
 from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
-from tests.unit.clients.scripted import Scripted, rest
+from tests.unit.clients.scripted import ScriptedTransport, rest
 from tests.unit.http.keystone import URL, Keystone, token
 
 
@@ -33,7 +33,7 @@ def tokens(keystone: Keystone) -> ServiceTokens:
     )
 
 
-class Later(clock.SystemClock):
+class OffsetClock(clock.SystemClock):
     offset = 0.0
 
     def monotonic(self) -> float:
@@ -42,7 +42,7 @@ class Later(clock.SystemClock):
 
 @pytest.fixture
 def later() -> Any:
-    moved = Later()
+    moved = OffsetClock()
     with clock.use(moved):
         yield moved
 
@@ -61,12 +61,12 @@ def test_a_refused_token_is_renewed_once_for_all_who_held_it(tokens: ServiceToke
 
 
 def test_a_client_gets_through_after_its_token_was_revoked(tokens: ServiceTokens) -> None:
-    transport = Scripted((401, {}), (200, {}))
+    transport = ScriptedTransport((401, {}), (200, {}))
     assert rest(transport, tokens).request("GET", "/x").status == 200
     assert [headers["X-Auth-Token"] for _, _, headers, _ in transport.asked] == ["service-1", "service-2"]
 
 
-def test_a_token_is_renewed_before_it_ends(keystone: Keystone, tokens: ServiceTokens, later: Later) -> None:
+def test_a_token_is_renewed_before_it_ends(keystone: Keystone, tokens: ServiceTokens, later: OffsetClock) -> None:
     keystone.tokens["service"] = token("nova", seconds=600)
     tokens.headers()
     later.offset = 470
@@ -76,7 +76,7 @@ def test_a_token_is_renewed_before_it_ends(keystone: Keystone, tokens: ServiceTo
     assert tokens.headers() == {"X-Auth-Token": "service-2"}
 
 
-def test_a_silent_identity_service_is_unavailable(tokens: ServiceTokens, keystone: Keystone) -> None:
+def test_an_unreachable_identity_service_is_unavailable(tokens: ServiceTokens, keystone: Keystone) -> None:
     keystone.broken = True
     with pytest.raises(RemoteUnavailable, match="identity service"):
         tokens.headers()

@@ -12,7 +12,7 @@ from kilonova.clients.network import HttpNetwork
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
-from tests.unit.clients.scripted import Scripted, rest
+from tests.unit.clients.scripted import ScriptedTransport, rest
 
 NEXT = "https://other.invalid/prefix/things?limit=1&marker=a"
 LINKS = [{"rel": "previous", "href": "https://other.invalid/things?marker=z"}, {"rel": "next", "href": NEXT}]
@@ -48,24 +48,26 @@ LISTS = {
 
 
 def list_ports(*responses, **filters):
-    return HttpNetwork(rest(Scripted(*responses))).list_ports(**filters)
+    return HttpNetwork(rest(ScriptedTransport(*responses))).list_ports(**filters)
 
 
 @pytest.mark.parametrize(("read", "key", "more"), LISTS.values(), ids=LISTS)
 def test_the_next_page_is_requested_from_the_clients_own_endpoint(read, key, more):
-    transport = Scripted((200, {key: [A], **more}), (200, {key: [B]}))
+    transport = ScriptedTransport((200, {key: [A], **more}), (200, {key: [B]}))
     assert read(rest(transport)) == [A, B]
     assert transport.lines[1] == transport.lines[0] + "?marker=a"
 
 
 def test_cinders_attachments_have_no_link_and_end_with_an_empty_page():
-    transport = Scripted(*((200, {"attachments": rows}) for rows in ([A], [B], [])))
+    transport = ScriptedTransport(*((200, {"attachments": rows}) for rows in ([A], [B], [])))
     assert HttpVolumes(rest(transport)).list_attachments(None, volume_id="v") == [A, B]
     assert transport.lines[2] == "GET /attachments/detail?volume_id=v&marker=b"
 
 
 def test_a_limit_above_the_services_own_is_filled_from_further_pages_without_the_offset():
-    transport = Scripted(*((200, {"volumes": rows, "volumes_links": LINKS}) for rows in ([A], [B, {"id": "c"}])))
+    transport = ScriptedTransport(
+        *((200, {"volumes": rows, "volumes_links": LINKS}) for rows in ([A], [B, {"id": "c"}]))
+    )
     assert HttpVolumes(rest(transport)).list_volumes(None, limit=2, offset=5) == [A, B]
     assert transport.lines[1] == "GET /volumes/detail?limit=2&marker=a"
 
@@ -98,4 +100,4 @@ def test_a_list_that_cannot_be_continued_is_an_error(more):
 )
 def test_the_404_of_a_proxy_does_not_mean_that_something_is_gone(call, body):
     with pytest.raises(RemoteUnavailable, match="proxy"):
-        call(rest(Scripted((404, body))))
+        call(rest(ScriptedTransport((404, body))))

@@ -24,10 +24,10 @@ from kilonova.clients.rest import (
 )
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
-from tests.unit.clients.scripted import Scripted, rest
+from tests.unit.clients.scripted import ScriptedTransport, rest
 
 
-class Renewing:
+class RenewingTokens:
     """A token source that moves on to the next of the given tokens at each renewal."""
 
     def __init__(self, *tokens: str) -> None:
@@ -42,7 +42,7 @@ class Renewing:
 
 
 def test_a_request_carries_token_version_and_the_request_id_of_the_thread() -> None:
-    transport = Scripted((200, {}))
+    transport = ScriptedTransport((200, {}))
     ctx = Context(user_id="u")
     rest(transport, microversion="volume").call("GET", "/x", version="3.44")
     headers = transport.asked[0][2]
@@ -52,38 +52,38 @@ def test_a_request_carries_token_version_and_the_request_id_of_the_thread() -> N
 
 
 def test_a_global_request_id_goes_on_in_the_place_of_the_own_one() -> None:
-    transport = Scripted((200, {}))
+    transport = ScriptedTransport((200, {}))
     Context(global_request_id="req-11111111-1111-1111-1111-111111111111")
     rest(transport).call("GET", "/x")
     assert transport.asked[0][2]["X-OpenStack-Request-ID"] == "req-11111111-1111-1111-1111-111111111111"
 
 
 def test_a_refused_token_is_renewed_once_and_the_request_sent_again() -> None:
-    transport = Scripted((401, {}), (200, {"a": 1}))
-    assert rest(transport, Renewing("old", "new")).call("POST", "/x", json={"b": 2}) == {"a": 1}
+    transport = ScriptedTransport((401, {}), (200, {"a": 1}))
+    assert rest(transport, RenewingTokens("old", "new")).call("POST", "/x", json={"b": 2}) == {"a": 1}
     assert [headers["X-Auth-Token"] for _, _, headers, _ in transport.asked] == ["old", "new"]
     assert transport.bodies == [{"b": 2}, {"b": 2}]
 
 
 def test_a_second_refusal_is_not_tried_again() -> None:
-    transport = Scripted((401, {}), (401, {}))
-    assert rest(transport, Renewing("old", "new", "newer")).request("GET", "/x").status == 401
+    transport = ScriptedTransport((401, {}), (401, {}))
+    assert rest(transport, RenewingTokens("old", "new", "newer")).request("GET", "/x").status == 401
     assert len(transport.asked) == 2
 
 
 def test_a_users_own_token_is_never_renewed() -> None:
-    transport = Scripted((401, {}))
-    client = rest(transport, Renewing("service", "other")).as_user(Context(auth_token="own"))
+    transport = ScriptedTransport((401, {}))
+    client = rest(transport, RenewingTokens("service", "other")).as_user(Context(auth_token="own"))
     assert client.request("GET", "/x").status == 401
     assert [headers["X-Auth-Token"] for _, _, headers, _ in transport.asked] == ["own"]
 
 
-def tokens_sent(transport: Scripted) -> list[tuple[str, str]]:
+def tokens_sent(transport: ScriptedTransport) -> list[tuple[str, str]]:
     return [(headers["X-Auth-Token"], headers["X-Service-Token"]) for _, _, headers, _ in transport.asked]
 
 
 def test_the_service_token_goes_with_the_users_token_and_with_that_of_the_service_user() -> None:
-    transport = Scripted((200, {}), (200, {}))
+    transport = ScriptedTransport((200, {}), (200, {}))
     client = rest(transport, FixedToken("admin"), service_tokens=FixedToken("service"))
     client.call("GET", "/x")
     client.as_user(Context(auth_token="own")).call("GET", "/x")
@@ -91,22 +91,24 @@ def test_the_service_token_goes_with_the_users_token_and_with_that_of_the_servic
 
 
 def test_after_a_401_the_service_token_is_renewed_too() -> None:
-    transport = Scripted((401, {}), (401, {}))
-    client = rest(transport, Renewing("admin-1", "admin-2"), service_tokens=Renewing("service-1", "service-2"))
+    transport = ScriptedTransport((401, {}), (401, {}))
+    client = rest(
+        transport, RenewingTokens("admin-1", "admin-2"), service_tokens=RenewingTokens("service-1", "service-2")
+    )
     with pytest.raises(RemoteUnauthorized):
         client.call("GET", "/x")
     assert tokens_sent(transport) == [("admin-1", "service-1"), ("admin-2", "service-2")]
 
 
 def test_work_without_a_users_token_goes_on_with_the_services() -> None:
-    client = rest(Scripted())
+    client = rest(ScriptedTransport())
     assert client.as_user(Context(user_id="u")) is client
     assert client.as_user(None) is client
 
 
 def test_no_answer_is_unavailable_and_names_the_service() -> None:
     with pytest.raises(RemoteUnavailable, match="thing service does not answer: connection refused"):
-        rest(Scripted(TransportError)).request("GET", "/x")
+        rest(ScriptedTransport(TransportError)).request("GET", "/x")
 
 
 @pytest.mark.parametrize(
@@ -124,7 +126,7 @@ def test_no_answer_is_unavailable_and_names_the_service() -> None:
 )
 def test_a_status_without_a_row_of_its_own_becomes_a_remote_error(status: int, error: type[Exception]) -> None:
     with pytest.raises(error, match="why"):
-        rest(Scripted((status, {"x": {"message": "why"}}))).call("GET", "/x")
+        rest(ScriptedTransport((status, {"x": {"message": "why"}}))).call("GET", "/x")
 
 
 class Domain(NotFound):
@@ -135,7 +137,7 @@ def test_the_type_in_the_body_decides_before_the_status() -> None:
     errors = {(409, "OverQuota"): Domain, 409: RemoteConflict}
     body = {"NeutronError": {"type": "OverQuota", "message": "too many", "detail": ""}}
     with pytest.raises(Domain, match="port: too many"):
-        rest(Scripted((409, body))).call("POST", "/x", errors=errors, noun="port")
+        rest(ScriptedTransport((409, body))).call("POST", "/x", errors=errors, noun="port")
 
 
 @pytest.mark.parametrize(
@@ -172,7 +174,7 @@ def test_queries_repeat_lists_leave_out_none_and_write_booleans_small() -> None:
     assert format_query({}) == ""
 
 
-def test_a_service_that_asks_for_patience_is_busy_and_not_away() -> None:
+def test_a_service_that_asks_for_a_retry_is_busy_and_not_unreachable() -> None:
     error = to_exception("thing", Response(503, {"retry-after": "1"}, b'{"x": {"message": "the disk is full"}}'))
     assert isinstance(error, RemoteBusy)
     assert error.text == "The thing service cannot do this at the moment: HTTP 503 the disk is full"

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.clients.rest import RemoteForbidden, RemoteInvalid
 from kilonova.clients.servers import EmbeddedFlavor, HttpServers, Migration
-from tests.unit.clients.scripted import Scripted, rest
+from tests.unit.clients.scripted import ScriptedTransport, rest
 
 FLAVOR = {
     "original_name": "m1", "vcpus": 2, "ram": 512, "disk": 10, "ephemeral": 0, "swap": 0, "extra_specs": {"a": "b"},
@@ -34,7 +34,7 @@ def row(**values: Any) -> dict[str, Any]:
 
 
 def test_servers_are_listed_to_the_end_whatever_a_page_holds() -> None:
-    transport = Scripted((200, {"servers": [row()]}), (200, {"servers": [row(id="s2", image="")]}), NONE)
+    transport = ScriptedTransport((200, {"servers": [row()]}), (200, {"servers": [row(id="s2", image="")]}), NONE)
     found = HttpServers(rest(transport)).list_all()
     assert transport.lines == [
         "GET /servers/detail?all_tenants=1",
@@ -50,15 +50,15 @@ def test_servers_are_listed_to_the_end_whatever_a_page_holds() -> None:
 
 
 def test_a_list_whose_marker_was_deleted_is_begun_anew() -> None:
-    transport = Scripted((200, {"servers": [row()]}), (400, {}), (200, {"servers": [row(id="s2")]}), NONE)
+    transport = ScriptedTransport((200, {"servers": [row()]}), (400, {}), (200, {"servers": [row(id="s2")]}), NONE)
     assert HttpServers(rest(transport)).list_all().keys() == {"s2"}
     with pytest.raises(RemoteInvalid):
-        HttpServers(rest(Scripted((400, {}), (400, {}), (400, {})))).list_all()
+        HttpServers(rest(ScriptedTransport((400, {}), (400, {}), (400, {})))).list_all()
 
 
-def test_a_server_of_a_cell_that_is_away_is_there_and_not_settled() -> None:
+def test_a_server_in_a_down_cell_exists_and_is_not_settled() -> None:
     little = {"id": "s1", "status": "UNKNOWN", "tenant_id": "p", "created": "2024-05-06T07:08:09Z"}
-    found = HttpServers(rest(Scripted((200, {"server": little})))).show("s1")
+    found = HttpServers(rest(ScriptedTransport((200, {"server": little})))).show("s1")
     assert found is not None
     assert not found.settled
 
@@ -74,25 +74,25 @@ def test_a_server_of_a_cell_that_is_away_is_there_and_not_settled() -> None:
     ],
 )
 def test_a_server_with_something_under_way_is_not_settled(values: dict[str, Any]) -> None:
-    found = HttpServers(rest(Scripted((200, {"server": row(**values)})))).show("s1")
+    found = HttpServers(rest(ScriptedTransport((200, {"server": row(**values)})))).show("s1")
     assert found is not None
     assert not found.settled
 
 
 def test_only_404_means_that_there_is_no_server() -> None:
-    assert HttpServers(rest(Scripted((404, {})))).show("s1") is None
+    assert HttpServers(rest(ScriptedTransport((404, {})))).show("s1") is None
     with pytest.raises(RemoteForbidden):
-        HttpServers(rest(Scripted((403, {})))).show("s1")
+        HttpServers(rest(ScriptedTransport((403, {})))).show("s1")
 
 
 def test_migrations_are_read_page_by_page_and_none_where_the_service_has_none() -> None:
     rows = [{"uuid": "m1", "instance_uuid": "s1", "status": "running"}]
-    transport = Scripted((200, {"migrations": rows}), (200, {"migrations": []}))
+    transport = ScriptedTransport((200, {"migrations": rows}), (200, {"migrations": []}))
     assert list(HttpServers(rest(transport)).list_migrations("s1")) == [Migration("m1", "s1", "running")]
     assert transport.lines == [
         "GET /os-migrations?instance_uuid=s1",
         "GET /os-migrations?instance_uuid=s1&marker=m1",
     ]
-    assert list(HttpServers(rest(Scripted((404, {})))).list_migrations()) == []
+    assert list(HttpServers(rest(ScriptedTransport((404, {})))).list_migrations()) == []
     with pytest.raises(RemoteForbidden):
-        list(HttpServers(rest(Scripted((403, {})))).list_migrations())
+        list(HttpServers(rest(ScriptedTransport((403, {})))).list_migrations())

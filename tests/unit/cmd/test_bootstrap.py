@@ -42,7 +42,7 @@ def nowhere() -> str:
     return f"http://127.0.0.1:{closed_port()}"
 
 
-class Writable:
+class WritableCatalogApp:
     """The embedded identity service, extended with the catalog writes that only Keystone supports."""
 
     KINDS = {"services": SERVICES, "endpoints": ENDPOINTS, "regions": REGIONS}
@@ -77,10 +77,10 @@ def identity(tmp_path: Path, nowhere: str) -> Iterator[str]:
             service = SERVICES.find(connection, {"name": name})[0]["id"]
             ENDPOINTS.delete(connection, {"service_id": service})
             SERVICES.delete(connection, service)
-    app = Writable(make_app(people, nowhere), database)
+    app = WritableCatalogApp(make_app(people, nowhere), database)
     server = HttpServer(app, "127.0.0.1", int(nowhere.rpartition(":")[2]))
     server.start()
-    remove_ours(nowhere, PASSWORD)
+    remove_bootstrapped_records(nowhere, PASSWORD)
     yield nowhere
     server.stop()
     database.dispose()
@@ -103,14 +103,14 @@ def session_for(url, *who):
 
 
 @dataclass
-class Directory:
+class IdentityClient:
     """A client that lists an identity service's users, services and endpoints."""
 
     session: Any
     url: str
 
     @classmethod
-    def of(cls, url: str, password: str = PASSWORD) -> Directory:
+    def of(cls, url: str, password: str = PASSWORD) -> IdentityClient:
         return cls(session_for(url, password), url.rstrip("/").removesuffix("/v3") + "/v3")
 
     def rows(self, nouns: str, **where: str) -> list[dict[str, Any]]:
@@ -122,8 +122,8 @@ class Directory:
         return {row["interface"]: row["url"] for row in self.rows("endpoints", service_id=service)}
 
 
-def remove_ours(url: str, password: str) -> None:
-    there = Directory.of(url, password)
+def remove_bootstrapped_records(url: str, password: str) -> None:
+    there = IdentityClient.of(url, password)
     for nouns, name in (
         ("users", "nova"),
         ("users", "placement"),
@@ -164,7 +164,7 @@ def test_it_makes_what_is_missing_and_changes_only_what_was_asked_for(identity: 
     who = variables(url, password)
     lines, _ = run(*URLS, KILONOVA_SERVICE_PASSWORD="first", **who)
     assert {"made     user      nova", "made     endpoint  placement internal " + PLACEMENT} <= set(lines)
-    there = Directory.of(url, password)
+    there = IdentityClient.of(url, password)
     assert there.endpoints("compute") == dict.fromkeys(("public", "internal", "admin"), COMPUTE)
     again, _ = run(*URLS)
     assert again
@@ -191,7 +191,7 @@ def roles(session: Any) -> list[dict[str, Any]]:
 def test_without_a_password_for_a_new_user_nothing_is_made(identity: str, run: Bootstrap) -> None:
     _, err = run(*URLS, code=1, **variables(identity))
     assert "new user nova needs a password" in err
-    assert Directory.of(identity).rows("services", name="nova") == []
+    assert IdentityClient.of(identity).rows("services", name="nova") == []
 
 
 def test_a_cloud_is_found_where_the_openstack_command_finds_it(identity: str, run: Bootstrap, tmp_path: Path) -> None:
@@ -245,7 +245,7 @@ def test_clouds_yml_profiles_and_interfaces_apply_as_for_the_openstack_command(r
     assert credentials.from_client_config("mine").interfaces == ("internal",)
 
 
-def test_nobody_is_asked_to_say_who(run: Bootstrap) -> None:
+def test_missing_credentials_are_reported(run: Bootstrap) -> None:
     assert "--os-cloud NAME" in run(code=1)[1]
 
 
@@ -256,7 +256,7 @@ def test_nobody_is_asked_to_say_who(run: Bootstrap) -> None:
         ({"OS_USERNAME": "demo", "OS_PROJECT_NAME": "demo", "OS_PASSWORD": PASSWORD}, "needs the role admin"),
     ],
 )
-def test_credentials_that_do_not_do_are_one_sentence(
+def test_rejected_credentials_are_reported_in_one_sentence(
     identity: str, run: Bootstrap, who: dict[str, str], words: str
 ) -> None:
     _, err = run(*URLS, "--service-password", "x", code=1, **(variables(identity) | who))

@@ -14,7 +14,7 @@ from kilonova.cmd.support import certificate, certificate_generation
 from kilonova.core import clock
 
 
-class Later(clock.SystemClock):
+class FutureClock(clock.SystemClock):
     """A clock that runs the given number of days ahead."""
 
     def __init__(self, days: int) -> None:
@@ -29,7 +29,7 @@ def test_it_is_kept_from_start_to_start_and_renewed_before_it_expires(tmp_path: 
     first = made.file.read_bytes()
     assert certificate.ensure_generated(tmp_path / "tls", "127.0.0.1") == made
     assert made.file.read_bytes() == first
-    with clock.use(Later(380)):
+    with clock.use(FutureClock(380)):
         certificate.ensure_generated(tmp_path / "tls", "127.0.0.1")
     assert made.file.read_bytes() != first
 
@@ -72,7 +72,7 @@ def given(*options: str) -> object:
     return certificate.from_arguments(parser.parse_args(options))
 
 
-def test_a_certificate_of_ones_own_says_whether_clients_must_be_told_to_trust_it(tmp_path: Path) -> None:
+def test_a_custom_certificate_says_whether_clients_must_be_configured_to_trust_it(tmp_path: Path) -> None:
     authority, server, key = certificate_generation.generate(["localhost"])
     for name, text in (("chain", server + authority), ("server", server), ("key", key)):
         (tmp_path / name).write_text(text)

@@ -124,7 +124,7 @@ def test_sync_makes_every_database_that_is_named_and_may_be_repeated(site: Site)
     assert [("created" in line, "already" in line) for line in words].count((True, False)) == 1
 
 
-def test_the_whole_of_it_on_a_server(site_on_server: Site) -> None:
+def test_sync_and_cell_commands_work_on_a_database_server(site_on_server: Site) -> None:
     site = site_on_server
     test_sync_makes_every_database_that_is_named_and_may_be_repeated(site)
     test_discovery_maps_the_hosts_that_reported_and_lists_them(site)
@@ -380,7 +380,7 @@ def test_a_host_leaves_its_cell_once_it_has_no_servers(synced: Site) -> None:
     assert mapped(synced) == ["busy"]
 
 
-def test_without_tables_the_sentence_says_what_makes_them(site: Site) -> None:
+def test_missing_tables_are_reported_with_the_command_that_creates_them(site: Site) -> None:
     site.run("cell", "list_cells", code=1)
     assert "run `kilonova db sync`" in site.err
 
@@ -396,7 +396,7 @@ def test_nova_manage_is_the_same_under_the_names_that_scripts_know(site: Site) -
     site.manage("cell_v2", "discover_hosts", "--strict", code=1)
 
 
-def test_nova_manage_says_what_there_is_not(site: Site) -> None:
+def test_nova_manage_reports_unsupported_commands(site: Site) -> None:
     site.manage("limits", "migrate_to_unified_limits", code=2)
     assert "Unknown category limits" in site.err
     site.manage("placement", "audit", "--verbose", code=1)  # it is there, its database is not

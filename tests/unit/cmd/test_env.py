@@ -62,7 +62,7 @@ def test_without_a_running_cloud_commands_say_how_to_start_it(
     assert in_shell("sh", 'eval "$(kilonova env)" || echo stopped', tmp_path) == "stopped\n"
 
 
-def test_the_greeting_and_down_name_the_directory_of_the_cloud(kilonova: Run, tmp_path: Path) -> None:
+def test_the_banner_and_down_name_the_directory_of_the_cloud(kilonova: Run, tmp_path: Path) -> None:
     place = str(tmp_path / "other")
     out = kilonova("up", "--port", "0", "--detach", "--state-dir", place, SHELL="/bin/sh").stdout
     *_, select, create = [line.strip() for line in out.splitlines() if line.startswith("  ")]

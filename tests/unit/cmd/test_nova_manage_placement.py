@@ -16,7 +16,7 @@ from kilonova.operate.placement.integrity_check import Finding
 WRONG = Finding("missing", "server s", "holds nothing")
 
 
-def words_of(monkeypatch: pytest.MonkeyPatch, *words: str) -> list[str]:
+def translate_arguments(monkeypatch: pytest.MonkeyPatch, *words: str) -> list[str]:
     """Return the `kilonova` arguments that these nova-manage arguments are translated to."""
     asked: list[str] = []
 
@@ -46,8 +46,8 @@ def words_of(monkeypatch: pytest.MonkeyPatch, *words: str) -> list[str]:
         ("sync_aggregates --verbose", "aggregates sync"),
     ],
 )
-def test_novas_words_are_ours(monkeypatch: pytest.MonkeyPatch, words: str, ours: str) -> None:
-    assert words_of(monkeypatch, *words.split()) == ours.split()
+def test_nova_manage_arguments_are_translated(monkeypatch: pytest.MonkeyPatch, words: str, ours: str) -> None:
+    assert translate_arguments(monkeypatch, *words.split()) == ours.split()
 
 
 @pytest.mark.parametrize("words", ["--max-count 0", "--max-count=many", "--max-count", "--cell c", "--force"])
@@ -103,7 +103,7 @@ def test_a_check_that_is_not_asked_for_is_neither_shown_nor_repaired() -> None:
     assert (made.rows, made.wrong) == ([], 0)
 
 
-class Mirror:
+class FakePlacementAggregates:
     """A fake Placement client for provider aggregates; `busy` is the number of concurrent updates to simulate."""
 
     def __init__(self, busy: int = 0, **held: set[str]) -> None:
@@ -122,32 +122,34 @@ class Mirror:
         return generation + 1
 
 
-def mirrored(mirror: Mirror, nodes: dict[str, list[str]], *hosts: str, dry_run: bool = False) -> list[int]:
+def mirrored(
+    mirror: FakePlacementAggregates, nodes: dict[str, list[str]], *hosts: str, dry_run: bool = False
+) -> list[int]:
     aggregate = {"name": "a", "uuid": "A", "hosts": list(hosts)}
     found: Any = mirror
     return [step.code for step in sync([aggregate], nodes, found, dry_run=dry_run)]
 
 
 def test_a_host_is_put_where_its_aggregate_is_beside_what_it_is_in() -> None:
-    mirror = Mirror(p={"B"}, q={"A"})
+    mirror = FakePlacementAggregates(p={"B"}, q={"A"})
     assert mirrored(mirror, {"h": ["p"], "i": ["q"]}, "h", "i") == [DONE]
     assert mirror.held == {"p": {"A", "B"}, "q": {"A"}}
     assert mirror.puts == 1
 
 
 def test_a_dry_run_changes_nothing() -> None:
-    mirror = Mirror(p=set())
+    mirror = FakePlacementAggregates(p=set())
     assert mirrored(mirror, {"h": ["p"]}, "h", dry_run=True) == [DONE]
     assert mirror.puts == 0
 
 
 def test_a_provider_that_changes_meanwhile_is_tried_again() -> None:
-    mirror = Mirror(busy=2, p=set())
+    mirror = FakePlacementAggregates(busy=2, p=set())
     assert mirrored(mirror, {"h": ["p"]}, "h") == [DONE]
     assert mirror.held == {"p": {"A"}}
 
 
-def test_what_stands_against_it_has_novas_exit_codes() -> None:
+def test_aggregate_sync_failures_have_novas_exit_codes() -> None:
     nodes = {"two": ["p", "q"], "lost": ["x"], "busy": ["p"]}
-    found = mirrored(Mirror(busy=99, p=set()), nodes, "two", "gone", "lost", "busy")
+    found = mirrored(FakePlacementAggregates(busy=99, p=set()), nodes, "two", "gone", "lost", "busy")
     assert found == [NOT_CHANGED, NO_NODE, NO_PROVIDER, SEVERAL_NODES], "by the hosts' names"

@@ -19,7 +19,7 @@ from kilonova.core import ids
 from kilonova.operate.placement.integrity_check import Finding
 from kilonova.placement.store import schema
 from kilonova.sql.engine import Database
-from tests.unit.operate.placement.there import There
+from tests.unit.operate.placement.there import SourceDatabase
 from tests.unit.placement.store.conftest import Store
 
 
@@ -152,7 +152,7 @@ def test_what_cannot_be_repaired_is_left_and_ends_with_1(site: Site, store: Stor
     assert {row["done"] for row in site.rows("heal", "--dry-run", "--only-database", code=1)} == {""}
 
 
-def test_a_warning_alone_is_well(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_warning_alone_is_not_a_failure(capsys: pytest.CaptureFixture[str]) -> None:
     report = AuditReport(fix=True, dry_run=False)
     report.add(Finding("over-capacity", "VCPU of host", "used is 3 of 2", warning=True), lambda: "never asked")
     assert report.show("json") == 0
@@ -194,7 +194,7 @@ def test_a_state_directory_without_a_cloud_is_refused_and_left(site: Site) -> No
 
 
 def test_import_shows_both_sides_and_what_was_done(site: Site, store: Store) -> None:
-    there = There(site.path / "there.db")
+    there = SourceDatabase(site.path / "there.db")
     host = there.provider("host", VCPU=8)
     there.claim({host: {"VCPU": 2}})
     site.run("import", "--from", there.url, "--dry-run")

@@ -36,7 +36,7 @@ class Service:
         self.state = "stopped"
 
 
-class Row:
+class ScriptedFactory:
     """A service factory that returns the given services in order, and raises those outcomes that are exceptions."""
 
     def __init__(self, *outcomes: Service | Exception) -> None:
@@ -54,7 +54,7 @@ def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(service_process, "_RETRY_SECONDS", 0.0)
 
 
-def start(build: Row, stopped: threading.Event | None = None) -> Any:
+def start(build: ScriptedFactory, stopped: threading.Event | None = None) -> Any:
     return service_process._start_with_retries("api", None, build, stopped or threading.Event())
 
 
@@ -63,10 +63,10 @@ def database_away(tmp_path: Path) -> None:
         pass
 
 
-def test_what_does_not_answer_yet_is_waited_for_and_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unreachable_dependency_is_waited_for_and_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     first = Service(lambda: database_away(tmp_path))
     last = Service()
-    assert start(Row(Unavailable("The broker is away."), first, last)) is last
+    assert start(ScriptedFactory(Unavailable("The broker is away."), first, last)) is last
     assert (first.state, last.state) == ("stopped", "started")
     assert capsys.readouterr().out.splitlines() == [
         "kilonova api waits: The broker is away.",
@@ -76,18 +76,20 @@ def test_what_does_not_answer_yet_is_waited_for_and_named(tmp_path: Path, capsys
 
 def test_a_start_that_loses_a_deadlock_is_repeated(capsys):
     last = Service()
-    assert start(Row(sa.exc.OperationalError("COMMIT", None, Exception(1213, "Deadlock found")), last)) is last
+    assert (
+        start(ScriptedFactory(sa.exc.OperationalError("COMMIT", None, Exception(1213, "Deadlock found")), last)) is last
+    )
     assert capsys.readouterr().out == "kilonova api waits: Another process was changing the same data.\n"
 
 
-def test_who_is_told_to_stop_waits_no_longer() -> None:
+def test_a_stop_request_ends_the_wait() -> None:
     stopped = threading.Event()
 
     def away() -> None:
         stopped.set()
         raise Unavailable("Nobody is there.")
 
-    assert start(Row(Service(away)), stopped) is None
+    assert start(ScriptedFactory(Service(away)), stopped) is None
 
 
 @pytest.mark.parametrize(
@@ -97,9 +99,9 @@ def test_who_is_told_to_stop_waits_no_longer() -> None:
         (RuntimeError("a defect"), RuntimeError, "a defect"),
     ],
 )
-def test_what_waiting_does_not_mend_is_said_at_once(error: Exception, kind: type[Exception], words: str) -> None:
+def test_a_permanent_error_is_reported_at_once(error: Exception, kind: type[Exception], words: str) -> None:
     with pytest.raises(kind, match=words):
-        start(Row(error, Service()))
+        start(ScriptedFactory(error, Service()))
 
 
 def test_an_address_that_is_taken_is_named_and_the_service_stopped() -> None:
@@ -108,12 +110,12 @@ def test_an_address_that_is_taken_is_named_and_the_service_stopped() -> None:
 
     service = Service(taken)
     with pytest.raises(service_process.AddressUnusable, match=r"at http://127.0.0.1:1: address already in use"):
-        start(Row(service))
+        start(ScriptedFactory(service))
     assert service.state == "stopped"
 
 
 @pytest.mark.background_errors
-def test_a_service_that_can_reads_again_each_time_it_is_asked_to(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_reloadable_service_reloads_on_each_request(caplog: pytest.LogCaptureFixture) -> None:
     asked, done = threading.Event(), threading.Semaphore(0)
     fails = [True, False]
 
@@ -140,7 +142,7 @@ sys.exit(service_process.run("scheduler", argparse.Namespace(config_file=[]), ma
 
 
 @pytest.mark.parametrize(("kind", "said", "code"), [("reloads", "again", 0), ("other", "", -signal.SIGHUP)])
-def test_sighup_makes_those_read_again_that_can_and_ends_the_others(kind: str, said: str, code: int) -> None:
+def test_sighup_reloads_reloadable_services_and_stops_the_others(kind: str, said: str, code: int) -> None:
     command = [sys.executable, "-c", SERVICE, kind]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as made:
         assert made.stdout is not None

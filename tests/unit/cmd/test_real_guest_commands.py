@@ -62,7 +62,7 @@ def test_a_planted_socket_directory_is_not_used(state: Path, capsys: pytest.Capt
     assert "is not a private directory of this user" in capsys.readouterr().err
 
 
-def test_all_problems_of_the_machine_are_told_together(
+def test_all_problems_of_the_machine_are_reported_together(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "unshare").write_text("#!/bin/sh\necho write failed /proc/self/uid_map >&2; exit 1")

@@ -68,7 +68,7 @@ def test_the_state_is_in_the_data_directory_and_its_secrets_are_the_owners(kilon
     assert read.split() == [clouds["kilonova"]["auth"]["password"], "127.0.0.1"]
 
 
-def test_who_listens_on_all_addresses_is_told_what_the_catalogue_says(kilonova: Run) -> None:
+def test_listening_on_all_addresses_prints_the_catalog_address(kilonova: Run) -> None:
     assert "all addresses" not in kilonova("up", "--port", "0", "--detach").stdout
     kilonova("down")
     out = kilonova("up", "--host", "0.0.0.0", "--port", "0", "--detach").stdout

@@ -18,7 +18,7 @@ from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import cell_mappings, hosts
 from kilonova.db.queries.services import register_own
 from kilonova.sql.engine import Database
-from tests.databases import Shared
+from tests.databases import DatabasePool
 
 NODE = {
     "hypervisor_hostname": "here", "hypervisor_type": "fake", "hypervisor_version": 1, "host_ip": None, "vcpus": 4,
@@ -29,7 +29,7 @@ NODE = {
 
 
 @pytest.fixture
-def api(shared: Shared, kind: str, tmp_path: Path) -> Iterator[ApiContext]:
+def api(shared: DatabasePool, kind: str, tmp_path: Path) -> Iterator[ApiContext]:
     """cell1 with the host `here`; cell2 with the host `there`, whose database is gone."""
     api = shared.empty(kind, "api", api_schema.metadata)
     database = shared.empty(kind, "cell", cell_schema.metadata)

@@ -41,7 +41,7 @@ def test_a_host_comes_back_only_after_it_cleaned_up_its_evacuations(api: ApiCont
     services.set_forced_down(api, fenced, cell, forced_down=True)
 
 
-def test_a_cleaned_up_evacuation_stands_against_nothing(api: ApiContext) -> None:
+def test_a_cleaned_up_evacuation_blocks_nothing(api: ApiContext) -> None:
     service, cell = services.get_by_host(api, "here", COMPUTE)
     services.set_forced_down(api, service, cell, forced_down=True)
     migrate(api, "evacuation", "completed")

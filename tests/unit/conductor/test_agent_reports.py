@@ -16,15 +16,15 @@ from kilonova.core import clock, ids, liveness
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import compute_nodes, hosts, services
 from kilonova.sql.engine import Database
-from tests.unit.agent.fakes import Inline
+from tests.unit.agent.fakes import InlineExecutor
 from tests.unit.conftest import CELL
 from tests.workflows.harness import jumping_clock
 
 
-class Rig:
+class ConductorHarness:
     def __init__(self, cell: Database, api: Database, **options: Any) -> None:
         self.cell, self.api = cell, api
-        self.bus = LocalBus(Inline())
+        self.bus = LocalBus(InlineExecutor())
         self.seen: list[tuple[str, int, tuple[str, ...]]] = []
         self.changed: list[str] = []
         desk = AgentReports(cell, api, CELL, self.bus, agent_seen=self._seen, **options)
@@ -66,13 +66,13 @@ def report(host: str, **changes: Any) -> HostReport:
 
 
 @pytest.fixture
-def rig(cell: Database, api: Database) -> Iterator[Rig]:
-    made = Rig(cell, api)
+def rig(cell: Database, api: Database) -> Iterator[ConductorHarness]:
+    made = ConductorHarness(cell, api)
     yield made
     made.bus.close()
 
 
-def test_a_new_host_is_a_node_is_mapped_and_the_scheduler_hears_of_it(rig: Rig) -> None:
+def test_a_new_host_is_a_node_is_mapped_and_the_scheduler_hears_of_it(rig: ConductorHarness) -> None:
     rig.with_scheduler()
     assert rig.report("h1", "h2") == HeartbeatReply(disabled=())
     with rig.cell.read() as connection:
@@ -84,12 +84,12 @@ def test_a_new_host_is_a_node_is_mapped_and_the_scheduler_hears_of_it(rig: Rig) 
     assert rig.changed == ["h1", "h2"]
 
 
-def test_reports_are_taken_while_no_scheduler_runs(rig: Rig) -> None:
+def test_reports_are_taken_while_no_scheduler_runs(rig: ConductorHarness) -> None:
     assert rig.report("h1") == HeartbeatReply(disabled=())
 
 
 def test_hosts_wait_for_discovery_when_it_is_not_automatic(cell: Database, api: Database) -> None:
-    rig = Rig(cell, api, new_hosts=NewHostPolicy(discover=False))
+    rig = ConductorHarness(cell, api, new_hosts=NewHostPolicy(discover=False))
     rig.report("h1")
     assert rig.mapped() == []
 
@@ -111,9 +111,9 @@ def test_discovery_is_automatic_with_an_interval_or_in_one_process(
 
 
 def test_a_new_service_may_start_disabled(cell: Database, api: Database) -> None:
-    rig = Rig(cell, api)
+    rig = ConductorHarness(cell, api)
     rig.report("h1")
-    rig = Rig(cell, api, new_hosts=NewHostPolicy(enable=False))
+    rig = ConductorHarness(cell, api, new_hosts=NewHostPolicy(enable=False))
     assert rig.report("h1", "h2").disabled == ("h2",)
     with cell.read() as connection:
         found = services.get_by_host(connection, ["h1", "h2"])
@@ -123,13 +123,15 @@ def test_a_new_service_may_start_disabled(cell: Database, api: Database) -> None
 
 
 def test_a_host_on_record_that_was_never_mapped_is_mapped_with_its_next_report(cell: Database, api: Database) -> None:
-    Rig(cell, api, new_hosts=NewHostPolicy(discover=False)).report("h1")  # as when we died between the two databases
-    rig = Rig(cell, api)
+    ConductorHarness(cell, api, new_hosts=NewHostPolicy(discover=False)).report(
+        "h1"
+    )  # as when we died between the two databases
+    rig = ConductorHarness(cell, api)
     rig.report("h1")
     assert rig.mapped() == ["h1"]
 
 
-def test_a_host_removed_and_reporting_again_is_mapped_again(rig: Rig) -> None:
+def test_a_host_removed_and_reporting_again_is_mapped_again(rig: ConductorHarness) -> None:
     rig.report("h1")
     with rig.api.write() as connection:
         hosts.unmap_host(connection, "h1")
@@ -140,7 +142,7 @@ def test_a_host_removed_and_reporting_again_is_mapped_again(rig: Rig) -> None:
     assert rig.mapped() == ["h1"]
 
 
-def test_a_node_with_another_uuid_is_refused_and_named(rig: Rig) -> None:
+def test_a_node_with_another_uuid_is_refused_and_named(rig: ConductorHarness) -> None:
     rig.with_scheduler()
     rig.report("h1")
     answer = rig.report("h1", "h2", uuid=ids.new_uuid())
@@ -155,18 +157,18 @@ def untimed(reply: HeartbeatReply) -> HeartbeatReply:
     return msgspec.structs.replace(reply, time=None)
 
 
-def test_a_beat_of_an_unknown_agent_asks_for_reports(rig: Rig) -> None:
+def test_a_heartbeat_of_an_unknown_agent_triggers_host_reports(rig: ConductorHarness) -> None:
     assert untimed(rig.beat()) == HeartbeatReply(unknown=True)
     assert rig.seen == []
 
 
-def test_a_beat_reaches_the_open_commands(rig: Rig) -> None:
+def test_a_heartbeat_reaches_the_open_commands(rig: ConductorHarness) -> None:
     rig.report("h1")
     assert untimed(rig.beat(in_hand=("w/s/1",))) == HeartbeatReply()
     assert rig.seen == [("a1", 1, ("w/s/1",))]
 
 
-def test_a_restarted_agent_with_other_hosts_than_on_record_is_asked_for_reports(rig: Rig) -> None:
+def test_a_restarted_agent_with_other_hosts_than_on_record_is_asked_for_reports(rig: ConductorHarness) -> None:
     rig.report("h1")
     assert not rig.beat(epoch=2, count=1, first=True).unknown
     assert not rig.beat(epoch=2, count=2).unknown
@@ -176,7 +178,7 @@ def test_a_restarted_agent_with_other_hosts_than_on_record_is_asked_for_reports(
     assert not rig.beat(epoch=3, count=1, first=True).unknown
 
 
-def test_a_beat_that_asks_learns_the_disabled_hosts(rig: Rig) -> None:
+def test_a_heartbeat_can_request_the_disabled_hosts(rig: ConductorHarness) -> None:
     rig.report("h1", "h2")
     with rig.cell.write() as connection:
         known = services.find_service(connection, "h2", "nova-compute")
@@ -186,7 +188,7 @@ def test_a_beat_that_asks_learns_the_disabled_hosts(rig: Rig) -> None:
     assert rig.report("h1", "h2").disabled == ("h2",)
 
 
-def test_an_agent_process_of_the_past_is_refused(rig: Rig) -> None:
+def test_an_agent_with_an_old_epoch_is_refused(rig: ConductorHarness) -> None:
     rig.report("h1", epoch=5)
     with pytest.raises(Conflict):
         rig.beat(epoch=4)

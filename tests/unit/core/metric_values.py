@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from kilonova.http.transport import WsgiTransport
 
 
-def look(meters: Any) -> dict[tuple[str, str], float]:
+def read_samples(meters: Any) -> dict[tuple[str, str], float]:
     """Return the value of every sample, keyed by name and label values (without the process label)."""
     status, _, body = WsgiTransport(meters).send("GET", "http://h/metrics", {}, None)
     assert status == 200

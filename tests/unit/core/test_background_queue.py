@@ -5,7 +5,7 @@ import threading
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 
 
-def test_a_rest_bounds_how_much_is_taken_at_a_time_and_ends_with_the_end() -> None:
+def test_a_pause_limits_the_rate_and_ends_when_the_queue_closes() -> None:
     batches: list[list[int]] = []
     begun = threading.Event()
 

@@ -90,7 +90,7 @@ def test_a_folder_that_is_gone_costs_lines_and_no_exception(tmp_path: Path) -> N
         assert (folder / "x.log").read_text().endswith("no such file or directory\nthird\n")
 
 
-def test_the_file_is_moved_on_at_its_size_and_few_are_kept(tmp_path: Path) -> None:
+def test_the_file_is_rotated_at_its_size_and_few_are_kept(tmp_path: Path) -> None:
     path = tmp_path / "x.log"
     with logger(path, max_bytes=25, backups=2) as (log, _):
         for number in range(10):

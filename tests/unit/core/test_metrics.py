@@ -12,7 +12,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from kilonova.core.metrics import DIRECTORY, Meters, Metric, MetricsDirectoryMissing
-from tests.unit.core.metric_values import look, values
+from tests.unit.core.metric_values import read_samples, values
 
 EGGS = Metric("eggs_total", "counter", "Eggs.", ("colour",))
 WAIT = Metric("wait_seconds", "histogram", "Seconds of waiting.", buckets=(0.1, 1.0))
@@ -20,38 +20,38 @@ HENS = Metric("hens", "gauge", "Hens.")
 ROWS = (EGGS, WAIT, HENS)
 
 
-def test_what_was_recorded_before_somebody_looked_is_there() -> None:
+def test_values_recorded_before_the_first_scrape_are_kept() -> None:
     meters = Meters(ROWS)
     meters.record(EGGS, 2, "white")
     meters.record(WAIT, 0.5)
-    first = look(meters)
+    first = read_samples(meters)
     meters.record(EGGS, 1, "white")
     meters.record(EGGS, 1, "brown")
-    second = look(meters)
+    second = read_samples(meters)
     assert (first["eggs_total", "white"], second["eggs_total", "white"], second["eggs_total", "brown"]) == (2, 3, 1)
     assert (first["wait_seconds_bucket", "0.1"], first["wait_seconds_bucket", "1.0"]) == (0, 1)
     assert (first["wait_seconds_count", ""], first["wait_seconds_sum", ""]) == (1, 0.5)
 
 
 def test_a_metric_without_labels_is_there_before_anything_happens() -> None:
-    assert look(Meters(ROWS))["wait_seconds_count", ""] == 0
+    assert read_samples(Meters(ROWS))["wait_seconds_count", ""] == 0
 
 
-def test_gauges_are_read_when_somebody_looks() -> None:
+def test_gauges_are_read_at_each_scrape() -> None:
     meters, hens = Meters(ROWS), [1.0]
     meters.watch(lambda: [(HENS, hens[0])])
-    assert look(meters)["hens", ""] == 1
+    assert read_samples(meters)["hens", ""] == 1
     hens[0] = 7
-    assert look(meters)["hens", ""] == 7
+    assert read_samples(meters)["hens", ""] == 7
 
 
 def test_meters_of_one_process_do_not_see_each_other() -> None:
     one, other = Meters(ROWS), Meters(ROWS)
     one.record(WAIT, 0.1)
-    assert (look(one)["wait_seconds_count", ""], look(other)["wait_seconds_count", ""]) == (1, 0)
+    assert (read_samples(one)["wait_seconds_count", ""], read_samples(other)["wait_seconds_count", ""]) == (1, 0)
 
 
-def test_threads_lose_nothing_whenever_the_first_look_comes() -> None:
+def test_threads_lose_nothing_during_the_first_scrape() -> None:
     meters, begin = Meters(ROWS), threading.Barrier(5)
 
     def lay() -> None:
@@ -63,10 +63,10 @@ def test_threads_lose_nothing_whenever_the_first_look_comes() -> None:
     for thread in threads:
         thread.start()
     begin.wait(60)
-    look(meters)
+    read_samples(meters)
     for thread in threads:
         thread.join()
-    assert look(meters)["eggs_total", "white"] == 8000
+    assert read_samples(meters)["eggs_total", "white"] == 8000
 
 
 LAZY = """

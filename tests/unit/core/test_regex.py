@@ -45,11 +45,11 @@ def test_an_expression_is_found_anywhere(pattern: str, text: str, found: bool) -
         "(" * 5000,
     ],
 )
-def test_what_is_no_expression(pattern: str) -> None:
+def test_invalid_expressions(pattern: str) -> None:
     assert not is_regex(pattern)
 
 
-def test_null_and_no_expression_hold_nothing() -> None:
+def test_null_and_invalid_expressions_match_nothing() -> None:
     assert not sql_regexp("a", None)
     assert not sql_regexp("(", "(")
 

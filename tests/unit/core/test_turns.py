@@ -35,7 +35,7 @@ class Holder:
             self.end.wait(LONG)
 
 
-def test_one_thread_at_a_time_has_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_thread_at_a_time_holds_the_token(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run_token, "MAX_HOLD_SECONDS", LONG)
     inside, most = 0, 0
     guard = threading.Lock()
@@ -73,7 +73,7 @@ def test_a_thread_that_takes_long_delays_the_others_once() -> None:
         pass
 
 
-def test_who_only_waits_lets_others_have_their_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_waiting_thread_releases_the_token(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run_token, "MAX_HOLD_SECONDS", LONG)
     done, asleep = threading.Event(), threading.Event()
 
@@ -95,7 +95,7 @@ def test_who_only_waits_lets_others_have_their_turns(monkeypatch: pytest.MonkeyP
     thread.join()
 
 
-def test_a_turn_inside_a_turn_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_token_is_reentrant(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run_token, "MAX_HOLD_SECONDS", LONG)
     with run_token.hold():
         with run_token.hold():
@@ -106,7 +106,7 @@ def test_a_turn_inside_a_turn_changes_nothing(monkeypatch: pytest.MonkeyPatch) -
         assert other.is_alive()  # the outer turn still counts
 
 
-def test_threads_of_processes_without_turns_work_at_the_same_time() -> None:
+def test_threads_run_concurrently_when_the_token_is_disabled() -> None:
     run_token.disable()
     holder = Holder()
     with run_token.hold():
@@ -114,7 +114,7 @@ def test_threads_of_processes_without_turns_work_at_the_same_time() -> None:
     holder.thread.join()
 
 
-def test_a_thread_that_wakes_after_its_turn_has_come_and_gone_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_thread_that_wakes_after_others_overtook_it_continues(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine, a thread may learn so late that its time-out has passed that others have overtaken it."""
     holders = [Holder()]
 

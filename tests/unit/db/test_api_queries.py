@@ -198,7 +198,7 @@ def test_a_server_without_a_cell_is_counted_changed_and_cancelled(api: Database)
     assert requests.find_deleted(api, [first, second, "none"]) == [second, "none"]
 
 
-def test_requests_that_wait_for_a_cell_and_the_boots_under_way_are_told(api: Database) -> None:
+def test_requests_that_wait_for_a_cell_and_running_boots_are_listed(api: Database) -> None:
     made = [one.server.uuid for one in waiting(api, 2)]
     with api.write() as connection:
         params = {"servers": made}

@@ -101,7 +101,7 @@ def test_servers_that_no_workflow_attends_to_are_found(cell: Database) -> None:
         assert reconciliation.list_held_workflows(connection, before) == []
 
 
-def test_moves_that_are_not_over_are_told_from_those_that_are(cell: Database) -> None:
+def test_unfinished_moves_are_distinguished_from_finished_ones(cell: Database) -> None:
     under_way, over = move(cell, "s1", "migrating"), move(cell, "s2", "confirmed")
     with cell.read() as connection:
         assert reconciliation.find_active_migrations(connection, [under_way, over, "none"]) == {under_way}
@@ -109,7 +109,7 @@ def test_moves_that_are_not_over_are_told_from_those_that_are(cell: Database) ->
         assert reconciliation.find_active_migrations(connection, []) == set()
 
 
-def test_agents_and_the_nodes_behind_an_id_are_told(cell: Database) -> None:
+def test_agents_and_the_nodes_behind_an_id_are_found(cell: Database) -> None:
     hosts.register(cell, "a1", 7, 74, nodes("h2", "h1"))
     with cell.read() as connection:
         assert hosts.has_agent(connection, "a1")

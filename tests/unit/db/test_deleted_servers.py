@@ -13,7 +13,7 @@ from kilonova.db.cell_schema import instances
 from kilonova.db.queries import quota_usage, reconciliation
 from kilonova.db.queries.servers import FIELDS
 from kilonova.sql.engine import Database
-from tests.reads import Meter, analyse
+from tests.reads import ReadMeter, analyse
 from tests.unit.db.rows import server
 
 START: Final = datetime(2026, 1, 1)
@@ -33,7 +33,7 @@ def test_a_look_at_all_servers_reads_no_deleted_ones(cell: Database) -> None:
     analyse(cell, "instances")
     engine = sa.create_engine(cell.url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
-        scan, meter = Meter(connection), Meter(connection)
+        scan, meter = ReadMeter(connection), ReadMeter(connection)
         scan.execute(sa.select(sa.func.count()).where(instances.c.launched_on.is_(None)))
         reader: Any = meter
         found = reconciliation.list_idle_page(reader, None)
@@ -53,7 +53,7 @@ def test_a_look_at_all_mappings_reads_none_of_deleted_servers(api: Database) -> 
         analyse(api, "instance_mappings")
     engine = sa.create_engine(api.url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
-        scan, meter = Meter(connection), Meter(connection)
+        scan, meter = ReadMeter(connection), ReadMeter(connection)
         scan.execute(sa.select(sa.func.count()).where(instance_mappings.c.vcpus == 0))
         reader: Any = meter
         assert len(reconciliation.list_mapping_page(reader, 0)) == 9

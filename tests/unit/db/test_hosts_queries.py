@@ -16,7 +16,7 @@ from tests.unit.conftest import CELL
 from tests.unit.db.rows import node, nodes
 
 
-class Later(clock.SystemClock):
+class ManualClock(clock.SystemClock):
     """A clock that stands still until it is moved."""
 
     def __init__(self) -> None:
@@ -30,8 +30,8 @@ class Later(clock.SystemClock):
 
 
 @pytest.fixture
-def time() -> Iterator[Later]:
-    made = Later()
+def time() -> Iterator[ManualClock]:
+    made = ManualClock()
     with clock.use(made):
         yield made
 
@@ -76,7 +76,7 @@ def test_a_host_that_comes_with_another_agent_belongs_to_it(cell: Database) -> N
     assert found.agent == "a2"
 
 
-def test_a_host_of_an_agent_that_is_alive_is_not_anothers_until_it_is_silent(cell: Database, time: Later) -> None:
+def test_a_host_cannot_be_taken_over_until_its_agent_is_down(cell: Database, time: ManualClock) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1"))
     time.seconds = 60
     hosts.record_heartbeat(cell, "a1", 1)
@@ -113,14 +113,14 @@ def test_registering_says_which_hosts_are_disabled(cell: Database) -> None:
         assert hosts.list_disabled_hosts(connection, "a2") == ()
 
 
-def test_a_beat_is_one_statement_whatever_the_number_of_hosts(cell: Database) -> None:
+def test_a_heartbeat_is_one_statement_whatever_the_number_of_hosts(cell: Database) -> None:
     hosts.register(cell, "a1", 1, 74, nodes(*(f"h{number}" for number in range(50))))
     with recorded(cell) as statements:
         assert hosts.record_heartbeat(cell, "a1", 1) == hosts.HeartbeatResult(True)
     assert statements.verbs == ["UPDATE", "COMMIT"]
 
 
-def test_a_beat_of_a_new_epoch_is_a_restart_and_one_of_an_old_epoch_is_refused(cell: Database) -> None:
+def test_a_heartbeat_of_a_new_epoch_is_a_restart_and_of_an_old_epoch_is_refused(cell: Database) -> None:
     assert hosts.record_heartbeat(cell, "a1", 5) == hosts.HeartbeatResult(False)
     hosts.register(cell, "a1", 5, 74, nodes("h1", "h2"))
     assert hosts.record_heartbeat(cell, "a1", 6) == hosts.HeartbeatResult(True, True)
@@ -132,7 +132,7 @@ def test_a_beat_of_a_new_epoch_is_a_restart_and_one_of_an_old_epoch_is_refused(c
     assert count(cell, services) == 2
 
 
-def test_hosts_that_an_agent_no_longer_has_are_taken_from_it_and_go_down(cell: Database, time: Later) -> None:
+def test_hosts_that_an_agent_no_longer_has_are_taken_from_it_and_go_down(cell: Database, time: ManualClock) -> None:
     hosts.register(cell, "a1", 1, 74, nodes("h1", "h2"))
     assert hosts.check_host_count(cell, "a1", 2)
     time.seconds = 30
@@ -146,7 +146,7 @@ def test_hosts_that_an_agent_no_longer_has_are_taken_from_it_and_go_down(cell: D
     assert up == {"h1": True, "h2": False}
 
 
-def test_the_agent_of_a_host_is_up_while_it_beats(cell: Database, time: Later) -> None:
+def test_the_agent_of_a_host_is_up_while_it_sends_heartbeats(cell: Database, time: ManualClock) -> None:
     hosts.register(cell, "a1", 5, 74, nodes("h1"))
     with cell.read() as connection:
         assert hosts.find_agent(connection, "h1", 60) == hosts.HostAgent("a1", 5, True, alive=True)
@@ -155,7 +155,7 @@ def test_the_agent_of_a_host_is_up_while_it_beats(cell: Database, time: Later) -
         assert hosts.find_agent(connection, "elsewhere", 60) is None
 
 
-def test_the_directory_answers_from_its_cache_for_some_seconds(cell: Database, time: Later) -> None:
+def test_the_directory_answers_from_its_cache_for_some_seconds(cell: Database, time: ManualClock) -> None:
     directory = hosts.AgentDirectory(lambda: (cell,), 60)
     assert directory.find_agent("h1") is None
     hosts.register(cell, "a1", 1, 74, nodes("h1"))

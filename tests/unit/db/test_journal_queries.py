@@ -89,7 +89,7 @@ def test_a_row_can_be_claimed_by_its_owner_and_by_others_only_after_the_lease(
     assert other.claim(connection, "w1") is not None
 
 
-def test_what_is_over_or_held_is_nobodys_to_claim(connection: Connection, mine: sql.Journal) -> None:
+def test_finished_and_held_workflows_cannot_be_claimed(connection: Connection, mine: sql.Journal) -> None:
     sql.insert(connection, sql.CELL, NEW, held=True)
     assert (mine.claim(connection, "w1"), mine.list_orphans(connection, 9)) == (None, [])
     assert [live.state for live in sql.list_live(connection, sql.CELL, "s1")] == ["held"]
@@ -102,7 +102,7 @@ def test_what_is_over_or_held_is_nobodys_to_claim(connection: Connection, mine: 
     assert sql.list_live(connection, sql.CELL, "s1") == []
 
 
-def test_a_deadline_is_told_as_time_left_by_the_databases_clock(connection: Connection, mine: sql.Journal) -> None:
+def test_a_deadline_is_returned_as_time_left_by_the_database_clock(connection: Connection, mine: sql.Journal) -> None:
     epoch = _taken(mine, connection)
     for wake_ms, low, high in ((5000, 3000, 5000), (-5000, -7000, -5000)):
         mine.write(connection, "w1", epoch, state="parked", step=0, log="{}", wake_ms=wake_ms)
@@ -127,7 +127,7 @@ def test_events_are_kept_in_order_for_live_subjects_only(connection: Connection,
     assert mine.list_events(connection, "s1") == []
 
 
-def test_pruning_takes_old_ends_and_events_of_nobody(connection: Connection, mine: sql.Journal) -> None:
+def test_pruning_deletes_old_finished_workflows_and_orphaned_events(connection: Connection, mine: sql.Journal) -> None:
     epoch = _taken(mine, connection)
     sql.add_event(connection, sql.CELL, "s1", "e", "k", {})
     assert mine.prune(connection, -60) == 0

@@ -20,8 +20,8 @@ from kilonova.db.queries.server_filters import ServerFilter
 from kilonova.db.queries.server_lists import Order
 from kilonova.db.queries.servers import FIELDS
 from kilonova.sql.engine import Database
-from tests.databases import Shared
-from tests.reads import Meter, analyse
+from tests.databases import DatabasePool
+from tests.reads import ReadMeter, analyse
 from tests.unit.db.rows import server
 
 SERVERS: Final = 10_000
@@ -51,7 +51,7 @@ def a_server(number: int) -> Server:
 
 
 @pytest.fixture(scope="module", params=["sqlite", "postgresql", "mariadb"])
-def cloud(shared: Shared, request: pytest.FixtureRequest) -> Iterator[Database]:
+def cloud(shared: DatabasePool, request: pytest.FixtureRequest) -> Iterator[Database]:
     """A cell with many servers and fresh statistics."""
     database = shared.empty(request.param, "cell", cell_schema.metadata)
     made = [a_server(number) for number in range(SERVERS)]
@@ -77,11 +77,11 @@ def least(cloud: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
     monkeypatch.setattr(server_search, "MAX_SORTED", 5 * PAGE)
     engine = sa.create_engine(cloud.url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
-        scan = Meter(connection)
+        scan = ReadMeter(connection)
         scan.execute(sa.select(sa.func.count()).where(instances.c.launched_on.is_(None)))
 
         def check(wanted: ServerFilter, order: Order, marker: Server | None = None) -> None:
-            meter: Any = Meter(connection)
+            meter: Any = ReadMeter(connection)
             server_lists.list_page(meter, wanted, order, PAGE, marker)
             assert meter.cost < scan.cost / 3, (scan.cost, "\n".join(meter.texts))
 

@@ -40,7 +40,7 @@ def test_services_are_listed_by_host_and_binary(full: Database) -> None:
         assert list(services.get_by_host(connection, ["h2", "ctl", "none"])) == ["h2"]
 
 
-class Later(clock.SystemClock):
+class FutureClock(clock.SystemClock):
     """The machine's clock, 61 seconds on."""
 
     def utcnow(self) -> datetime:
@@ -50,9 +50,9 @@ class Later(clock.SystemClock):
         return super().monotonic() + 61
 
 
-def test_a_compute_service_lives_by_its_agents_beat(full: Database) -> None:
+def test_a_compute_service_is_up_by_its_agents_heartbeat(full: Database) -> None:
     assert find(full).is_up(clock.utcnow(), 60)
-    with clock.use(Later()):
+    with clock.use(FutureClock()):
         assert not find(full).is_up(clock.utcnow(), 60)
     hosts.record_heartbeat(full, "a1", 1)
     found = find(full)
@@ -60,7 +60,7 @@ def test_a_compute_service_lives_by_its_agents_beat(full: Database) -> None:
     assert found.updated_at == found.last_seen_up
 
 
-def test_our_own_services_live_by_their_own_beats(full: Database) -> None:
+def test_controller_services_are_up_by_their_own_heartbeats(full: Database) -> None:
     before = find(full, "ctl", "nova-conductor")
     rows = services.register_own(full, "ctl", OWN, 75)
     assert services.record_heartbeat(full, rows) == 2
@@ -71,7 +71,7 @@ def test_our_own_services_live_by_their_own_beats(full: Database) -> None:
     assert after.last_seen_up > before.last_seen_up
 
 
-def test_a_forced_down_service_is_down_however_it_beats(full: Database) -> None:
+def test_a_forced_down_service_is_down_despite_heartbeats(full: Database) -> None:
     with full.write() as connection:
         services.set_forced_down(connection, find(full).id, forced_down=True)
     assert not find(full).is_up(clock.utcnow(), 60)
@@ -114,7 +114,9 @@ def test_a_deleted_service_is_gone_and_may_come_and_go_again(full: Database) -> 
 
 
 @pytest.mark.parametrize(("interval", "down", "expected"), [(10, 60, 60), (60, 60, 150), (100, 60, 250)])
-def test_beats_as_rare_as_the_down_time_raise_it(interval: float, down: float, expected: float) -> None:
+def test_a_report_interval_as_long_as_the_down_time_raises_the_down_time(
+    interval: float, down: float, expected: float
+) -> None:
     assert liveness.get_down_time(interval, down) == expected
 
 
@@ -128,5 +130,7 @@ def test_beats_as_rare_as_the_down_time_raise_it(interval: float, down: float, e
         (False, True, False, "MAINTENANCE"),
     ],
 )
-def test_forced_down_outranks_disabled_outranks_silence(up: bool, disabled: bool, forced: bool, expected: str) -> None:
+def test_forced_down_outranks_disabled_outranks_missing_heartbeats(
+    up: bool, disabled: bool, forced: bool, expected: str
+) -> None:
     assert liveness.host_status(up=up, disabled=disabled, forced_down=forced) == expected

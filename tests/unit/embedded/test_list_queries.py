@@ -24,7 +24,7 @@ from kilonova.embedded.list_queries import (
 from kilonova.embedded.store import MarkerNotFound
 from kilonova.sql.engine import Database
 from kilonova.sql.types import Timestamp
-from tests.databases import Shared
+from tests.databases import DatabasePool
 
 metadata = sa.MetaData()
 CARS = sa.Table(
@@ -73,7 +73,7 @@ ORDERS = [
 
 
 @pytest.fixture
-def database(shared: Shared, kind: str) -> Database:
+def database(shared: DatabasePool, kind: str) -> Database:
     database = shared.empty(kind, "cars", metadata)
     with database.write() as c:
         c.execute(sa.insert(CARS), ROWS)

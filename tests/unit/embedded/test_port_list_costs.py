@@ -15,8 +15,8 @@ from kilonova.embedded.network import tables
 from kilonova.embedded.network.ports import PORT
 from kilonova.embedded.network.tables import PORTS
 from kilonova.sql.engine import Database
-from tests.databases import Shared
-from tests.reads import Meter, analyse
+from tests.databases import DatabasePool
+from tests.reads import ReadMeter, analyse
 
 MANY: Final = 3600
 PAGE: Final = 5
@@ -52,7 +52,7 @@ def a_port(number: int) -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module", params=["sqlite", "postgresql", "mariadb"])
-def cloud(shared: Shared, request: pytest.FixtureRequest) -> Iterator[Database]:
+def cloud(shared: DatabasePool, request: pytest.FixtureRequest) -> Iterator[Database]:
     """A network service with many ports and fresh statistics."""
     database = shared.empty(request.param, "network", tables.METADATA)
     ports = [a_port(number) for number in range(MANY)]
@@ -94,11 +94,11 @@ def least(cloud: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
     monkeypatch.setattr(list_queries, "MAX_SORTED_ROWS", 10 * PAGE)
     engine = sa.create_engine(cloud.url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
-        scan = Meter(connection)
+        scan = ReadMeter(connection)
         scan.execute(sa.select(sa.func.count()).where(PORTS.c.fixed_ips.is_not(None)))
 
         def check(wanted: Conditions, *order: tuple[str, bool], marker: str | None = None) -> list[Any]:
-            meter: Any = Meter(connection)
+            meter: Any = ReadMeter(connection)
             found = fetch_page(meter, PORTS, wanted, order, PAGE, marker)
             assert meter.cost < scan.cost / 3, (scan.cost, "\n".join(meter.texts))
             return found

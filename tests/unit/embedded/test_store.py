@@ -7,7 +7,7 @@ import sqlalchemy as sa
 
 from kilonova.embedded.store import BadFilter, Duplicate, MarkerNotFound, Rows, Unstorable, paginate
 from kilonova.sql.engine import Database
-from tests.databases import Shared
+from tests.databases import DatabasePool
 
 metadata = sa.MetaData()
 THINGS = Rows(
@@ -22,7 +22,7 @@ THINGS = Rows(
 
 
 @pytest.fixture
-def database(shared: Shared, kind: str) -> Database:
+def database(shared: DatabasePool, kind: str) -> Database:
     database = shared.empty(kind, "things", metadata)
     with database.write() as connection:
         for key, number in (("a", 1), ("b", None), ("c", 2)):
@@ -109,7 +109,7 @@ def test_pages_follow_each_other_without_gap_or_overlap() -> None:
 
 
 @pytest.mark.integration
-def test_a_value_that_the_database_cannot_keep_is_refused(shared: Shared) -> None:
+def test_a_value_that_the_database_cannot_keep_is_refused(shared: DatabasePool) -> None:
     database = shared.empty("postgresql", "things", metadata)
     with pytest.raises(Unstorable, match="A value is too long"), database.write() as connection:
         THINGS.insert(connection, {"id": "i" * 37, "number": None, "flag": None})

@@ -18,7 +18,7 @@ VERSIONS = Versions("compute", {"2.1": "", "2.2": "", "2.10": ""}, legacy_header
 
 
 @dataclass(frozen=True)
-class Answer:
+class AppResponse:
     status: int
     headers: list[tuple[str, str]]
     data: bytes
@@ -56,7 +56,7 @@ def ask(
     context: bool = True,
     version: str | None = None,
     **headers: str,
-) -> Answer:
+) -> AppResponse:
     """Send a request and return its response. `path` includes the query; keywords such as `Accept` are headers."""
     path, _, query = path.partition("?")
     ctx = Context(project_id="abc0", user_id="u", roles=["member"], overwrite=False) if context else None
@@ -77,10 +77,10 @@ def ask(
         environ["CONTENT_TYPE" if name == "Content_Type" else f"HTTP_{name.upper()}"] = value
     started: list[Any] = []
     data = b"".join(to(environ, lambda status, fields: started.extend((status, fields))))
-    return Answer(int(started[0][:3]), started[1], data)
+    return AppResponse(int(started[0][:3]), started[1], data)
 
 
-class Allow:
+class AllowPolicy:
     """A policy that grants the given rules to everybody."""
 
     def __init__(self, *rules: str) -> None:
@@ -96,4 +96,4 @@ class Allow:
             raise Forbidden(f"Policy doesn't allow {rule} to be performed.")
 
 
-NOBODY: Policy = Allow()
+NOBODY: Policy = AllowPolicy()

@@ -22,7 +22,7 @@ from tests.unit.core.log_capture import (
     text_of,
     written,
 )
-from tests.unit.core.metric_values import look
+from tests.unit.core.metric_values import read_samples
 
 
 def weigh(req: AnyRequest) -> dict[str, Any]:
@@ -87,7 +87,9 @@ def test_requests_are_counted_by_operation_and_class_of_status() -> None:
     ):
         to.send(method, f"http://h{path}", {}, None)
     to.send("POST", "http://h/plums/1/action", {}, b'{"peel": null}')
-    counts = {what: n for (name, what), n in look(meters).items() if name == "kilonova_http_request_seconds_count"}
+    counts = {
+        what: n for (name, what), n in read_samples(meters).items() if name == "kilonova_http_request_seconds_count"
+    }
     assert counts == {
         "GET /plums/{id} orchard 2xx": 2,
         "GET /plums/{id} orchard 4xx": 1,

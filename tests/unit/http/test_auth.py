@@ -32,7 +32,7 @@ def ask(auth: Auth, method: str = "GET", /, **headers: str) -> dict[str, Any]:
     return {"refused": refusal.status} if refusal else found
 
 
-class Later(clock.SystemClock):
+class OffsetClock(clock.SystemClock):
     """The machine's clock, moved forward by hand."""
 
     offset = 0.0
@@ -43,7 +43,7 @@ class Later(clock.SystemClock):
 
 @pytest.fixture
 def later() -> Any:
-    moved = Later()
+    moved = OffsetClock()
     with clock.use(moved):
         yield moved
 
@@ -81,7 +81,7 @@ def test_an_expired_token_proves_nothing(auth: Auth, keystone: Keystone) -> None
     assert ask(auth, x_auth_token="t") == {}
 
 
-def test_a_token_is_checked_again_after_a_minute(auth: Auth, keystone: Keystone, later: Later) -> None:
+def test_a_token_is_checked_again_after_a_minute(auth: Auth, keystone: Keystone, later: OffsetClock) -> None:
     keystone.tokens["t"] = token("u1")
     ask(auth, x_auth_token="t")
     later.offset = CACHE_SECONDS - 1
@@ -92,7 +92,7 @@ def test_a_token_is_checked_again_after_a_minute(auth: Auth, keystone: Keystone,
     assert keystone.validations == ["t", "t"]
 
 
-def test_a_token_is_not_remembered_beyond_its_end(auth: Auth, keystone: Keystone, later: Later) -> None:
+def test_a_token_is_not_remembered_beyond_its_end(auth: Auth, keystone: Keystone, later: OffsetClock) -> None:
     keystone.tokens["t"] = token("u1", seconds=20)
     ask(auth, x_auth_token="t")
     keystone.tokens["t"] = token("u1", seconds=-1)
@@ -158,7 +158,7 @@ def test_a_service_token_without_the_service_role_refuses_the_request(auth: Auth
     assert ask(auth, x_auth_token="t", x_service_token="s") == {}
 
 
-def test_a_silent_identity_service_is_503_not_401(auth: Auth, keystone: Keystone) -> None:
+def test_an_unreachable_identity_service_is_503_not_401(auth: Auth, keystone: Keystone) -> None:
     keystone.broken = True
     assert ask(auth, x_auth_token="t")["refused"].startswith("503")
 

@@ -17,7 +17,7 @@ from kilonova.http.operation import AnyRequest, Op
 from kilonova.http.transport import WsgiTransport
 from kilonova.sql.engine import Database
 from tests.deploy.servers import SERVERS, databases
-from tests.unit.http.ask import Answer, app, ask
+from tests.unit.http.ask import AppResponse, app, ask
 
 
 def over(database: Database) -> App:
@@ -36,7 +36,7 @@ def narrow(tmp_path: Path) -> Iterator[Database]:
     database.dispose()
 
 
-def is_told_to_come_again(answer: Answer) -> bool:
+def is_retry_response(answer: AppResponse) -> bool:
     return answer.status == 503 and answer.header("Retry-After") == ["3"]
 
 
@@ -44,7 +44,7 @@ def test_no_connection_of_the_pool_is_503_until_there_is_one(narrow: Database, c
     to = over(narrow)
     with narrow.read():
         refused = ask(to, "GET", "/things")
-    assert is_told_to_come_again(refused)
+    assert is_retry_response(refused)
     assert refused.body["serviceUnavailable"]["message"].endswith("try again in a moment.")
     assert "QueuePool limit" in caplog.text
     assert "Traceback" not in caplog.text
@@ -110,7 +110,7 @@ def test_a_server_with_too_many_connections_is_503(limited: sa.URL) -> None:
     holder, other = Database(address, pool_size=1), Database(address)
     to = over(other)
     with holder.read():
-        assert is_told_to_come_again(ask(to, "GET", "/things"))
+        assert is_retry_response(ask(to, "GET", "/things"))
     holder.dispose()
     assert ask(to, "GET", "/things").status == 200
     other.dispose()

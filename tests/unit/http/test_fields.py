@@ -84,12 +84,12 @@ def test_what_fits_a_type(kind: f.Type, good: list[Any], bad: list[Any]) -> None
 
 
 @pytest.mark.parametrize("text", [*f.TRUE_WORDS, *f.FALSE_WORDS, True, False])
-def test_words_for_truth_become_truth(text: Any) -> None:
+def test_boolean_strings_become_booleans(text: Any) -> None:
     assert BodyReader(f.BOOL, None).read(text) is (text in f.TRUE_WORDS or text is True)
 
 
 @pytest.mark.parametrize("value", ["tRue", "y", "t", "", 1, 0, None, [True]])
-def test_other_words_are_no_truth(value: Any) -> None:
+def test_other_strings_are_not_booleans(value: Any) -> None:
     assert not fits(f.BOOL, value)
 
 
@@ -166,15 +166,15 @@ def server(**values: Any) -> dict[str, Any]:
         ({"user_data": None}, None),
     ],
 )
-def test_a_new_server_may_say_from_when_to_when(values: dict[str, Any], versions: str | None) -> None:
+def test_server_create_fields_by_microversion(values: dict[str, Any], versions: str | None) -> None:
     assert first(server_schemas.CREATE, server(**values)) == versions
 
 
-def test_networks_must_be_said_from_2_37() -> None:
+def test_networks_are_required_from_2_37() -> None:
     assert first(server_schemas.CREATE, {"server": {"name": "s", "flavorRef": "1"}}) == "2.1 2.37"
 
 
-def test_hints_are_open_and_the_server_is_not() -> None:
+def test_unknown_keys_are_allowed_in_hints_but_not_in_the_server() -> None:
     assert fits(server_schemas.CREATE, server() | {"os:scheduler_hints": {"mine": {"a": 1}}})
     assert fits(server_schemas.CREATE, server() | {"OS-SCH-HNT:scheduler_hints": {"group": UUID}})
     assert not fits(server_schemas.CREATE, server() | {"os:scheduler_hints": {"group": "x"}})
@@ -194,7 +194,7 @@ def test_hints_are_open_and_the_server_is_not() -> None:
         ({"accessIPv4": "127.0.0.1"}, "2.1"),
     ],
 )
-def test_a_server_may_be_changed_from_when(values: dict[str, Any], versions: str | None) -> None:
+def test_server_update_fields_by_microversion(values: dict[str, Any], versions: str | None) -> None:
     assert first(server_schemas.UPDATE, {"server": values}) == versions
 
 
@@ -209,7 +209,7 @@ def test_a_server_may_be_changed_from_when(values: dict[str, Any], versions: str
         ({"name": "kä", "public_key": "x"}, None),
     ],
 )
-def test_a_key_pair_may_say_from_when_to_when(values: dict[str, Any], versions: str | None) -> None:
+def test_key_pair_fields_by_microversion(values: dict[str, Any], versions: str | None) -> None:
     assert first(keypairs.CREATE, {"keypair": values}) == versions
 
 
@@ -221,7 +221,7 @@ def test_a_key_pair_may_say_from_when_to_when(values: dict[str, Any], versions: 
         ({"delete_on_termination": True}, "2.79"),
     ],
 )
-def test_a_volume_attachment_may_say_from_when(values: dict[str, Any], versions: str) -> None:
+def test_volume_attachment_fields_by_microversion(values: dict[str, Any], versions: str) -> None:
     body = {"volumeAttachment": {"volumeId": UUID} | values}
     assert first(server_volume_attachments.CREATE, body) == versions
 

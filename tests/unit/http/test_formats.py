@@ -9,7 +9,7 @@ assert operations  # brings every resource's own formats
 
 
 @pytest.mark.parametrize("word", sorted(string_formats.FORMATS))
-def test_what_a_person_is_told_of_a_format_is_a_sentence(word: str) -> None:
+def test_each_format_is_described_in_a_sentence(word: str) -> None:
     said = string_formats.get_error_text(word)
     assert said.startswith("It ")
     assert said.endswith(".")
@@ -23,7 +23,7 @@ def test_what_a_person_is_told_of_a_format_is_a_sentence(word: str) -> None:
         ("integer:|", "It is not an integer."),
     ],
 )
-def test_bounds_of_integers_are_told(word: str, said: str) -> None:
+def test_bounds_of_integers_are_described(word: str, said: str) -> None:
     assert string_formats.get_error_text(word) == said
 
 

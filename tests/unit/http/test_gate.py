@@ -14,7 +14,7 @@ from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import MICROVERSIONS
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, parse
-from tests.http.bad_input.bodies import places, with_value
+from tests.http.bad_input.bodies import iter_field_paths, with_value
 
 
 def schemas() -> list[tuple[str, dict[str, Any]]]:
@@ -67,9 +67,9 @@ VALUES = st.recursive(
 
 @settings(max_examples=300, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
-def test_whatever_one_takes_the_other_takes(data: st.DataObject) -> None:
+def test_both_validators_accept_the_same_bodies(data: st.DataObject) -> None:
     name, schema = data.draw(st.sampled_from(SCHEMAS))
-    place = data.draw(st.sampled_from(list(places(schema))))
+    place = data.draw(st.sampled_from(list(iter_field_paths(schema))))
     body = with_value(schema, place, data.draw(VALUES))
     validator = Validator(schema)
     exact = not any(True for _ in validator._get_python_validator().iter_errors(body))
@@ -80,7 +80,7 @@ def test_whatever_one_takes_the_other_takes(data: st.DataObject) -> None:
 
 
 @pytest.mark.parametrize("schema", [schema for _, schema in SCHEMAS], ids=[name for name, _ in SCHEMAS])
-def test_a_schema_is_one(schema: dict[str, Any]) -> None:
+def test_every_schema_is_valid(schema: dict[str, Any]) -> None:
     jsonschema.Draft4Validator.check_schema(schema)
     before = copy.deepcopy(schema)
     Validator(schema).is_valid({})

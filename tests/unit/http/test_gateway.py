@@ -82,7 +82,7 @@ def test_the_environment_has_the_address_as_it_was_sent_and_as_it_was_meant(app:
     assert environ["wsgi.input_terminated"]
 
 
-def test_names_of_headers_keep_their_case_and_nobody_is_told_what_the_server_is(port: int) -> None:
+def test_header_names_keep_their_case_and_no_server_header_is_sent(port: int) -> None:
     answer = ask(port, b"GET / HTTP/1.1\r\n" + END)
     assert b"\r\nX-Subject-Token: t\r\n" in answer
     assert b"server:" not in answer.lower()
@@ -116,7 +116,7 @@ def test_of_a_body_in_chunks_that_is_too_long_little_more_than_the_limit_is_kept
     assert app.environs[0]["HTTP_TRANSFER_ENCODING"] == "chunked"
 
 
-def test_a_client_that_expects_to_be_told_sends_its_body_only_when_somebody_reads_it(app: App, port: int) -> None:
+def test_100_continue_is_sent_only_when_the_application_reads_the_body(app: App, port: int) -> None:
     head = b"PUT /files/%s HTTP/1.1\r\nContent-Length: 5\r\nExpect: 100-continue\r\n"
     assert ask(port, head % b"refused" + END).startswith(b"HTTP/1.1 200 OK\r\n")
     waiting = client(port, head % b"1" + END)
@@ -191,7 +191,7 @@ def test_a_malformed_request_is_refused_and_what_follows_it_is_not_read(app: App
     assert app.read == []
 
 
-def test_what_a_client_sends_ahead_is_answered_in_order_and_not_without_end(app: App, port: int) -> None:
+def test_pipelined_requests_are_answered_in_order_and_are_limited(app: App, port: int) -> None:
     answers = ask(port, b"GET /1 HTTP/1.1\r\nHost: x\r\n\r\nGET /2 HTTP/1.1\r\n" + END)
     assert answers.count(b"HTTP/1.1 200 OK") == 2
     assert [environ["PATH_INFO"] for environ in app.environs] == ["/1", "/2"]

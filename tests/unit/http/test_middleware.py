@@ -67,7 +67,9 @@ def test_a_token_without_a_user_is_a_plain_401(app: Any, keystone: Keystone) -> 
     assert call(app, HTTP_X_AUTH_TOKEN="t")[0] == 401
 
 
-def test_a_silent_identity_service_answers_503_before_the_application(app: Any, keystone: Keystone, echo: Echo) -> None:
+def test_an_unreachable_identity_service_gives_503_before_the_application(
+    app: Any, keystone: Keystone, echo: Echo
+) -> None:
     keystone.broken = True
     status, headers, _ = call(app, HTTP_X_AUTH_TOKEN="t")
     assert status == 503

@@ -18,7 +18,7 @@ from kilonova.http.openapi import build_document, convert_schema
 from kilonova.http.operation import AnyOp, Op
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, format_version, parse
-from tests.http.bad_input.bodies import least, places, with_value
+from tests.http.bad_input.bodies import build_minimal_value, iter_field_paths, with_value
 from tests.unit.http.schema_references import references
 
 NEWEST = VERSIONS.maximum
@@ -93,8 +93,8 @@ def test_a_body_in_the_document_takes_what_the_row_takes(op: AnyOp) -> None:
     told = jsonschema.Draft202012Validator(schema)
     own = kind.schema(NEWEST)
     exact = Validator(own)
-    assert told.is_valid(least(own))
-    for place in places(own):
+    assert told.is_valid(build_minimal_value(own))
+    for place in iter_field_paths(own):
         for value in VALUES:
             body = with_value(own, place, value)
             if exact.is_valid(body):
@@ -123,7 +123,7 @@ def test_a_response_without_a_body_has_no_content() -> None:
 VALUES: tuple[Any, ...] = (None, True, "", [], {}, 1.5, {"x": None})
 
 
-def test_formats_of_our_own_are_told_in_words() -> None:
+def test_custom_formats_are_described_in_words() -> None:
     schema = convert_schema({"type": "string", "format": "tag", "properties": {"format": {"format": "uuid"}}})
     assert schema["description"] == "It may hold neither ',' nor '/'."
     assert schema["properties"] == {"format": {"format": "uuid"}}

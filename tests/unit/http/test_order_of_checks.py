@@ -12,7 +12,7 @@ from kilonova.core.errors import Conflict, Forbidden, NotFound, Unavailable, Uns
 from kilonova.http.fields import Field, Int, Obj, Param, Query, Str
 from kilonova.http.operation import AnyOp, AnyRequest, Op, Response
 from kilonova.http.versions import Since
-from tests.unit.http.ask import NOBODY, Allow, app, ask
+from tests.unit.http.ask import NOBODY, AllowPolicy, app, ask
 
 BODY = Obj(Field("name", Str(1, 5), required=True), Field("size", Int(0)))
 
@@ -69,7 +69,7 @@ BODY_LAST = (
 
 def put(*, body_last: bool = False, **wrong: Any) -> Any:
     rows = tuple(replace(row, policy_first=body_last) for row in ROWS)
-    service = app(*rows, policy=wrong.pop("policy", Allow("change", "stop")), body_last=body_last)
+    service = app(*rows, policy=wrong.pop("policy", AllowPolicy("change", "stop")), body_last=body_last)
     request: dict[str, Any] = {"path": "/things/1", "body": GOOD, "version": "2.10", "Content_Type": "application/json"}
     request |= wrong
     return ask(service, "PUT", request.pop("path"), request.pop("body"), **request)
@@ -182,7 +182,7 @@ def test_an_open_row_needs_no_token() -> None:
     ],
 )
 def test_an_action_is_an_object_with_one_known_name(body: bytes, version: str, status: int) -> None:
-    answer = ask(app(*ROWS, policy=Allow("stop")), "POST", "/things/1/action", body, version=version)
+    answer = ask(app(*ROWS, policy=AllowPolicy("stop")), "POST", "/things/1/action", body, version=version)
     assert answer.status == status
 
 
@@ -215,7 +215,7 @@ def test_these_media_types_are_json(media: str) -> None:
     assert put(Content_Type=media).status == 200
 
 
-def test_the_owns_project_may_stand_in_the_path() -> None:
+def test_the_callers_project_may_be_in_the_path() -> None:
     assert put(path="/abc0/things/1").status == 200
     assert put(path="/other project/things/1").status == 404, "a project is hexadecimal and hyphens"
 
@@ -267,7 +267,7 @@ def test_what_a_deployment_cannot_do_is_no_error_in_the_log(caplog: pytest.LogCa
     assert [record for record in caplog.records if record.levelno >= logging.ERROR] == []
 
 
-def test_a_service_that_is_away_is_a_500_where_the_row_knows_no_503() -> None:
+def test_an_unreachable_service_is_a_500_unless_the_operation_declares_503() -> None:
     assert failing(Unavailable("Images do not answer.")).status == 500
     assert failing(Unavailable("Images do not answer."), errors=(503,)).status == 503
 

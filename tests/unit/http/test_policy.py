@@ -44,7 +44,7 @@ def contexts() -> list[Context]:
     ]
 
 
-def policy_of(tmp_path: Path, text: str = "", rules: tuple[Rule, ...] | None = None, **options: Any) -> Policy:
+def build_policy(tmp_path: Path, text: str = "", rules: tuple[Rule, ...] | None = None, **options: Any) -> Policy:
     """A policy whose file has this text."""
     path = tmp_path / "policy.yaml"
     path.write_text(text)
@@ -85,11 +85,11 @@ def test_each_rule_is_there_once() -> None:
 
 
 def test_every_rule_answers_as_oslo_policy_does_for_every_caller(tmp_path: Path) -> None:
-    assert assert_equal_to_oslo(policy_of(tmp_path), [rule.name for rule in load_compute_rules()]) == {True, False}
+    assert assert_equal_to_oslo(build_policy(tmp_path), [rule.name for rule in load_compute_rules()]) == {True, False}
 
 
 def test_old_defaults_answer_as_oslo_policy_does_where_they_are_still_allowed(tmp_path: Path) -> None:
-    policy = policy_of(tmp_path, enforce_new_defaults=False)
+    policy = build_policy(tmp_path, enforce_new_defaults=False)
     assert assert_equal_to_oslo(policy, one_of_each_kind()) == {True, False}
 
 
@@ -118,18 +118,18 @@ ODD = """
 
 def test_compiled_rules_of_every_shape_answer_as_oslo_policy_does(tmp_path: Path) -> None:
     rules = tuple(Rule(name, "!") for name in "abcdefghijklmnopqrs")
-    policy = policy_of(tmp_path, ODD, rules)
+    policy = build_policy(tmp_path, ODD, rules)
     assert assert_equal_to_oslo(policy, list("abcdefghijklmnopqrs")) == {True, False}
 
 
 def test_a_rule_that_refers_to_itself_allows_nobody(tmp_path: Path) -> None:
-    policy = policy_of(tmp_path, '"x": "rule:y"\n"y": "rule:x"\n', (Rule("x", "@"),))
+    policy = build_policy(tmp_path, '"x": "rule:y"\n"y": "rule:x"\n', (Rule("x", "@"),))
     assert policy.allowed("x", contexts()[0], {}) is False
 
 
 def test_a_default_target_is_the_callers_own_project(tmp_path: Path) -> None:
     member = Context(user_id="u", project_id="p", roles=["member"], overwrite=False)
-    policy = policy_of(tmp_path)
+    policy = build_policy(tmp_path)
     assert policy.allowed("os_compute_api:servers:create", member) is True
     assert policy.allowed("os_compute_api:servers:create", member, {"project_id": "other"}) is False
 
@@ -139,22 +139,22 @@ def test_the_refusal_names_the_rule(tmp_path: Path) -> None:
     with pytest.raises(
         PolicyNotAuthorized, match=r"^Policy doesn't allow os_compute_api:servers:create to be performed\.$"
     ):
-        policy_of(tmp_path).authorize("os_compute_api:servers:create", nobody)
+        build_policy(tmp_path).authorize("os_compute_api:servers:create", nobody)
 
 
 def test_a_rule_nobody_declared_is_a_mistake_not_a_refusal(tmp_path: Path) -> None:
     with pytest.raises(RuleNotRegistered):
-        policy_of(tmp_path).allowed("os_compute_api:no-such-thing", contexts()[0])
+        build_policy(tmp_path).allowed("os_compute_api:no-such-thing", contexts()[0])
 
 
 def test_an_administrator_is_who_the_rule_says(tmp_path: Path) -> None:
     admin, boss = (Context(user_id="u", project_id="p", roles=[role], overwrite=False) for role in ("admin", "boss"))
-    assert [policy_of(tmp_path).is_admin(ctx) for ctx in (admin, boss)] == [True, False]
-    changed = policy_of(tmp_path, '"context_is_admin": "role:boss"\n')
+    assert [build_policy(tmp_path).is_admin(ctx) for ctx in (admin, boss)] == [True, False]
+    changed = build_policy(tmp_path, '"context_is_admin": "role:boss"\n')
     assert [changed.is_admin(ctx) for ctx in (admin, boss)] == [False, True]
 
 
-class Later(clock.SystemClock):
+class OffsetClock(clock.SystemClock):
     offset = 0.0
 
     def monotonic(self) -> float:
@@ -163,7 +163,7 @@ class Later(clock.SystemClock):
 
 @pytest.fixture
 def later() -> Any:
-    moved = Later()
+    moved = OffsetClock()
     with clock.use(moved):
         yield moved
 
@@ -175,8 +175,8 @@ def rewrite(path: Path, text: str) -> None:
     os.utime(path, (changed, changed))
 
 
-def test_a_changed_file_counts_after_five_seconds(tmp_path: Path, later: Later) -> None:
-    policy = policy_of(tmp_path, '"os_compute_api:servers:create": "@"\n')
+def test_a_changed_file_counts_after_five_seconds(tmp_path: Path, later: OffsetClock) -> None:
+    policy = build_policy(tmp_path, '"os_compute_api:servers:create": "@"\n')
     nobody = Context(user_id="u", project_id="p", overwrite=False)
     assert policy.allowed("os_compute_api:servers:create", nobody) is True
     rewrite(tmp_path / "policy.yaml", '"os_compute_api:servers:create": "!"\n')
@@ -187,8 +187,8 @@ def test_a_changed_file_counts_after_five_seconds(tmp_path: Path, later: Later) 
     assert policy.allowed("os_compute_api:servers:create", nobody) is False
 
 
-def test_a_file_that_breaks_leaves_the_rules_as_they_were(tmp_path: Path, later: Later) -> None:
-    policy = policy_of(tmp_path, '"os_compute_api:servers:create": "!"\n')
+def test_a_file_that_breaks_leaves_the_rules_as_they_were(tmp_path: Path, later: OffsetClock) -> None:
+    policy = build_policy(tmp_path, '"os_compute_api:servers:create": "!"\n')
     rewrite(tmp_path / "policy.yaml", '"os_compute_api: [unfinished\n')
     later.offset = RELOAD_SECONDS + 1
     admin = Context(user_id="u", project_id="p", roles=["admin"], overwrite=False)
@@ -198,4 +198,4 @@ def test_a_file_that_breaks_leaves_the_rules_as_they_were(tmp_path: Path, later:
 
 def test_a_file_that_is_broken_at_start_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError):
-        policy_of(tmp_path, '"os_compute_api: [unfinished\n')
+        build_policy(tmp_path, '"os_compute_api: [unfinished\n')

@@ -21,7 +21,7 @@ from tests.support.waiting import wait_until
 from tests.unit.http.listening import client, listening, until_closed
 
 
-class Orchard:
+class SampleService:
     """A single-threaded sample service. Its resources are plums, and ripening is their running task."""
 
     def __init__(self, waits: TaskWaits) -> None:
@@ -58,8 +58,8 @@ class Orchard:
 
 
 @contextmanager
-def orchard(most: int = 10, longest: float = 3600) -> Iterator[tuple[Orchard, int]]:
-    served = Orchard(TaskWaits(most, longest))
+def orchard(most: int = 10, longest: float = 3600) -> Iterator[tuple[SampleService, int]]:
+    served = SampleService(TaskWaits(most, longest))
     with listening(served, ServerSettings(workers=1, most_workers=1), waits=served.waits) as port:
         yield served, port
 

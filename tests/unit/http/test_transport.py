@@ -58,7 +58,7 @@ def application() -> Application:
     return Application()
 
 
-class Quiet(WSGIRequestHandler):
+class QuietHandler(WSGIRequestHandler):
     def log_message(self, *_: Any) -> None:
         """No lines on the terminal."""
 
@@ -68,7 +68,7 @@ def service(request: pytest.FixtureRequest, application: Application) -> Iterato
     if request.param == "wsgi":
         yield WsgiTransport(application), "http://svc.test:81"
         return
-    server = make_server("127.0.0.1", 0, application, handler_class=Quiet)
+    server = make_server("127.0.0.1", 0, application, handler_class=QuietHandler)
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}, daemon=True)
     thread.start()
     yield SocketTransport(timeout=60), f"http://127.0.0.1:{server.server_port}"

@@ -92,7 +92,7 @@ def test_a_span_shows_itself() -> None:
     assert (span("2.3").first, span("2.3").last) == ((2, 3), None)
 
 
-def test_between_nothing_is_always() -> None:
+def test_a_range_without_bounds_has_every_version() -> None:
     assert between(None, None) is ALWAYS
     assert (1, 0) in ALWAYS
 
@@ -184,7 +184,7 @@ def test_a_service_without_an_old_header_reads_and_echoes_only_its_own() -> None
     assert found.headers == (("OpenStack-API-Version", "placement 1.0"), ("Vary", "OpenStack-API-Version"))
 
 
-def test_what_many_odd_headers_cost_has_an_end() -> None:
+def test_the_cost_of_many_distinct_headers_is_bounded() -> None:
     negotiator = Negotiator(COMPUTE)
     for number in range(3000):
         negotiator.negotiate({NEW: f"compute 2.{number}9x"})

@@ -26,12 +26,12 @@ SIX: dict[str, Any] = {
 }  # fmt: skip
 
 
-def of(four: dict[str, Any], six: dict[str, Any], **vif: Any) -> Any:
+def network_data_for(four: dict[str, Any], six: dict[str, Any], **vif: Any) -> Any:
     return build_network_data([VIF | vif], {"four": four, "six": six})
 
 
-def test_without_dhcp_a_guest_is_told_address_and_routes() -> None:
-    network = of(FOUR, SIX)["networks"][0]
+def test_without_dhcp_address_and_routes_are_listed() -> None:
+    network = network_data_for(FOUR, SIX)["networks"][0]
     assert network == {
         "id": "network0",
         "type": "ipv4",
@@ -47,22 +47,22 @@ def test_without_dhcp_a_guest_is_told_address_and_routes() -> None:
     }
 
 
-def test_ipv6_without_autoconfiguration_is_told_as_well() -> None:
-    network = of(FOUR, SIX | {"ipv6_address_mode": None, "enable_dhcp": False})["networks"][1]
+def test_ipv6_without_autoconfiguration_is_listed_too() -> None:
+    network = network_data_for(FOUR, SIX | {"ipv6_address_mode": None, "enable_dhcp": False})["networks"][1]
     assert (network["type"], network["ip_address"]) == ("ipv6", "2001:db8::5")
     assert network["netmask"] == "ffff:ffff:ffff:ffff::"
     assert network["routes"] == [{"network": "::", "netmask": "::", "gateway": "2001:db8::1"}]
 
 
-def test_with_dhcp_only_the_way_is_told() -> None:
-    four, six = of(FOUR | {"enable_dhcp": True}, SIX | {"ipv6_address_mode": None})["networks"]
+def test_with_dhcp_only_the_configuration_method_is_listed() -> None:
+    four, six = network_data_for(FOUR | {"enable_dhcp": True}, SIX | {"ipv6_address_mode": None})["networks"]
     assert (four["type"], six["type"]) == ("ipv4_dhcp", "ipv6_dhcp")
     assert "ip_address" not in four.keys() | six.keys()
 
 
 @pytest.mark.parametrize("mode", ["slaac", "dhcpv6-stateful", "dhcpv6-stateless"])
 def test_a_subnet_with_an_ipv6_address_mode_has_address_and_routes_too(mode: str) -> None:
-    network = of(FOUR, SIX | {"ipv6_address_mode": mode})["networks"][1]
+    network = network_data_for(FOUR, SIX | {"ipv6_address_mode": mode})["networks"][1]
     assert (network["type"], network["ip_address"]) == (f"ipv6_{mode}", "2001:db8::5")
     assert network["netmask"] == "ffff:ffff:ffff:ffff::"
     assert network["routes"] == [{"network": "::", "netmask": "::", "gateway": "2001:db8::1"}]
@@ -70,11 +70,11 @@ def test_a_subnet_with_an_ipv6_address_mode_has_address_and_routes_too(mode: str
 
 def test_two_addresses_of_a_dynamic_subnet_are_one_network() -> None:
     fixed = [*VIF["fixed_ips"], {"address": "2001:db8::6", "subnet_id": "six", "version": 6}]
-    assert len(of(FOUR, SIX, fixed_ips=fixed)["networks"]) == 2
+    assert len(network_data_for(FOUR, SIX, fixed_ips=fixed)["networks"]) == 2
 
 
 def test_a_link_has_the_type_of_its_port_or_is_physical() -> None:
-    (link,) = of(FOUR, SIX)["links"]
+    (link,) = network_data_for(FOUR, SIX)["links"]
     assert link == {
         "id": "tap0f7a1b2c-3d",
         "vif_id": VIF["id"],
@@ -82,11 +82,11 @@ def test_a_link_has_the_type_of_its_port_or_is_physical() -> None:
         "mtu": 1450,
         "ethernet_mac_address": "fa:16:3e:00:00:01",
     }
-    assert of(FOUR, SIX, vif_type=None)["links"][0]["type"] == "phy"
+    assert network_data_for(FOUR, SIX, vif_type=None)["links"][0]["type"] == "phy"
 
 
 def test_name_servers_are_named_once() -> None:
-    assert of(FOUR, SIX | {"dns_nameservers": ["10.0.0.2", "2001:db8::2"]})["services"] == [
+    assert network_data_for(FOUR, SIX | {"dns_nameservers": ["10.0.0.2", "2001:db8::2"]})["services"] == [
         {"type": "dns", "address": "10.0.0.2"},
         {"type": "dns", "address": "2001:db8::2"},
     ]

@@ -11,7 +11,7 @@ from kilonova.metadata.dynamic_vendor_data import VendorService, VendorServices
 SERVER = {"instance-id": "s"}
 
 
-class Line:
+class FailingTransport:
     """A fake HTTP transport that fails until `up` is set."""
 
     def __init__(self) -> None:
@@ -29,7 +29,7 @@ class Line:
         raise AssertionError("no stream is needed")
 
 
-class Later(clock.SystemClock):
+class OffsetClock(clock.SystemClock):
     """A clock that can be put forward."""
 
     ahead = 0.0
@@ -39,7 +39,7 @@ class Later(clock.SystemClock):
 
 
 def test_one_guest_in_ten_seconds_tries_a_service_that_has_failed_three_times() -> None:
-    line, time = Line(), Later()
+    line, time = FailingTransport(), OffsetClock()
     service = VendorService("v", RestClient("v", "http://v", line, FixedToken("t")), "/")
     with clock.use(time):
         for _ in range(9):

@@ -146,7 +146,7 @@ def test_a_list_of_projects_never_matches_the_request_filter_and_is_fine_for_the
         ({"hw_disk_bus": "ide"}, (IMAGES,), {}, {}, "Only traits lock images both ways"),
     ],
 )
-def test_a_lock_that_shuts_one_way_is_found_and_one_that_shuts_both_ways_is_not(
+def test_one_way_isolation_is_reported_and_two_way_isolation_is_not(
     metadata: dict[str, str],
     filters: tuple[str, ...],
     flavors: dict[str, dict[str, str]],

@@ -28,7 +28,7 @@ LONG_AGO = clock.utcnow() - timedelta(days=1)
 
 
 @dataclass
-class Nova:
+class FakeCompute:
     """A compute service with servers and migrations. unlisted: ids that it shows and does not list."""
 
     servers: dict[str, Server] = field(default_factory=dict)
@@ -46,10 +46,10 @@ class Nova:
 
 
 @dataclass
-class Scene:
+class AuditHarness:
     """A compute service, and a Placement with two hosts."""
 
-    nova: Nova
+    nova: FakeCompute
     placement: HttpPlacement
     database: Database
     hosts: dict[str, str]
@@ -103,7 +103,7 @@ class Scene:
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
+def scene(tmp_path: Path) -> Iterator[AuditHarness]:
     database = Database(f"sqlite:///{tmp_path}/placement.db")
     prepare(database)
     app = make_app(database)
@@ -119,17 +119,17 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
         generation = placement.ensure_provider(hosts[name], name)
         stock = {"VCPU": {"total": 8}, "MEMORY_MB": {"total": 2048}, "DISK_GB": {"total": 100}}
         placement.set_inventory(hosts[name], stock, generation)
-    yield Scene(Nova(), placement, database, hosts)
+    yield AuditHarness(FakeCompute(), placement, database, hosts)
     database.dispose()
 
 
-def test_servers_that_hold_what_their_flavor_says_are_well(scene: Scene) -> None:
+def test_servers_that_hold_what_their_flavor_says_are_well(scene: AuditHarness) -> None:
     scene.holds(scene.server(), FITS)
     assert scene.found() == []
 
 
 @pytest.mark.parametrize("kind", ["INSTANCE", "MIGRATION", None])
-def test_a_consumer_that_is_no_server_is_an_orphan_and_is_released(scene: Scene, kind: str | None) -> None:
+def test_a_consumer_that_is_no_server_is_an_orphan_and_is_released(scene: AuditHarness, kind: str | None) -> None:
     orphan = scene.holds(ids.new_uuid(), {"VCPU": 1}, kind=kind)
     (suspect,) = scene.suspects()
     assert suspect.finding.subject == f"consumer {orphan}"
@@ -139,13 +139,13 @@ def test_a_consumer_that_is_no_server_is_an_orphan_and_is_released(scene: Scene,
     assert scene.found() == []
 
 
-def test_consumers_of_other_types_are_counted_and_left(scene: Scene) -> None:
+def test_consumers_of_other_types_are_counted_and_left(scene: AuditHarness) -> None:
     scene.holds(ids.new_uuid(), {"VCPU": 1}, kind="CUSTOM_RESERVATION")
     looked = scene.cloud().find_mismatches(allocations_by_host.iter_pages(scene.database))
     assert (looked.suspects, looked.others) == ([], 1)
 
 
-def test_what_is_young_is_left_on_both_sides(scene: Scene) -> None:
+def test_what_is_young_is_left_on_both_sides(scene: AuditHarness) -> None:
     scene.holds(ids.new_uuid(), {"VCPU": 1})
     scene.server(created_at=clock.utcnow() - timedelta(seconds=1))
     looked = scene.cloud(age=60).find_mismatches(allocations_by_host.iter_pages(scene.database))
@@ -153,7 +153,7 @@ def test_what_is_young_is_left_on_both_sides(scene: Scene) -> None:
     assert len(scene.cloud(age=0).find_mismatches(allocations_by_host.iter_pages(scene.database)).suspects) == 2
 
 
-def test_a_server_that_the_list_leaves_out_is_no_orphan(scene: Scene) -> None:
+def test_a_server_that_the_list_leaves_out_is_no_orphan(scene: AuditHarness) -> None:
     made = scene.holds(scene.server(vm_state="soft-delete"), FITS)
     scene.nova.unlisted.add(made)
     cloud = scene.cloud()
@@ -162,7 +162,7 @@ def test_a_server_that_the_list_leaves_out_is_no_orphan(scene: Scene) -> None:
     assert list(cloud.confirm(looked.suspects)) == []
 
 
-def test_a_consumer_that_was_written_between_the_looks_is_left(scene: Scene) -> None:
+def test_a_consumer_that_was_written_between_the_looks_is_left(scene: AuditHarness) -> None:
     orphan = scene.holds(ids.new_uuid(), {"VCPU": 1})
     cloud = scene.cloud()
     looked = cloud.find_mismatches(allocations_by_host.iter_pages(scene.database))
@@ -170,7 +170,7 @@ def test_a_consumer_that_was_written_between_the_looks_is_left(scene: Scene) -> 
     assert list(cloud.confirm(looked.suspects)) == []
 
 
-def test_a_consumer_that_is_written_after_the_looks_is_not_released(scene: Scene) -> None:
+def test_a_consumer_that_is_written_after_the_looks_is_not_released(scene: AuditHarness) -> None:
     orphan = scene.holds(ids.new_uuid(), {"VCPU": 1})
     (suspect,) = scene.suspects()
     scene.holds(orphan, {"VCPU": 2}, generation=1)
@@ -189,7 +189,7 @@ def test_a_consumer_that_is_written_after_the_looks_is_not_released(scene: Scene
     ],
 )
 def test_a_migration_holds_for_as_long_as_it_is_under_way(
-    scene: Scene, status: str, amiss: bool, reason: str | None
+    scene: AuditHarness, status: str, amiss: bool, reason: str | None
 ) -> None:
     server = scene.holds(scene.server(node="two"), FITS, host="two")
     move = scene.holds(ids.new_uuid(), FITS, kind="MIGRATION")
@@ -201,7 +201,7 @@ def test_a_migration_holds_for_as_long_as_it_is_under_way(
         assert bool(scene.held(move)) == bool(reason)
 
 
-def test_a_server_that_holds_nothing_gets_what_its_flavor_says(scene: Scene) -> None:
+def test_a_server_that_holds_nothing_gets_what_its_flavor_says(scene: AuditHarness) -> None:
     flavor = replace(SMALL, swap=1025, ephemeral=3, extra_specs=(("resources:VCPU", "1"), ("hw:mem_page_size", "any")))
     server = scene.server(size=flavor, from_volume=True)
     assert scene.found() == [("missing", server)]
@@ -221,12 +221,12 @@ def test_a_server_that_holds_nothing_gets_what_its_flavor_says(scene: Scene) -> 
         {"size": None},
     ],
 )
-def test_a_server_that_need_not_hold_anything_may_hold_nothing(scene: Scene, values: dict[str, Any]) -> None:
+def test_a_server_that_need_not_hold_anything_may_hold_nothing(scene: AuditHarness, values: dict[str, Any]) -> None:
     scene.server(**values)
     assert scene.found() == []
 
 
-def test_a_claim_for_a_server_that_holds_something_by_now_is_not_made(scene: Scene) -> None:
+def test_a_claim_for_a_server_that_holds_something_by_now_is_not_made(scene: AuditHarness) -> None:
     server = scene.server()
     (suspect,) = scene.suspects()
     scene.holds(server, {"VCPU": 1})
@@ -234,7 +234,7 @@ def test_a_claim_for_a_server_that_holds_something_by_now_is_not_made(scene: Sce
     assert scene.held(server) == {scene.hosts["one"]: {"VCPU": 1}}
 
 
-def test_a_claim_that_does_not_fit_is_left_with_the_words_of_placement(scene: Scene) -> None:
+def test_a_claim_that_does_not_fit_is_left_with_the_words_of_placement(scene: AuditHarness) -> None:
     scene.server(size=replace(SMALL, vcpus=9))
     (said,) = scene.mend()
     assert "exceed the capacity" in said
@@ -244,18 +244,18 @@ def test_a_claim_that_does_not_fit_is_left_with_the_words_of_placement(scene: Sc
     "extra",
     [(("resources1:VGPU", "1"),), (("pci_passthrough:alias", "nic:1"),), (("accel:device_profile", "x"),), None],
 )
-def test_a_flavor_that_asks_for_more_than_a_host_is_left(scene: Scene, extra: Any) -> None:
+def test_a_flavor_that_asks_for_more_than_a_host_is_left(scene: AuditHarness, extra: Any) -> None:
     scene.server(size=replace(SMALL, extra_specs=extra))
     (said,) = scene.mend()
     assert "more than a host's plain resources" in said
 
 
-def test_a_host_without_a_provider_is_said(scene: Scene) -> None:
+def test_a_host_without_a_provider_is_said(scene: AuditHarness) -> None:
     scene.server(node="three")
     assert scene.mend() == ["there is no resource provider named three"]
 
 
-def test_a_server_that_holds_something_of_another_host_is_said_and_left(scene: Scene) -> None:
+def test_a_server_that_holds_something_of_another_host_is_said_and_left(scene: AuditHarness) -> None:
     server = scene.holds(scene.server(node="two"), FITS, host="one")
     (suspect,) = scene.suspects()
     assert (suspect.check, suspect.text) == ("host", "on two but has allocations on one")
@@ -264,13 +264,13 @@ def test_a_server_that_holds_something_of_another_host_is_said_and_left(scene: S
 
 
 @pytest.mark.parametrize("status", ["running", "done", "pre-migrating"])
-def test_a_server_on_its_way_is_not_judged(scene: Scene, status: str) -> None:
+def test_a_server_on_its_way_is_not_judged(scene: AuditHarness, status: str) -> None:
     server = scene.holds(scene.server(node="two"), FITS, host="one")
     scene.nova.moves.append(Migration(ids.new_uuid(), server, status))
     assert scene.found() == []
 
 
-def test_a_provider_that_is_shared_may_be_of_another_tree(scene: Scene) -> None:
+def test_a_provider_that_is_shared_may_be_of_another_tree(scene: AuditHarness) -> None:
     pool = ids.new_uuid()
     generation = scene.placement.ensure_provider(pool, "pool")
     scene.placement.set_inventory(pool, {"DISK_GB": {"total": 500}}, generation)
@@ -285,7 +285,7 @@ def test_a_provider_that_is_shared_may_be_of_another_tree(scene: Scene) -> None:
     assert scene.found() == []
 
 
-def test_amounts_that_are_not_the_flavors_are_said_and_left(scene: Scene) -> None:
+def test_amounts_that_are_not_the_flavors_are_said_and_left(scene: AuditHarness) -> None:
     server = scene.holds(scene.server(from_volume=True), {"VCPU": 1, "MEMORY_MB": 512, "DISK_GB": 10})
     (suspect,) = scene.suspects()
     assert (suspect.check, suspect.consumer) == ("amount", server)
@@ -293,14 +293,14 @@ def test_amounts_that_are_not_the_flavors_are_said_and_left(scene: Scene) -> Non
     assert scene.mend() == ["an administrator must decide which is right"]
 
 
-def test_dedicated_processors_count_as_processors(scene: Scene) -> None:
+def test_dedicated_processors_count_as_processors(scene: AuditHarness) -> None:
     stock = {"PCPU": {"total": 8}, "MEMORY_MB": {"total": 2048}, "DISK_GB": {"total": 100}}
     scene.placement.set_inventory(scene.hosts["one"], stock, scene.placement.get_inventory(scene.hosts["one"])[1])
     scene.holds(scene.server(), {"PCPU": 2, "MEMORY_MB": 512, "DISK_GB": 10})
     assert scene.found() == []
 
 
-def test_a_server_that_is_gone_by_the_second_look_is_not_said(scene: Scene) -> None:
+def test_a_server_that_is_gone_by_the_second_look_is_not_said(scene: AuditHarness) -> None:
     server = scene.server()
     cloud = scene.cloud()
     looked = cloud.find_mismatches(allocations_by_host.iter_pages(scene.database))

@@ -48,12 +48,12 @@ def test_a_host_passes_when_its_service_is_enabled_and_up(host: dict[str, Any], 
 
 
 @pytest.mark.parametrize("forced", [False, True])
-def test_only_a_silent_host_is_logged_as_silent(forced: bool, caplog: pytest.LogCaptureFixture) -> None:
+def test_only_a_down_host_is_logged_as_down(forced: bool, caplog: pytest.LogCaptureFixture) -> None:
     verdict(compute_filter.FILTER, request(), state(alive=False, forced_down=forced))
     assert ("not been heard from" in caplog.text) is not forced
 
 
-def test_a_silent_host_is_warned_of_and_a_disabled_one_is_not(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_down_host_causes_a_warning_and_a_disabled_one_does_not(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.DEBUG):
         verdict(compute_filter.FILTER, request(), state("silent", alive=False))
         verdict(compute_filter.FILTER, request(), state("off", service_disabled=True))
@@ -102,7 +102,7 @@ def test_the_width_of_addresses_is_a_capability_of_the_cpu(bits: str, passes: bo
     assert verdict(capabilities_filter.FILTER, asked, host).passed is passes
 
 
-def test_a_refused_capability_is_told_with_both_values() -> None:
+def test_a_refused_capability_is_reported_with_both_values() -> None:
     asked = request(extra_specs={"capabilities:vcpus_total": ">= 9"})
     assert str(verdict(capabilities_filter.FILTER, asked, state())) == "its vcpus_total is 8, wanted >= 9"
 

@@ -159,7 +159,7 @@ def test_a_host_without_topology_costs_nothing_and_one_is_read_when_asked_for() 
     assert host().left is None
 
 
-def test_the_agent_is_told_the_ratios_of_a_guest_with_a_topology() -> None:
+def test_the_agent_gets_the_ratios_for_a_guest_with_a_topology() -> None:
     asked = requested_hardware(request(flavor=flavor(cpu_policy="dedicated")).spec)
     assert limits_for(host(), asked) == {"cpu_allocation_ratio": 4.0, "ram_allocation_ratio": 1.0}
     assert limits_for(host(), HardwareRequest()) == {}

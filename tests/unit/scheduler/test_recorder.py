@@ -63,7 +63,7 @@ def test_a_full_queue_drops_and_counts_and_says_so_once(database: Database, capl
     assert len([line for line in caplog.records if "could not be stored" in line.getMessage()]) == 1
 
 
-def test_a_database_that_is_away_costs_the_decisions_and_nothing_else(tmp_path: Path) -> None:
+def test_an_unreachable_database_only_loses_the_decisions(tmp_path: Path) -> None:
     away = Database(f"sqlite:///{tmp_path}/empty.db")  # it has no tables
     try:
         with running(away) as made:

@@ -175,7 +175,7 @@ def test_a_feature_of_the_guest_becomes_root_traits(
     assert ROWS[name].enabled(SchedulerSettings())
 
 
-def test_a_keeper_of_secrets_that_does_not_exist_ends_the_request() -> None:
+def test_an_unknown_tpm_secret_security_ends_the_request() -> None:
     with pytest.raises(RequestFilterFailed, match="none of user, host, deployment"):
         added("tpm_secret_security_filter", extra_specs={"hw:tpm_version": "2.0", "hw:tpm_secret_security": "nobody"})
 

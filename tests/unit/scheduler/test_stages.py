@@ -162,7 +162,7 @@ def short(trace: Trace, wanted: int, got: int) -> str:
     return str(error.details["explanation"])
 
 
-def test_the_short_form_of_a_failure_names_the_stage_and_everybody_hears_no_more_than_that_there_is_no_host() -> None:
+def test_the_failure_summary_names_the_stage_and_the_public_message_does_not() -> None:
     assert short(Trace(None, (), None), 1, 0).startswith("Candidates: Placement could not answer")
     assert "no host has reported itself" in short(Trace(None, (), None, shortage=FilterResult("Placement", 0, 0)), 1, 0)
     assert short(Trace(None, (), None, candidates=3), 1, 0).startswith("Host states: no compute service is known")

@@ -56,7 +56,7 @@ def test_it_says_so_every_few_seconds_and_gives_up_in_time(tmp_path: Path, monke
     assert all(later - sooner >= connectivity.REPORT_INTERVAL for sooner, later in pairwise(said))
 
 
-def test_who_is_told_to_stop_waits_no_longer(tmp_path: Path) -> None:
+def test_a_stop_request_ends_the_wait(tmp_path: Path) -> None:
     stop = threading.Event()
     stop.set()
     assert not wait(Database(f"sqlite:///{tmp_path}/no/x.db"), 60, report=lambda _: None, stop=stop)

@@ -9,7 +9,7 @@ from kilonova.sql import migrate
 from kilonova.sql.engine import Database
 from kilonova.sql.json_search import array_contains, object_contains
 from kilonova.sql.types import Json
-from tests.databases import Shared
+from tests.databases import DatabasePool
 
 TEXTS = (
     "a", "A", "á", "a\u0301", "a ", "ß", "ss", "😀", "😁", "", " ", '"', "\\", '\\"', "'", "/", "\\/", "%", "$", "$.a",
@@ -30,7 +30,7 @@ BY_ENTRY = sa.select(DOCUMENTS.c.id).where(object_contains(DOCUMENTS.c.entries, 
 
 
 @pytest.fixture
-def documents(shared: Shared, kind: str) -> Database:
+def documents(shared: DatabasePool, kind: str) -> Database:
     """For each text one row with it as an item, a key and a value, beside things that all rows have."""
     database = shared.empty(kind, "documents", METADATA)
     with database.write() as connection:

@@ -14,7 +14,7 @@ from kilonova.sql import migrate
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.sql.types import new_metadata
-from tests.databases import Shared
+from tests.databases import DatabasePool
 
 FIRST = """
 import sqlalchemy as sa
@@ -166,7 +166,7 @@ def test_several_may_prepare_one_database_at_once(scripts: Path, database: Datab
 
 @pytest.mark.integration
 def test_a_database_that_another_process_prepares_is_waited_for_and_then_named(
-    shared: Shared, monkeypatch: pytest.MonkeyPatch
+    shared: DatabasePool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     database = shared.empty("mariadb", "busy", sa.MetaData())
     monkeypatch.setattr(migrate, "_MARIADB_LOCK", sa.text("SELECT GET_LOCK(:name, 0)"))  # for a minute otherwise

@@ -19,7 +19,7 @@ from kilonova.sql.shared_clock import SharedClock
 REAL = clock.SystemClock()
 
 
-class Wrong(clock.SystemClock):
+class SkewedClock(clock.SystemClock):
     """A host's clock that is off by some time."""
 
     def __init__(self, seconds: float) -> None:
@@ -37,7 +37,7 @@ def database(tmp_path: Path) -> Iterator[Database]:
 
 
 @contextmanager
-def on_a_host(wrong: Wrong, database: Database) -> Iterator[SharedClock]:
+def on_a_host(wrong: SkewedClock, database: Database) -> Iterator[SharedClock]:
     before = clock.install(wrong)
     shared = SharedClock(database)
     try:
@@ -57,7 +57,7 @@ def error() -> float:
 def test_a_wrong_clock_is_said_once_and_does_not_count(
     database: Database, caplog: pytest.LogCaptureFixture, seconds: int
 ) -> None:
-    with on_a_host(Wrong(seconds), database) as shared:
+    with on_a_host(SkewedClock(seconds), database) as shared:
         shared.synchronize()
         assert error() < 1
     lines = [record.getMessage() for record in caplog.records]
@@ -67,20 +67,20 @@ def test_a_wrong_clock_is_said_once_and_does_not_count(
 
 
 def test_a_right_clock_is_not_mentioned(database: Database, caplog: pytest.LogCaptureFixture) -> None:
-    with on_a_host(Wrong(0), database):
+    with on_a_host(SkewedClock(0), database):
         assert error() < 1
     assert not caplog.records
 
 
 def test_a_clock_that_is_set_while_the_process_runs_changes_nothing(database: Database) -> None:
-    wrong = Wrong(0)
+    wrong = SkewedClock(0)
     with on_a_host(wrong, database):
         wrong.off = timedelta(hours=1)
         assert error() < 1
 
 
-def test_a_database_that_is_away_leaves_the_time_as_it_was(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    with on_a_host(Wrong(60), database) as shared:
+def test_an_unreachable_database_leaves_the_time_as_it_was(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    with on_a_host(SkewedClock(60), database) as shared:
 
         def away() -> None:
             raise sa.exc.OperationalError("SELECT", {}, Exception("gone"))

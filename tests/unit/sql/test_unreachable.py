@@ -11,14 +11,14 @@ from kilonova.core import clock
 from kilonova.db import api_schema
 from kilonova.db.api_schema import quota_locks
 from kilonova.sql.engine import Database, is_unreachable
-from tests.databases import Shared
+from tests.databases import DatabasePool
 from tests.deploy.servers import SERVERS
 
 _HOLD = sa.update(quota_locks).where(quota_locks.c.project_id == sa.bindparam("b")).values(taken=1)
 
 
 @pytest.mark.parametrize("kind", SERVERS)
-def test_a_deadlock_says_nothing_of_the_database(shared: Shared, kind: str) -> None:
+def test_a_deadlock_says_nothing_of_the_database(shared: DatabasePool, kind: str) -> None:
     database = shared.empty(kind, "api", api_schema.metadata)
     with database.write() as connection:
         connection.execute(quota_locks.insert(), [{"project_id": name, "taken": 0} for name in ("a", "b")])
@@ -42,7 +42,7 @@ def test_a_deadlock_says_nothing_of_the_database(shared: Shared, kind: str) -> N
 
 
 @pytest.mark.parametrize(("kind", "database"), [("postgresql", "kilonova_none"), ("mariadb", "kilonova_none")])
-def test_a_database_that_nobody_made_is_not_there(shared: Shared, kind: str, database: str) -> None:
+def test_a_database_that_nobody_made_is_not_there(shared: DatabasePool, kind: str, database: str) -> None:
     server = shared.empty(kind, "api", api_schema.metadata).url
     other = Database(server.set(database=database).render_as_string(hide_password=False))
     with pytest.raises(sa.exc.SQLAlchemyError) as refused, other.read():
@@ -51,7 +51,7 @@ def test_a_database_that_nobody_made_is_not_there(shared: Shared, kind: str, dat
 
 
 @pytest.mark.integration
-def test_a_connection_that_is_cut_is_a_database_that_is_not_there(shared: Shared) -> None:
+def test_a_connection_that_is_cut_is_a_database_that_is_not_there(shared: DatabasePool) -> None:
     database = shared.empty("postgresql", "api", api_schema.metadata)
     with pytest.raises(sa.exc.SQLAlchemyError) as cut, database.read() as connection:
         connection.execute(sa.text("SELECT pg_terminate_backend(pg_backend_pid())"))
@@ -67,7 +67,7 @@ def test_what_mariadb_refuses_says_nothing_of_the_database(number: int, away: bo
 
 
 @pytest.mark.parametrize(("kind", "own"), [("postgresql", "pg_backend_pid()"), ("mariadb", "connection_id()")])
-def test_a_connection_that_broke_while_it_rested_is_not_lent(shared: Shared, kind: str, own: str) -> None:
+def test_a_connection_that_broke_while_idle_is_not_reused(shared: DatabasePool, kind: str, own: str) -> None:
     database = shared.empty(kind, "api", api_schema.metadata)
     killer = Database(database.url.render_as_string(hide_password=False), pool_size=1)
     for lend in (database.read, database.write):
@@ -76,12 +76,12 @@ def test_a_connection_that_broke_while_it_rested_is_not_lent(shared: Shared, kin
         with killer.read() as connection:
             kill = f"SELECT pg_terminate_backend({number})" if kind == "postgresql" else f"KILL {number}"
             connection.execute(sa.text(kill))
-        with clock.use(_Later(clock.monotonic() + 60)), lend() as connection:
+        with clock.use(_FixedClock(clock.monotonic() + 60)), lend() as connection:
             assert connection.execute(sa.text(f"SELECT {own}")).scalar() != number
     killer.dispose()
 
 
-class _Later(clock.SystemClock):
+class _FixedClock(clock.SystemClock):
     def __init__(self, now: float) -> None:
         self._now = now
 

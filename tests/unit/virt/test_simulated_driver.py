@@ -208,7 +208,7 @@ def test_passwords_are_not_kept_and_the_file_is_private(tmp_path: Path) -> None:
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_a_fault_strikes_at_the_call_it_was_ordered_for_and_leaves_nothing(tmp_path: Path) -> None:
+def test_a_fault_fails_the_configured_call_and_leaves_nothing(tmp_path: Path) -> None:
     driver = broken(tmp_path, "spawn@2-3")
     outcomes = []
     for _ in range(4):

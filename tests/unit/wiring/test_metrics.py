@@ -9,7 +9,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import all_in_one
 from kilonova.wiring.metrics import TABLES
 from tests.scenario.stage import settings
-from tests.unit.core.metric_values import look
+from tests.unit.core.metric_values import read_samples
 
 SERVICES = {
     "compute/v2.1/": "compute", "identity": "identity", "image": "image", "metadata": "metadata",
@@ -17,11 +17,11 @@ SERVICES = {
 }  # fmt: skip
 
 
-def test_a_cloud_in_one_process_counts_the_requests_of_every_service(tmp_path: Path) -> None:
+def test_an_all_in_one_cloud_counts_the_requests_of_every_service(tmp_path: Path) -> None:
     cloud = all_in_one(settings(tmp_path))
     for prefix in SERVICES:
         WsgiTransport(cloud.app).send("GET", f"http://h/{prefix}", {}, None)
-    found = look(cloud.app)
+    found = read_samples(cloud.app)
     cloud.stop()
     counted = {what.split()[-2] for name, what in found if name == "kilonova_http_request_seconds_count"}
     assert counted == {*SERVICES.values()}

@@ -32,7 +32,7 @@ def identity_says(status: int) -> RemoteUnavailable:
     return error
 
 
-def test_a_placement_that_answers_is_not_worth_a_word(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_reachable_placement_logs_nothing(caplog: pytest.LogCaptureFixture) -> None:
     check_placement(Placement())
     assert caplog.records == []
 

@@ -17,7 +17,7 @@ from kilonova.wiring.service_users import ServiceUsers
 from tests.unit.http.keystone import token
 
 
-class Quiet(WSGIRequestHandler):
+class QuietHandler(WSGIRequestHandler):
     def log_message(self, *_):
         pass
 
@@ -40,7 +40,7 @@ def server(tmp_path_factory):
         (folder / name).write_text(text)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(folder / "certificate", folder / "key")
-    with make_server("127.0.0.1", 0, identity_and_echo, handler_class=Quiet) as made:
+    with make_server("127.0.0.1", 0, identity_and_echo, handler_class=QuietHandler) as made:
         made.socket = context.wrap_socket(made.socket, server_side=True)
         threading.Thread(target=made.serve_forever, args=(0.01,), daemon=True).start()
         yield f"https://127.0.0.1:{made.server_port}", folder / "ca"

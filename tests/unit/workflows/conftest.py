@@ -5,12 +5,12 @@ from collections.abc import Iterator
 import pytest
 
 from kilonova.sql.engine import Database
-from tests.unit.workflows.lab import Lab
+from tests.unit.workflows.lab import EngineHarness
 from tests.workflows.harness import jumping_clock
 
 
 @pytest.fixture
-def lab(cell: Database) -> Iterator[Lab]:
+def lab(cell: Database) -> Iterator[EngineHarness]:
     with jumping_clock() as jumping:
-        made = Lab(cell, jumping)
+        made = EngineHarness(cell, jumping)
         yield made

@@ -11,13 +11,13 @@ from kilonova.db.queries import journal as sql
 from kilonova.sql.engine import Database
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import Done, Failure, Parked, Run, Step, Workflow
-from tests.workflows.harness import Driver, Faults, JumpingClock, Stage
-from tests.workflows.toy import CELL, SERVER, begin, make_world, rows
+from tests.workflows.harness import ConductorRunner, Faults, JumpingClock, WorkflowSetup
+from tests.workflows.toy import CELL, SERVER, begin, make_toy_context, rows
 
 Seen = list[Any]
 
 
-class Recording:
+class FakeRecorder:
     """A workflow recorder that stores each call with the number of the commit it belongs to."""
 
     def __init__(self, faults: Faults) -> None:
@@ -39,16 +39,16 @@ class Recording:
         self.seen.append((self.faults.commits, "over", workflow.name, error and error.code))
 
 
-class Lab:
+class EngineHarness:
     """One conductor on one cell database, running workflows that the test defines."""
 
     def __init__(self, cell: Database, jumping: JumpingClock) -> None:
         self.faults = Faults()
-        self.api, self.pool = make_world(cell, self.faults)
-        self.clock, self.recorder = jumping, Recording(self.faults)
+        self.api, self.pool = make_toy_context(cell, self.faults)
+        self.clock, self.recorder = jumping, FakeRecorder(self.faults)
 
-    def open(self, *workflows: Workflow, unjournaled_s: float = 0.0) -> Driver:
-        stage = Stage(
+    def open(self, *workflows: Workflow, unjournaled_s: float = 0.0) -> ConductorRunner:
+        stage = WorkflowSetup(
             self.api,
             workflows,
             lambda: None,
@@ -58,7 +58,7 @@ class Lab:
             recorder=self.recorder,
             settings=EngineSettings(unjournaled_s=unjournaled_s),
         )
-        self.driver = Driver(stage, self.clock)
+        self.driver = ConductorRunner(stage, self.clock)
         self.engine = self.driver.engine
         self.engine.recover()
         return self.driver
@@ -84,7 +84,7 @@ class Lab:
         return rows(self.api)
 
 
-def said(seen: Seen, word: str, result: Any = None) -> Callable[[Any, Run], Any]:
+def traced_function(seen: Seen, word: str, result: Any = None) -> Callable[[Any, Run], Any]:
     """Return a step function that logs `word` in `seen`, and then returns or raises `result`."""
 
     def function(_world: Any, run: Run) -> Any:
@@ -110,4 +110,4 @@ def waiting(seen: Seen, *waits: tuple[str, str], seconds: float = 60) -> Callabl
 
 def steps(seen: Seen, *names: str, **failures: Exception) -> tuple[Step, ...]:
     """Return steps that log their names, with undos that log `-name`. failures: exceptions to raise."""
-    return tuple(Step(n, said(seen, n, failures.get(n)), undo=said(seen, f"-{n}")) for n in names)
+    return tuple(Step(n, traced_function(seen, n, failures.get(n)), undo=traced_function(seen, f"-{n}")) for n in names)

@@ -13,12 +13,12 @@ from kilonova.workflows.engine.command_outbox import FIRST_RESEND_S, CommandOutb
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.context import AgentAddress
 from kilonova.workflows.engine.step import NOTHING, Failure, Parked, Run, Step, Workflow
-from tests.unit.workflows.lab import Lab
+from tests.unit.workflows.lab import EngineHarness
 from tests.workflows.harness import JumpingClock, ManualPool, ManualTimers, jumping_clock
 from tests.workflows.toy import CELL, SERVER, destroy, guest_of, spawn, untyped
 
 
-class Wire:
+class RecordingBus:
     """A fake bus that records casts and can be made to refuse them."""
 
     def __init__(self) -> None:
@@ -31,11 +31,11 @@ class Wire:
         self.sent.append((to, request.ticket.id))
 
 
-class Desk:
+class OutboxHarness:
     """A command outbox with a fake bus and fake agents."""
 
     def __init__(self, jumping: JumpingClock, limit: int = 2) -> None:
-        self.wire, self.pool, self.timers, self.clock = Wire(), ManualPool(), ManualTimers(jumping), jumping
+        self.wire, self.pool, self.timers, self.clock = RecordingBus(), ManualPool(), ManualTimers(jumping), jumping
         self.agents = {"h1": AgentAddress("a1", 1, True), "h2": AgentAddress("a2", 1, True)}
         self.outbox = CommandOutbox(self.wire, self.agents.get, self.timers, self.pool, limit=limit)  # type: ignore[arg-type]
 
@@ -54,22 +54,22 @@ class Desk:
 
 
 @pytest.fixture
-def made() -> Iterator[Desk]:
+def made() -> Iterator[OutboxHarness]:
     with jumping_clock() as jumping:
-        yield Desk(jumping)
+        yield OutboxHarness(jumping)
 
 
-def test_a_command_is_sent_once_however_often_its_step_is_called(made: Desk) -> None:
+def test_a_command_is_sent_once_however_often_its_step_is_called(made: OutboxHarness) -> None:
     assert made.open("w1")
     assert made.open("w1")
     assert made.sent() == ["a1:w1"]
 
 
-def test_a_host_that_nobody_ever_served_is_said(made: Desk) -> None:
+def test_a_host_that_nobody_ever_served_is_said(made: OutboxHarness) -> None:
     assert not made.open("w1", "h9")
 
 
-def test_an_unreported_command_is_sent_again_with_growing_pauses_up_to_a_minute(made: Desk) -> None:
+def test_an_unreported_command_is_sent_again_with_growing_pauses_up_to_a_minute(made: OutboxHarness) -> None:
     made.open("w1")
     moments = []
     for _ in range(5):
@@ -79,7 +79,7 @@ def test_an_unreported_command_is_sent_again_with_growing_pauses_up_to_a_minute(
     assert made.sent() == ["a1:w1"] * 6
 
 
-def test_a_reported_command_is_not_sent_again(made: Desk) -> None:
+def test_a_reported_command_is_not_sent_again(made: OutboxHarness) -> None:
     made.open("w1")
     made.outbox.close("w1/s/1")
     made.sent()
@@ -88,7 +88,7 @@ def test_a_reported_command_is_not_sent_again(made: Desk) -> None:
     assert made.sent() == []
 
 
-def test_a_restarted_agent_gets_its_open_commands_at_once_and_others_do_not(made: Desk) -> None:
+def test_a_restarted_agent_gets_its_open_commands_at_once_and_others_do_not(made: OutboxHarness) -> None:
     made.open("w1")
     made.open("w2", "h2")
     made.sent()
@@ -100,7 +100,7 @@ def test_a_restarted_agent_gets_its_open_commands_at_once_and_others_do_not(made
     assert made.sent() == []
 
 
-def test_a_command_omitted_by_two_beats_in_a_row_is_sent_again(made: Desk) -> None:
+def test_a_command_omitted_by_two_heartbeats_in_a_row_is_sent_again(made: OutboxHarness) -> None:
     made.open("w1")
     made.sent()
     for in_hand in ([], ["w1/s/1"], []):
@@ -112,7 +112,7 @@ def test_a_command_omitted_by_two_beats_in_a_row_is_sent_again(made: Desk) -> No
     assert made.sent() == []
 
 
-def test_no_more_commands_are_open_at_an_agent_than_the_bound_and_the_rest_go_in_order(made: Desk) -> None:
+def test_no_more_commands_are_open_at_an_agent_than_the_bound_and_the_rest_go_in_order(made: OutboxHarness) -> None:
     for number in range(1, 6):
         made.open(f"w{number}")
     made.open("w9", "h2")
@@ -129,7 +129,7 @@ def test_no_more_commands_are_open_at_an_agent_than_the_bound_and_the_rest_go_in
     assert made.sent() == []
 
 
-def test_of_the_commands_that_wait_for_their_turn_urgent_ones_go_first(made: Desk) -> None:
+def test_of_the_commands_that_wait_for_their_turn_urgent_ones_go_first(made: OutboxHarness) -> None:
     for number in range(1, 5):
         made.open(f"w{number}")
     for number in (8, 9):
@@ -141,7 +141,7 @@ def test_of_the_commands_that_wait_for_their_turn_urgent_ones_go_first(made: Des
     assert made.sent() == ["a1:w8", "a1:w9", "a1:w3", "a1:w4"]
 
 
-def test_a_broker_that_is_away_is_no_error_of_the_step(made: Desk) -> None:
+def test_an_unreachable_broker_does_not_fail_the_step(made: OutboxHarness) -> None:
     made.wire.broken = True
     assert made.open("w1")
     made.wire.broken = False
@@ -149,7 +149,7 @@ def test_a_broker_that_is_away_is_no_error_of_the_step(made: Desk) -> None:
     assert made.sent() == ["a1:w1"]
 
 
-def test_a_host_that_moved_to_another_agent_process_is_asked_there(made: Desk) -> None:
+def test_a_host_that_moved_to_another_agent_process_is_asked_there(made: OutboxHarness) -> None:
     made.open("w1")
     made.sent()
     made.agents["h1"] = AgentAddress("a2", 5, True)
@@ -158,7 +158,7 @@ def test_a_host_that_moved_to_another_agent_process_is_asked_there(made: Desk) -
     assert (made.outbox.count_open("a1"), made.outbox.count_open("a2")) == ((0, 0), (1, 0))
 
 
-def test_an_adopted_workflow_sends_its_command_with_the_new_epoch(made: Desk) -> None:
+def test_an_adopted_workflow_sends_its_command_with_the_new_epoch(made: OutboxHarness) -> None:
     made.open("w1", epoch=1)
     made.open("w1", epoch=2)
     assert made.sent() == ["a1:w1"] * 2
@@ -177,7 +177,7 @@ def one(do: Any, seen: list[Any], undo: Any = NOTHING) -> Workflow:
     )
 
 
-def test_the_report_becomes_the_steps_outputs(lab: Lab) -> None:
+def test_the_report_becomes_the_steps_outputs(lab: EngineHarness) -> None:
     seen: list[Any] = []
     lab.open(one(spawn, seen))
     lab.begin()
@@ -187,7 +187,7 @@ def test_the_report_becomes_the_steps_outputs(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("retriable", [True, False])
-def test_a_failed_report_fails_the_step_with_the_agents_code(lab: Lab, retriable: bool) -> None:
+def test_a_failed_report_fails_the_step_with_the_agents_code(lab: EngineHarness, retriable: bool) -> None:
     seen: list[Failure] = []
     lab.api.agent.deaf = 1
     lab.open(one(spawn, seen))
@@ -198,7 +198,7 @@ def test_a_failed_report_fails_the_step_with_the_agents_code(lab: Lab, retriable
     assert [(f.code, f.text, f.retriable) for f in seen] == [("no_disk", "The disk is full.", retriable)]
 
 
-def test_without_a_report_the_step_fails_when_its_time_is_over_counted_from_its_start(lab: Lab) -> None:
+def test_without_a_report_the_step_fails_when_its_time_is_over_counted_from_its_start(lab: EngineHarness) -> None:
     seen: list[Failure] = []
     lab.api.agent.deaf = 1000
     lab.open(one(spawn, seen))
@@ -209,7 +209,7 @@ def test_without_a_report_the_step_fails_when_its_time_is_over_counted_from_its_
     assert 600 <= lab.clock.seconds < 601
 
 
-def test_a_host_without_an_agent_fails_the_step_and_no_host_means_nothing_to_do(lab: Lab) -> None:
+def test_a_host_without_an_agent_fails_the_step_and_no_host_means_nothing_to_do(lab: EngineHarness) -> None:
     seen: list[Any] = []
     where: list[str | None] = ["nowhere", None]
     lab.open(one(command(guest_commands.guest_spawn, build=guest_of, host=lambda run: where[0]), seen))
@@ -220,7 +220,7 @@ def test_a_host_without_an_agent_fails_the_step_and_no_host_means_nothing_to_do(
     assert seen[1:] == [{}]
 
 
-def test_an_undo_is_another_command_and_its_repetition_yet_another(lab: Lab) -> None:
+def test_an_undo_is_another_command_and_its_repetition_yet_another(lab: EngineHarness) -> None:
     tickets: list[str] = []
 
     def build(api: Any, run: Run, ticket: guest_commands.CommandId) -> guest_commands.Destroy:
@@ -244,7 +244,7 @@ def test_an_undo_is_another_command_and_its_repetition_yet_another(lab: Lab) -> 
     assert lab.api.outside.guests == {}
 
 
-def test_a_report_of_a_step_that_is_over_changes_nothing(lab: Lab) -> None:
+def test_a_report_of_a_step_that_is_over_changes_nothing(lab: EngineHarness) -> None:
     seen: list[Any] = []
     workflow = untyped("w", (Step("s", spawn, undo=destroy), Step("t", lambda w, r: spawn(w, r), undo=destroy)))
     lab.open(workflow)

@@ -15,24 +15,24 @@ from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step, Workflow
-from tests.unit.workflows.lab import Seen, said, steps, waiting
+from tests.unit.workflows.lab import Seen, steps, traced_function, waiting
 from tests.workflows.harness import (
     Faults,
     JumpingClock,
     ManualPool,
     ManualTimers,
-    _Holder,
+    _ConductorStub,
     expire_leases,
     jumping_clock,
 )
-from tests.workflows.toy import CELL, SERVER, begin, kept_events, make_world, rows, spawn, untyped
+from tests.workflows.toy import CELL, SERVER, begin, kept_events, make_toy_context, rows, spawn, untyped
 
 
-class Two:
+class ConductorPair:
     """Two conductors, a and b, each with its own pool; the bus has a separate one."""
 
     def __init__(self, cell: Database, jumping: JumpingClock) -> None:
-        self.api, self.pool = make_world(cell, Faults())
+        self.api, self.pool = make_toy_context(cell, Faults())
         self.clock = jumping
         self.engines: dict[str, Engine] = {}
         self.pools: dict[str, ManualPool] = {}
@@ -69,17 +69,17 @@ class Two:
 def _handlers(engine: Engine) -> dict[str, Any]:
     from kilonova.conductor.service import Conductor
 
-    return Conductor.handlers(_Holder(engine))  # type: ignore[arg-type]
+    return Conductor.handlers(_ConductorStub(engine))  # type: ignore[arg-type]
 
 
 @pytest.fixture
-def two(cell: Database) -> Iterator[Two]:
+def two(cell: Database) -> Iterator[ConductorPair]:
     with jumping_clock() as jumping:
-        made = Two(cell, jumping)
+        made = ConductorPair(cell, jumping)
         yield made
 
 
-def test_a_conductor_stalled_beyond_its_lease_is_refused_and_stops(two: Two) -> None:
+def test_a_conductor_stalled_beyond_its_lease_is_refused_and_stops(two: ConductorPair) -> None:
     """Conductor a stalls in a step; b adopts and finishes the workflow; a resumes and may write nothing more."""
     seen: Seen = []
 
@@ -91,7 +91,7 @@ def test_a_conductor_stalled_beyond_its_lease_is_refused_and_stops(two: Two) -> 
             two.pools["b"].run()
         return Done({"by": run.epoch}, write=lambda connection: seen.append(("written by", run.epoch)))
 
-    two.open(untyped("w", (Step("s", slow, undo=said(seen, "-s")), *steps(seen, "t"))))
+    two.open(untyped("w", (Step("s", slow, undo=traced_function(seen, "-s")), *steps(seen, "t"))))
     two.begin("a")
     two.pools["a"].run()
     assert seen == [("slow", 1), ("slow", 2), ("written by", 2), "t"]
@@ -103,7 +103,7 @@ def test_a_conductor_stalled_beyond_its_lease_is_refused_and_stops(two: Two) -> 
 @pytest.mark.parametrize(("fails", "kept"), [("", {"by": 2}), ("t", {})])
 @pytest.mark.parametrize("then", ["done", "failed", "no database"])
 def test_a_compensation_of_a_stalled_conductor_sees_what_the_workflow_has_kept_at_its_end(
-    two: Two, fails: str, kept: dict[str, int], then: str
+    two: ConductorPair, fails: str, kept: dict[str, int], then: str
 ) -> None:
     seen: list[Any] = []
 
@@ -141,7 +141,7 @@ def test_a_compensation_of_a_stalled_conductor_sees_what_the_workflow_has_kept_a
     assert seen[-1] == kept
 
 
-def test_a_compensation_that_fails_is_tried_again(two: Two) -> None:
+def test_a_compensation_that_fails_is_tried_again(two: ConductorPair) -> None:
     seen: Seen = []
 
     def refuse() -> None:
@@ -166,7 +166,7 @@ def test_a_compensation_that_fails_is_tried_again(two: Two) -> None:
     assert seen == ["tried"] * 3
 
 
-def test_a_note_of_a_stalled_conductor_is_refused_before_it_does_something_outside(two: Two) -> None:
+def test_a_note_of_a_stalled_conductor_is_refused_before_it_does_something_outside(two: ConductorPair) -> None:
     seen: Seen = []
 
     def create(_world: Any, run: Run) -> Any:
@@ -177,14 +177,16 @@ def test_a_note_of_a_stalled_conductor_is_refused_before_it_does_something_outsi
         run.note("key", run.epoch)
         seen.append(("created", run.epoch))
 
-    two.open(untyped("w", (Step("s", create, undo=said(seen, "-s")),)))
+    two.open(untyped("w", (Step("s", create, undo=traced_function(seen, "-s")),)))
     two.begin("a")
     two.pools["a"].run()
     assert seen == [("created", 2)]
     assert rows(two.api) == {"w1": "done"}
 
 
-def test_what_waits_for_a_thread_of_a_stalled_conductor_is_claimed_anew_before_its_step_runs(two: Two) -> None:
+def test_what_waits_for_a_thread_of_a_stalled_conductor_is_claimed_anew_before_its_step_runs(
+    two: ConductorPair,
+) -> None:
     """Found by the interleavings: the first of two noticed the lapse and renewed, the second went on unasked."""
     seen: Seen = []
 
@@ -210,7 +212,7 @@ def test_what_waits_for_a_thread_of_a_stalled_conductor_is_claimed_anew_before_i
     assert two.engines["a"].live == 0
 
 
-def test_a_stalled_conductor_that_renews_finds_out_and_drops_what_others_have(two: Two) -> None:
+def test_a_stalled_conductor_that_renews_finds_out_and_drops_what_others_have(two: ConductorPair) -> None:
     seen: Seen = []
     two.open(untyped("w", (Step("s", waiting(seen, ("e", "")), undo=NOTHING),)))
     two.begin("a")
@@ -226,7 +228,7 @@ def test_a_stalled_conductor_that_renews_finds_out_and_drops_what_others_have(tw
     assert two.row().owner == "b"
 
 
-def test_work_of_a_living_conductor_is_not_adopted(two: Two) -> None:
+def test_work_of_a_living_conductor_is_not_adopted(two: ConductorPair) -> None:
     two.open(untyped("w", (Step("s", waiting([], ("e", "")), undo=NOTHING),)))
     two.begin("a")
     two.run()
@@ -236,7 +238,7 @@ def test_work_of_a_living_conductor_is_not_adopted(two: Two) -> None:
     assert (two.row().owner, two.row().epoch, two.engines["b"].live) == ("a", 1, 0)
 
 
-def test_a_workflow_nobody_was_told_of_is_found_and_run_by_one_conductor(two: Two) -> None:
+def test_a_workflow_without_a_wake_up_is_found_and_run_by_one_conductor(two: ConductorPair) -> None:
     seen: Seen = []
     two.open(untyped("w", steps(seen, "s")))
     begin(two.api, ["host-1"], name="w")
@@ -247,7 +249,7 @@ def test_a_workflow_nobody_was_told_of_is_found_and_run_by_one_conductor(two: Tw
     assert rows(two.api) == {"w1": "done"}
 
 
-def test_a_restarted_conductor_takes_its_own_work_back_at_once(two: Two) -> None:
+def test_a_restarted_conductor_takes_its_own_work_back_at_once(two: ConductorPair) -> None:
     seen: Seen = []
     workflow = untyped("w", (Step("s", waiting(seen, ("e", "")), undo=NOTHING),))
     two.open(workflow, names="a")
@@ -263,7 +265,7 @@ def test_a_restarted_conductor_takes_its_own_work_back_at_once(two: Two) -> None
     assert two.engines["a"].live == 0
 
 
-def test_a_conductor_that_stops_leaves_its_work_to_others_at_once(two: Two) -> None:
+def test_a_conductor_that_stops_leaves_its_work_to_others_at_once(two: ConductorPair) -> None:
     two.open(untyped("w", (Step("s", waiting([], ("e", "")), undo=NOTHING),)))
     two.begin("a")
     two.run()
@@ -271,7 +273,7 @@ def test_a_conductor_that_stops_leaves_its_work_to_others_at_once(two: Two) -> N
     assert two.engines["b"].poll() == 1
 
 
-def test_an_event_that_came_to_the_wrong_conductor_reaches_the_right_one(two: Two) -> None:
+def test_an_event_that_came_to_the_wrong_conductor_reaches_the_right_one(two: ConductorPair) -> None:
     two.open(untyped("w", (Step("s", waiting([], ("e", "")), undo=NOTHING),)))
     two.begin("a")
     two.run()
@@ -281,7 +283,7 @@ def test_an_event_that_came_to_the_wrong_conductor_reaches_the_right_one(two: Tw
     assert kept_events(two.api) == 0
 
 
-def test_a_report_that_came_to_the_wrong_conductor_reaches_the_right_one(two: Two) -> None:
+def test_a_report_that_came_to_the_wrong_conductor_reaches_the_right_one(two: ConductorPair) -> None:
     seen: Seen = []
     two.api.agent.deaf = 1
     two.open(untyped("w", (Step("s", spawn, undo=NOTHING),), on_done=lambda api, run: seen.append(run.state)))
@@ -296,7 +298,7 @@ def test_a_report_that_came_to_the_wrong_conductor_reaches_the_right_one(two: Tw
     assert kept_events(two.api) == 0
 
 
-def test_the_end_of_a_workflow_is_told_to_the_conductor_of_another_of_the_subject(two: Two) -> None:
+def test_the_end_of_a_workflow_notifies_conductors_of_the_subjects_other_workflows(two: ConductorPair) -> None:
     def wait_for_end(_world: Any, run: Run) -> Any:
         return Done() if run.event("ended", "w1") else Parked((("ended", "w1"),), 60)
 
@@ -313,7 +315,9 @@ def test_the_end_of_a_workflow_is_told_to_the_conductor_of_another_of_the_subjec
     assert kept_events(two.api) == 0
 
 
-def test_an_adopted_command_is_sent_anew_with_the_higher_epoch_and_the_agent_refuses_the_older(two: Two) -> None:
+def test_an_adopted_command_is_sent_anew_with_the_higher_epoch_and_the_agent_refuses_the_older(
+    two: ConductorPair,
+) -> None:
     two.api.agent.deaf = 1
     two.open(untyped("w", (Step("s", spawn, undo=NOTHING),)))
     two.begin("a")

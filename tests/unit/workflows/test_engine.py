@@ -15,13 +15,13 @@ from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Failure, Run, Step
 from kilonova.workflows.steps.preempt import wait_for_cancelled
-from tests.unit.workflows.lab import Lab, Seen, said, steps, waiting
+from tests.unit.workflows.lab import EngineHarness, Seen, steps, traced_function, waiting
 from tests.workflows.toy import CELL, SERVER, begin, kept_events, untyped
 
 # -- order, records, commits ----------------------------------------------------------------------------------------
 
 
-def test_a_workflow_costs_one_commit_a_step_and_one_to_begin(lab: Lab) -> None:
+def test_a_workflow_costs_one_commit_a_step_and_one_to_begin(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", steps(seen, *"abcdefgh")))
     before = lab.faults.commits + 1  # begin's own
@@ -31,7 +31,7 @@ def test_a_workflow_costs_one_commit_a_step_and_one_to_begin(lab: Lab) -> None:
     assert lab.states == {"w1": "done"}
 
 
-def test_finished_and_the_next_started_are_recorded_in_one_transaction(lab: Lab) -> None:
+def test_finished_and_the_next_started_are_recorded_in_one_transaction(lab: EngineHarness) -> None:
     lab.open(untyped("w", steps([], "a", "b")))
     lab.begin()
     first = lab.recorder.seen[0][0]
@@ -44,7 +44,7 @@ def test_finished_and_the_next_started_are_recorded_in_one_transaction(lab: Lab)
     ]
 
 
-def test_a_failure_is_recorded_once_and_undos_are_not(lab: Lab) -> None:
+def test_a_failure_is_recorded_once_and_undos_are_not(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", steps(seen, "a", "b", b=Conflict("no"))))
     lab.begin()
@@ -60,7 +60,7 @@ def test_a_failure_is_recorded_once_and_undos_are_not(lab: Lab) -> None:
     assert lab.row().error == "b: conflict: no"
 
 
-def test_a_steps_sql_stands_and_falls_with_its_journal_row(lab: Lab) -> None:
+def test_a_steps_sql_stands_and_falls_with_its_journal_row(lab: EngineHarness) -> None:
     database, _ = lab.api.database(CELL)
     with database.write() as connection:
         connection.execute(sa.text("CREATE TABLE facts (word TEXT)"))
@@ -78,8 +78,12 @@ def test_a_steps_sql_stands_and_falls_with_its_journal_row(lab: Lab) -> None:
         untyped(
             "w",
             (
-                Step("a", said(seen, "a", Done(write=write("a"))), undo=said(seen, "-a", Done(write=write("-a")))),
-                Step("b", said(seen, "b", Done(write=write("b", fail=True))), undo=NOTHING),
+                Step(
+                    "a",
+                    traced_function(seen, "a", Done(write=write("a"))),
+                    undo=traced_function(seen, "-a", Done(write=write("-a"))),
+                ),
+                Step("b", traced_function(seen, "b", Done(write=write("b", fail=True))), undo=NOTHING),
             ),
             on_failed=lambda api, run, failure: write(f"failed {failure.code}"),
         )
@@ -91,7 +95,7 @@ def test_a_steps_sql_stands_and_falls_with_its_journal_row(lab: Lab) -> None:
     assert seen == ["a", "b", "-a"]
 
 
-def test_steps_see_params_outputs_notes_and_the_context_of_the_request(lab: Lab) -> None:
+def test_steps_see_params_outputs_notes_and_the_context_of_the_request(lab: EngineHarness) -> None:
     seen: Seen = []
 
     def first(_world: Any, run: Run) -> Done:
@@ -108,14 +112,14 @@ def test_steps_see_params_outputs_notes_and_the_context_of_the_request(lab: Lab)
     assert current() is None
 
 
-def test_the_hook_at_the_end_sees_the_last_outputs_and_its_failure_undoes_everything(lab: Lab) -> None:
+def test_the_hook_at_the_end_sees_the_last_outputs_and_its_failure_undoes_everything(lab: EngineHarness) -> None:
     seen: Seen = []
 
     def on_done(_world: Any, run: Run) -> None:
         seen.append(run.state)
         raise Conflict("not ready")
 
-    a = Step("a", lambda api, run: Done({"x": 1}), undo=said(seen, "-a"))
+    a = Step("a", lambda api, run: Done({"x": 1}), undo=traced_function(seen, "-a"))
     lab.open(untyped("w", (a,), on_done=on_done))
     lab.begin()
     assert seen == [{"x": 1}, "-a"]
@@ -125,7 +129,7 @@ def test_the_hook_at_the_end_sees_the_last_outputs_and_its_failure_undoes_everyt
 # -- failing ---------------------------------------------------------------------------------------------------------
 
 
-def test_beyond_the_last_return_a_failure_goes_forward_to_on_error(lab: Lab) -> None:
+def test_after_the_point_of_no_return_a_failure_goes_to_on_error(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(
         untyped(
@@ -141,7 +145,7 @@ def test_beyond_the_last_return_a_failure_goes_forward_to_on_error(lab: Lab) -> 
     assert lab.states == {"w1": "failed"}
 
 
-def test_alternates_run_again_with_the_attempt_raised_until_none_is_left(lab: Lab) -> None:
+def test_alternates_run_again_with_the_attempt_raised_until_none_is_left(lab: EngineHarness) -> None:
     seen: Seen = []
 
     def inner(_world: Any, run: Run) -> None:
@@ -153,7 +157,7 @@ def test_alternates_run_again_with_the_attempt_raised_until_none_is_left(lab: La
             "w",
             (
                 *steps(seen, "a"),
-                Alternates((Step("b", inner, undo=said(seen, "-b")),), lambda api, run: run.attempt < 3),
+                Alternates((Step("b", inner, undo=traced_function(seen, "-b")),), lambda api, run: run.attempt < 3),
             ),
         )
     )
@@ -161,9 +165,14 @@ def test_alternates_run_again_with_the_attempt_raised_until_none_is_left(lab: La
     assert seen == ["a", 1, "-b", 2, "-b", 3, "-b", "-a"]
 
 
-def test_a_service_that_is_away_is_tried_again_with_back_off_as_often_as_the_row_says(lab: Lab) -> None:
+def test_an_unreachable_service_is_retried_with_backoff_as_often_as_the_step_allows(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", (Step("a", said(seen, "a", Unavailable("away")), undo=said(seen, "-a"), tries=3),)))
+    lab.open(
+        untyped(
+            "w",
+            (Step("a", traced_function(seen, "a", Unavailable("away")), undo=traced_function(seen, "-a"), tries=3),),
+        )
+    )
     lab.begin()
     assert seen == ["a"]
     assert lab.row().state == "parked"
@@ -172,15 +181,17 @@ def test_a_service_that_is_away_is_tried_again_with_back_off_as_often_as_the_row
     assert lab.clock.seconds == pytest.approx(1 + 2)
 
 
-def test_an_undo_that_raises_is_repeated_and_then_given_up_and_the_others_still_run(lab: Lab) -> None:
+def test_an_undo_that_raises_is_repeated_and_then_given_up_and_the_others_still_run(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(
         untyped(
             "w",
             (
-                Step("a", said(seen, "a"), undo=said(seen, "-a")),
-                Step("b", said(seen, "b"), undo=said(seen, "-b", ValueError("stuck")), undo_tries=3),
-                Step("c", said(seen, "c", Conflict("no")), undo=NOTHING),
+                Step("a", traced_function(seen, "a"), undo=traced_function(seen, "-a")),
+                Step(
+                    "b", traced_function(seen, "b"), undo=traced_function(seen, "-b", ValueError("stuck")), undo_tries=3
+                ),
+                Step("c", traced_function(seen, "c", Conflict("no")), undo=NOTHING),
             ),
         )
     )
@@ -190,7 +201,7 @@ def test_an_undo_that_raises_is_repeated_and_then_given_up_and_the_others_still_
     assert '"step":"b","result":"abandoned"' in lab.row().log
 
 
-def test_a_closing_hook_that_raises_is_repeated_until_it_succeeds(lab: Lab) -> None:
+def test_a_closing_hook_that_raises_is_repeated_until_it_succeeds(lab: EngineHarness) -> None:
     seen: Seen = []
 
     def failed(_world: Any, _run: Run, _failure: Failure) -> None:
@@ -198,7 +209,7 @@ def test_a_closing_hook_that_raises_is_repeated_until_it_succeeds(lab: Lab) -> N
         if len(seen) < 4:
             raise Unavailable("cell is away")
 
-    lab.open(untyped("w", (Step("a", said([], "a", Conflict("no")), undo=NOTHING),), on_failed=failed))
+    lab.open(untyped("w", (Step("a", traced_function([], "a", Conflict("no")), undo=NOTHING),), on_failed=failed))
     lab.begin()
     assert lab.row().state == "parked"
     lab.driver.run()
@@ -206,7 +217,7 @@ def test_a_closing_hook_that_raises_is_repeated_until_it_succeeds(lab: Lab) -> N
     assert lab.states == {"w1": "undone"}
 
 
-def test_a_recorder_that_refuses_the_first_step_makes_the_workflow_fail(lab: Lab) -> None:
+def test_a_recorder_that_refuses_the_first_step_makes_the_workflow_fail(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.recorder.refuse = {"a"}
     lab.open(untyped("w", steps(seen, "a"), on_failed=lambda api, run, failure: seen.append(failure.code)))
@@ -215,7 +226,7 @@ def test_a_recorder_that_refuses_the_first_step_makes_the_workflow_fail(lab: Lab
     assert lab.states == {"w1": "undone"}
 
 
-def test_trouble_with_the_database_is_tried_again_and_is_no_failure_of_the_step(lab: Lab) -> None:
+def test_a_transient_database_error_is_retried_and_does_not_fail_the_step(lab: EngineHarness) -> None:
     seen: Seen = []
     failures = iter([True, True, False])
 
@@ -227,14 +238,14 @@ def test_trouble_with_the_database_is_tried_again_and_is_no_failure_of_the_step(
         seen.append(run.epoch)
         return Done(write=write)
 
-    lab.open(untyped("w", (Step("a", do, undo=said(seen, "-a")),)))
+    lab.open(untyped("w", (Step("a", do, undo=traced_function(seen, "-a")),)))
     lab.begin()
     lab.driver.run()
     assert seen == [1, 2, 3]  # so that the step can tell that it may have been called before
     assert lab.states == {"w1": "done"}
 
 
-def test_trouble_that_does_not_end_fails_the_step(lab: Lab) -> None:
+def test_a_persistent_database_error_fails_the_step(lab: EngineHarness) -> None:
     seen: Seen = []
     cause = sqlite3.OperationalError("no such table")
     cause.sqlite_errorcode = sqlite3.SQLITE_ERROR  # a fault of the machine would be waited out
@@ -242,7 +253,9 @@ def test_trouble_that_does_not_end_fails_the_step(lab: Lab) -> None:
     def write(_connection: Any) -> None:
         raise sa.exc.OperationalError("x", {}, cause)
 
-    lab.open(untyped("w", (Step("a", said(seen, "a", Done(write=write)), undo=said(seen, "-a")),)))
+    lab.open(
+        untyped("w", (Step("a", traced_function(seen, "a", Done(write=write)), undo=traced_function(seen, "-a")),))
+    )
     lab.begin()
     lab.driver.run()
     assert seen == ["a"] * 6 + ["-a"]
@@ -252,9 +265,9 @@ def test_trouble_that_does_not_end_fails_the_step(lab: Lab) -> None:
 # -- cancelling, giving way ------------------------------------------------------------------------------------------
 
 
-def test_cancelling_undoes_a_parked_workflow_at_once(lab: Lab) -> None:
+def test_cancelling_undoes_a_parked_workflow_at_once(lab: EngineHarness) -> None:
     seen: Seen = []
-    lab.open(untyped("w", (*steps(seen, "a"), Step("b", waiting([], ("e", "")), undo=said(seen, "-b")))))
+    lab.open(untyped("w", (*steps(seen, "a"), Step("b", waiting([], ("e", "")), undo=traced_function(seen, "-b")))))
     lab.begin()
     lab.engine.cancel(CELL, SERVER, "w1")
     lab.pool.run()
@@ -263,7 +276,7 @@ def test_cancelling_undoes_a_parked_workflow_at_once(lab: Lab) -> None:
     assert kept_events(lab.api) == 0
 
 
-def test_cancelling_goes_to_one_workflow_of_the_subject(lab: Lab) -> None:
+def test_cancelling_goes_to_one_workflow_of_the_subject(lab: EngineHarness) -> None:
     workflow = untyped("w", (Step("b", waiting([], ("e", "")), undo=NOTHING),))
     lab.open(workflow)
     lab.begin()
@@ -273,7 +286,7 @@ def test_cancelling_goes_to_one_workflow_of_the_subject(lab: Lab) -> None:
     assert lab.states == {"w1": "parked", "w2": "undone"}
 
 
-def test_cancelling_beyond_the_last_return_does_nothing(lab: Lab) -> None:
+def test_cancelling_after_the_point_of_no_return_does_nothing(lab: EngineHarness) -> None:
     lab.open(untyped("w", (*steps([], "a"), Step("b", waiting([], ("e", "")), undo=NOTHING)), last_return="a"))
     lab.begin()
     lab.engine.cancel(CELL, SERVER, "w1")
@@ -283,7 +296,7 @@ def test_cancelling_beyond_the_last_return_does_nothing(lab: Lab) -> None:
     assert lab.states == {"w1": "done"}
 
 
-def test_a_later_workflow_makes_an_earlier_one_give_way_and_waits_for_its_end(lab: Lab) -> None:
+def test_a_later_workflow_makes_an_earlier_one_give_way_and_waits_for_its_end(lab: EngineHarness) -> None:
     seen: Seen = []
     undo_waits = waiting([], ("let go", ""))
     lab.open(
@@ -300,7 +313,7 @@ def test_a_later_workflow_makes_an_earlier_one_give_way_and_waits_for_its_end(la
     assert kept_events(lab.api) == 0
 
 
-def test_giving_way_never_waits_for_a_younger_one_and_not_for_ever(lab: Lab) -> None:
+def test_giving_way_never_waits_for_a_younger_one_and_not_for_ever(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(
         untyped("build", (Step("b", waiting([], ("e", ""), seconds=1000), undo=NOTHING),)),
@@ -329,7 +342,7 @@ def test_giving_way_never_waits_for_a_younger_one_and_not_for_ever(lab: Lab) -> 
 # -- beginning, keeping house ----------------------------------------------------------------------------------------
 
 
-def test_a_held_workflow_waits_for_its_release_and_can_be_discarded(lab: Lab) -> None:
+def test_a_held_workflow_waits_for_its_release_and_can_be_discarded(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", steps(seen, "a")))
     database, tables = lab.api.database(CELL)
@@ -351,7 +364,7 @@ def test_a_held_workflow_waits_for_its_release_and_can_be_discarded(lab: Lab) ->
     assert lab.states == {"w1": "done"}
 
 
-def test_inserting_the_same_workflow_again_changes_nothing(lab: Lab) -> None:
+def test_inserting_the_same_workflow_again_changes_nothing(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", steps(seen, "a")))
     for _ in range(2):
@@ -360,14 +373,14 @@ def test_inserting_the_same_workflow_again_changes_nothing(lab: Lab) -> None:
     assert seen == ["a"]
 
 
-def test_a_workflow_of_another_release_is_left_alone(lab: Lab) -> None:
+def test_a_workflow_of_another_release_is_left_alone(lab: EngineHarness) -> None:
     lab.open(untyped("w", steps([], "a")))
     lab.begin("from the future")
     assert (lab.states, lab.engine.live) == ({"w1": "running"}, 0)
     assert lab.engine.poll() == 0
 
 
-def test_waking_what_is_over_or_never_was_does_nothing(lab: Lab) -> None:
+def test_waking_what_is_over_or_never_was_does_nothing(lab: EngineHarness) -> None:
     lab.open(untyped("w", steps([], "a")))
     lab.begin()
     lab.engine.wake(CELL, "w1")
@@ -378,7 +391,7 @@ def test_waking_what_is_over_or_never_was_does_nothing(lab: Lab) -> None:
         lab.engine.wake("no such database", "w1")
 
 
-def test_rows_of_ended_workflows_are_deleted_after_their_time(lab: Lab) -> None:
+def test_rows_of_ended_workflows_are_deleted_after_their_time(lab: EngineHarness) -> None:
     lab.open(untyped("w", steps([], "a")), untyped("p", (Step("a", waiting([], ("e", "")), undo=NOTHING),)))
     lab.begin()
     lab.begin("p", "w2")
@@ -388,7 +401,7 @@ def test_rows_of_ended_workflows_are_deleted_after_their_time(lab: Lab) -> None:
     assert lab.states == {"w2": "parked"}
 
 
-def test_a_wake_up_that_was_lost_is_found_by_sweeping(lab: Lab) -> None:
+def test_a_wake_up_that_was_lost_is_found_by_sweeping(lab: EngineHarness) -> None:
     lab.open(untyped("p", (Step("a", waiting([], ("e", "")), undo=NOTHING),)))
     lab.begin("p")
     database, tables = lab.api.database(CELL)
@@ -399,7 +412,7 @@ def test_a_wake_up_that_was_lost_is_found_by_sweeping(lab: Lab) -> None:
     assert lab.states == {"w1": "done"}
 
 
-def test_a_workflow_waits_for_one_of_each_other_project(lab: Lab) -> None:
+def test_a_workflow_waits_for_one_of_each_other_project(lab: EngineHarness) -> None:
     seen: Seen = []
 
     def do(_world: Any, run: Run) -> None:

@@ -6,13 +6,13 @@ from typing import Any
 
 from kilonova.bus.calls import Event
 from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Parked, Run, Step
-from tests.unit.workflows.lab import Lab, Seen, steps, waiting
+from tests.unit.workflows.lab import EngineHarness, Seen, steps, waiting
 from tests.workflows.toy import CELL, SERVER, kept_events, untyped
 
 # -- waiting ---------------------------------------------------------------------------------------------------------
 
 
-def test_an_event_wakes_who_waits_for_it_and_is_then_gone(lab: Lab) -> None:
+def test_an_event_wakes_who_waits_for_it_and_is_then_gone(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(
         untyped(
@@ -35,7 +35,7 @@ def test_an_event_wakes_who_waits_for_it_and_is_then_gone(lab: Lab) -> None:
     assert kept_events(lab.api) == 0
 
 
-def test_an_event_that_comes_before_the_wait_counts(lab: Lab) -> None:
+def test_an_event_that_comes_before_the_wait_counts(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(
         untyped(
@@ -53,7 +53,7 @@ def test_an_event_that_comes_before_the_wait_counts(lab: Lab) -> None:
     assert lab.states == {"w1": "done"}
 
 
-def test_an_event_that_comes_while_the_step_runs_is_not_missed(lab: Lab) -> None:
+def test_an_event_that_comes_while_the_step_runs_is_not_missed(lab: EngineHarness) -> None:
     calls: Seen = []
 
     def do(_world: Any, run: Run) -> Any:
@@ -69,7 +69,7 @@ def test_an_event_that_comes_while_the_step_runs_is_not_missed(lab: Lab) -> None
     assert calls == [0, 1]
 
 
-def test_all_of_several_events_are_waited_for_without_a_thread(lab: Lab) -> None:
+def test_all_of_several_events_are_waited_for_without_a_thread(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", (Step("a", waiting(seen, ("e", "1"), ("e", "2")), undo=NOTHING),)))
     lab.begin()
@@ -80,7 +80,7 @@ def test_all_of_several_events_are_waited_for_without_a_thread(lab: Lab) -> None
     assert seen == [("called", 0), ("called", 1), ("called", 2)]
 
 
-def test_a_deadline_wakes_the_step_with_expired_set(lab: Lab) -> None:
+def test_a_deadline_wakes_the_step_with_expired_set(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", (Step("a", waiting(seen, ("never", ""), seconds=300), undo=NOTHING),)))
     lab.begin()
@@ -89,7 +89,7 @@ def test_a_deadline_wakes_the_step_with_expired_set(lab: Lab) -> None:
     assert lab.clock.seconds == 300
 
 
-def test_a_short_wait_is_not_journaled(lab: Lab) -> None:
+def test_a_short_wait_is_not_journaled(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", (Step("a", waiting(seen, ("plugged", "")), undo=NOTHING),)), unjournaled_s=1)
     lab.begin()
@@ -100,7 +100,7 @@ def test_a_short_wait_is_not_journaled(lab: Lab) -> None:
     assert lab.states == {"w1": "done"}
 
 
-def test_a_long_wait_is_journaled_after_a_while(lab: Lab) -> None:
+def test_a_long_wait_is_journaled_after_a_while(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", (Step("a", waiting(seen, ("plugged", "")), undo=NOTHING),)), unjournaled_s=1)
     lab.begin()
@@ -110,7 +110,7 @@ def test_a_long_wait_is_journaled_after_a_while(lab: Lab) -> None:
     assert (lab.row().state, seen) == ("parked", [("called", 0)] * 2)
 
 
-def test_a_conductor_that_dies_during_a_short_wait_leaves_it_to_the_next(lab: Lab) -> None:
+def test_a_conductor_that_dies_during_a_short_wait_leaves_it_to_the_next(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", (Step("a", waiting(seen, ("plugged", "")), undo=NOTHING),)), unjournaled_s=1)
     lab.begin()
@@ -121,7 +121,7 @@ def test_a_conductor_that_dies_during_a_short_wait_leaves_it_to_the_next(lab: La
     assert lab.states == {"w1": "done"}
 
 
-def test_a_deadline_that_passes_while_nobody_lives_is_seen_by_who_adopts(lab: Lab) -> None:
+def test_a_deadline_that_passes_while_nobody_lives_is_seen_by_who_adopts(lab: EngineHarness) -> None:
     seen: Seen = []
     workflow = untyped("w", (Step("a", waiting(seen, ("never", ""), seconds=-1), undo=NOTHING),))
     lab.open(workflow)
@@ -132,7 +132,7 @@ def test_a_deadline_that_passes_while_nobody_lives_is_seen_by_who_adopts(lab: La
     assert seen[-1] == ("expired", 0)
 
 
-def test_elapsed_counts_from_the_steps_start_over_all_its_waits(lab: Lab) -> None:
+def test_elapsed_counts_from_the_steps_start_over_all_its_waits(lab: EngineHarness) -> None:
     seen: Seen = []
 
     def do(_world: Any, run: Run) -> Any:
@@ -145,7 +145,7 @@ def test_elapsed_counts_from_the_steps_start_over_all_its_waits(lab: Lab) -> Non
     assert seen == [0, 3, 6, 9, 0, 3, 6, 9]
 
 
-def test_time_in_which_no_conductor_ran_does_not_count_as_elapsed(lab: Lab) -> None:
+def test_time_in_which_no_conductor_ran_does_not_count_as_elapsed(lab: EngineHarness) -> None:
     seen: Seen = []
 
     def do(_world: Any, run: Run) -> Any:
@@ -160,13 +160,13 @@ def test_time_in_which_no_conductor_ran_does_not_count_as_elapsed(lab: Lab) -> N
     assert seen == [0, 0]
 
 
-def test_an_event_for_a_subject_without_workflows_is_not_kept(lab: Lab) -> None:
+def test_an_event_for_a_subject_without_workflows_is_not_kept(lab: EngineHarness) -> None:
     lab.open(untyped("w", steps([], "a")))
     lab.event("plugged", "p")
     assert kept_events(lab.api) == 0
 
 
-def test_events_of_a_failed_attempt_do_not_count_for_the_next(lab: Lab) -> None:
+def test_events_of_a_failed_attempt_do_not_count_for_the_next(lab: EngineHarness) -> None:
     seen: Seen = []
 
     def do(_world: Any, run: Run) -> Any:
@@ -190,7 +190,7 @@ def test_events_of_a_failed_attempt_do_not_count_for_the_next(lab: Lab) -> None:
     assert seen == [(1, ["p"]), (2, [])]
 
 
-def test_runs_beyond_what_memory_may_hold_are_read_again(lab: Lab) -> None:
+def test_runs_beyond_what_memory_may_hold_are_read_again(lab: EngineHarness) -> None:
     seen: Seen = []
     lab.open(untyped("w", (Step("a", waiting(seen, ("e", "")), undo=NOTHING),)))
     object.__setattr__(lab.engine.settings, "kept_runs", 0)

@@ -84,7 +84,7 @@ def test_every_step_that_started_is_undone_in_reverse_the_failed_one_too(failing
     assert undo_all(p, state_machine.fail_step(p, at(p, failing), failure(), 1)) == expected
 
 
-def test_undos_that_are_nothing_cost_no_turn() -> None:
+def test_empty_undos_are_skipped() -> None:
     p = plan("a", "b", "c", nothing=("a", "c"))
     assert undo_all(p, state_machine.fail_step(p, at(p, "c"), failure(), 1)) == ["b"]
     p = plan("a", "b", nothing=("a", "b"))
@@ -137,7 +137,7 @@ def test_a_failure_after_the_group_undoes_the_group_without_asking_for_another()
     assert undo_all(p, state_machine.fail_step(p, at(p, "c"), failure(), 1)) == ["c", "b", "a"]
 
 
-def test_beyond_the_last_return_nothing_is_undone() -> None:
+def test_after_the_point_of_no_return_nothing_is_undone() -> None:
     p = plan("a", "b", "c", last_return="b")
     assert state_machine.fail_step(p, at(p, "b"), failure(), 1).log.back == state_machine.Rollback(0)
     checkpoint = state_machine.fail_step(p, at(p, "c"), failure(), 1)

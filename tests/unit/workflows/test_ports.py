@@ -58,7 +58,7 @@ def interface(asked: dict[str, Any] | None) -> dict[str, Any]:
         (OLD_FORM, {"": ["root"]}, None),  # a host that was forced past Placement
     ],
 )
-def test_a_port_is_told_who_gives_its_resources_and_forgets_it_again(
+def test_a_port_records_its_resource_provider_until_it_is_released(
     asked: dict[str, Any] | None, mappings: dict[str, list[str]], allocation: Any
 ) -> None:
     network = Network()
@@ -78,7 +78,7 @@ def test_the_suffixes_that_were_asked_for_are_those_that_are_looked_up() -> None
     assert [group.requester for group in get_request_groups(interface(GROUPS))] == ["bw", "pps"]
 
 
-class Crowded:
+class NetworkWithExistingPort:
     """A fake network client in which a port already names the server as its device."""
 
     def __init__(self, profile: dict[str, Any]) -> None:
@@ -101,7 +101,7 @@ class Crowded:
     ("profile", "taken"), [({SERVER_PROFILE_KEY: "s"}, "there"), ({SERVER_PROFILE_KEY: "another"}, "new"), ({}, "new")]
 )
 def test_a_step_that_is_repeated_takes_the_port_that_it_made_and_no_other(profile: dict[str, Any], taken: str) -> None:
-    api: Any = SimpleNamespace(network=Crowded(profile))
+    api: Any = SimpleNamespace(network=NetworkWithExistingPort(profile))
     server: Any = SimpleNamespace(uuid="s", host="h", availability_zone="nova", project_id="p")
     (vif,) = ports.ensure(api, server, [interface(None) | {"port": None}], [], may_exist=True)
     assert vif["id"] == taken

@@ -8,14 +8,14 @@ import pytest
 
 from kilonova.core.errors import Conflict
 from kilonova.workflows.engine.step import Done, Step
-from tests.unit.workflows.lab import Lab, Seen, said
+from tests.unit.workflows.lab import EngineHarness, Seen, traced_function
 from tests.workflows.toy import untyped
 
 
 def step(seen: Seen, name: str, at_once: Any = None) -> Step:
     """Return a step whose `at_once` function returns or raises the given value; None omits that function."""
-    quick = None if at_once is None else said(seen, f"{name} at once", None if at_once == "no" else at_once)
-    return Step(name, said(seen, name), undo=said(seen, f"-{name}"), at_once=quick)
+    quick = None if at_once is None else traced_function(seen, f"{name} at once", None if at_once == "no" else at_once)
+    return Step(name, traced_function(seen, name), undo=traced_function(seen, f"-{name}"), at_once=quick)
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ def step(seen: Seen, name: str, at_once: Any = None) -> Step:
     ],
 )
 def test_a_step_that_is_done_at_once_costs_no_commit(
-    lab: Lab, middle: Any, last: Any, order: list[str], commits: int
+    lab: EngineHarness, middle: Any, last: Any, order: list[str], commits: int
 ) -> None:
     seen: Seen = []
     lab.open(untyped("w", (step(seen, "a"), step(seen, "b", middle), step(seen, "c", last))))
@@ -38,9 +38,9 @@ def test_a_step_that_is_done_at_once_costs_no_commit(
     assert [row[2] for row in lab.recorder.seen if row[1] == "finished"] == ["a", "b", "c"]
 
 
-def test_the_first_step_to_fail_after_one_that_was_done_at_once_undoes_that_too(lab: Lab) -> None:
+def test_the_first_step_to_fail_after_one_that_was_done_at_once_undoes_that_too(lab: EngineHarness) -> None:
     seen: Seen = []
-    failing = Step("c", said(seen, "c", Conflict("no")), undo=said(seen, "-c"))
+    failing = Step("c", traced_function(seen, "c", Conflict("no")), undo=traced_function(seen, "-c"))
     lab.open(untyped("w", (step(seen, "a"), step(seen, "b", Done()), failing)))
     lab.begin()
     assert seen == ["a", "b at once", "c", "-c", "-b", "-a"]

@@ -128,7 +128,7 @@ def test_one_thread_at_most_has_a_workflow_and_no_wake_up_is_lost(api: World) ->
 
 
 @pytest.mark.integration
-def test_a_conductor_serves_its_rows_keeps_its_lease_and_finds_what_nobody_told_it(api: World) -> None:
+def test_a_conductor_serves_rpc_keeps_its_lease_and_finds_unannounced_workflows(api: World) -> None:
     settings = EngineSettings(lease_s=3, renew_s=0.1, poll_s=0.05, sweep_s=60, prune_s=60, unjournaled_s=0)
     conductor = Conductor(
         api, [untyped("w", (Step("s", wait_for("go"), undo=NOTHING),))], NullRecorder(), me="a", settings=settings

@@ -33,7 +33,7 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return path
 
 
-class Built:
+class CountingFactory:
     """An application factory that counts its calls, and first raises the exceptions in `fails`."""
 
     def __init__(self, *fails: Exception) -> None:
@@ -58,7 +58,7 @@ def ask(app: Any, path: str = "/") -> tuple[int, bytes]:
 
 
 def test_it_is_built_once_however_many_ask_first() -> None:
-    build = Built()
+    build = CountingFactory()
     app = LazyApplication("x", build)
     threads = [threading.Thread(target=ask, args=(app,)) for _ in range(8)]
     for thread in threads:
@@ -69,7 +69,7 @@ def test_it_is_built_once_however_many_ask_first() -> None:
 
 
 def test_what_is_not_there_is_503_and_tried_again(caplog: pytest.LogCaptureFixture) -> None:
-    app = LazyApplication("x", Built(Unavailable("The tables are older."), RuntimeError("a defect")))
+    app = LazyApplication("x", CountingFactory(Unavailable("The tables are older."), RuntimeError("a defect")))
     assert [ask(app)[0] for _ in range(3)] == [503, 503, 200]
     assert "The tables are older." in caplog.text
 
@@ -78,14 +78,14 @@ def test_a_configuration_file_that_is_not_there_is_503_and_in_the_log(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setenv(VARIABLE, "/nowhere/kilonova.conf")
-    status, body = ask(LazyApplication("x", Built()))
+    status, body = ask(LazyApplication("x", CountingFactory()))
     assert status == 503
     assert b"nowhere" not in body
     assert "/nowhere/kilonova.conf" in caplog.text
 
 
 def test_another_process_builds_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
-    app = LazyApplication("x", Built())
+    app = LazyApplication("x", CountingFactory())
     assert ask(app) == (200, b"1")
     pid = os.getpid()
     monkeypatch.setattr("kilonova.wsgi.lazy_application.os.getpid", lambda: pid + 1)

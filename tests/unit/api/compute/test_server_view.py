@@ -90,7 +90,7 @@ def test_a_shape_has_just_the_keys_of_its_version(shape: str, text: str) -> None
     assert {key: gate for key, _, gate in plan} == expected(shape, version), "a new key needs a line in TABLE"
 
 
-class Asking:
+class FakeRequest:
     """A fake request that passes only the given policy rules and counts the checks."""
 
     version = (2, 3)
@@ -105,7 +105,7 @@ class Asking:
 
 def test_a_gate_is_asked_once_for_a_whole_list_and_hides_its_keys() -> None:
     for rules, shown in (((), False), ((ATTRIBUTES,), True)):
-        asking = Asking(*rules)
+        asking = FakeRequest(*rules)
         keys = [key for key, _ in SERVER._get_allowed_getters(asking, "detail", None)]
         assert ("OS-EXT-SRV-ATTR:host" in keys) is shown
         assert asking.asked == 1
@@ -125,5 +125,5 @@ HOST_STATUS = "os_compute_api:servers:show:host_status"
 )
 def test_two_rules_show_the_status_of_the_host(rules: tuple[str, ...], status: str, shown: str | None) -> None:
     (get,) = [get for key, get, _ in SERVER.get_plan((2, 16), "show") if key == "host_status"]
-    found = get(SimpleNamespace(host_status=status), Asking(*rules))
+    found = get(SimpleNamespace(host_status=status), FakeRequest(*rules))
     assert found == (ABSENT if shown is None else shown)

@@ -17,15 +17,15 @@ from kilonova.operate.placement.importer import ImportOptions, ImportResult, Loc
 from kilonova.placement.store import schema
 from kilonova.sql.connectivity import DatabaseUnreachable
 from kilonova.sql.engine import Database
-from tests.unit.operate.placement.there import MOMENT, There
+from tests.unit.operate.placement.there import MOMENT, SourceDatabase
 from tests.unit.placement.store.conftest import Store
 
 AGGREGATE = "aaaaaaaa-0000-4000-8000-000000000000"
 
 
 @pytest.fixture
-def there(tmp_path: Path) -> Iterator[There]:
-    made = There(tmp_path / "there.db")
+def there(tmp_path: Path) -> Iterator[SourceDatabase]:
+    made = SourceDatabase(tmp_path / "there.db")
     yield made
     made.dispose()
 
@@ -38,8 +38,8 @@ def database(database: Database) -> Database:
     return database
 
 
-def bring(
-    store: Store, there: There, *, merge: bool = False, overwrite: bool = False, dry_run: bool = False
+def run_import(
+    store: Store, there: SourceDatabase, *, merge: bool = False, overwrite: bool = False, dry_run: bool = False
 ) -> ImportResult:
     options = ImportOptions(merge=merge, overwrite=overwrite, dry_run=dry_run)
     return importer.run(store.database, there.url, options, lambda *_: None)
@@ -55,7 +55,7 @@ def named(store: Store) -> dict[str, Any]:
         return {row.name: row for row in connection.execute(sa.select(schema.resource_providers))}
 
 
-def a_host(there: There, name: str = "host") -> int:
+def a_host(there: SourceDatabase, name: str = "host") -> int:
     host = there.provider(name, VCPU=9, MEMORY_MB=1025)
     there.trait(host, "HW_CPU_X86_AVX2")
     there.trait(host, "CUSTOM_RED")
@@ -63,13 +63,15 @@ def a_host(there: There, name: str = "host") -> int:
     return host
 
 
-def test_everything_is_there_afterwards_with_generations_types_owners_and_times(store: Store, there: There) -> None:
+def test_everything_is_there_afterwards_with_generations_types_owners_and_times(
+    store: Store, there: SourceDatabase
+) -> None:
     host = a_host(there)
     numa = there.provider("numa", host, 7, CUSTOM_SLOT=4)
     there.provider("device", numa, 1)
     consumer = there.claim({host: {"VCPU": 2, "MEMORY_MB": 512}, numa: {"CUSTOM_SLOT": 1}})
     there.claim({host: {"VCPU": 1}}, kind=None)
-    outcome = bring(store, there)
+    outcome = run_import(store, there)
     assert (outcome.equal, outcome.written) == (True, True)
     here = named(store)
     assert (here["host"].generation, here["numa"].generation) == (3, 7)
@@ -92,11 +94,11 @@ def test_everything_is_there_afterwards_with_generations_types_owners_and_times(
     store.assert_consistent()
 
 
-def test_a_second_import_brings_what_changed_and_removes_what_has_gone(store: Store, there: There) -> None:
+def test_a_second_import_brings_what_changed_and_removes_what_has_gone(store: Store, there: SourceDatabase) -> None:
     host, other = a_host(there), a_host(there, "other")
     stays, goes = there.claim({host: {"VCPU": 2}}), there.claim({other: {"VCPU": 3}})
-    bring(store, there)
-    assert bring(store, there).done == {}
+    run_import(store, there)
+    assert run_import(store, there).done == {}
     there.release(goes)
     there.remove(other)
     there.do("DELETE FROM resource_provider_traits WHERE trait_id = :t", t=there.id("traits", "CUSTOM_RED"))
@@ -106,7 +108,7 @@ def test_a_second_import_brings_what_changed_and_removes_what_has_gone(store: St
     there.do("DELETE FROM resource_provider_aggregates")
     new = there.provider("new", VCPU=4)
     there.allocate(stays, new, "VCPU", 1)
-    outcome = bring(store, there)
+    outcome = run_import(store, there)
     assert outcome.equal
     assert outcome.done[("providers", "removed")] == outcome.done[("providers", "made")] == 1
     here = named(store)
@@ -119,69 +121,69 @@ def test_a_second_import_brings_what_changed_and_removes_what_has_gone(store: St
     store.assert_consistent()
 
 
-def test_names_may_go_round_and_trees_be_turned(store: Store, there: There) -> None:
+def test_providers_may_swap_names_and_parents(store: Store, there: SourceDatabase) -> None:
     one, two = there.provider("one"), there.provider("two")
-    bring(store, there)
+    run_import(store, there)
     uuids = {name: row.uuid for name, row in named(store).items()}
     there.do("UPDATE resource_providers SET name = 'x' WHERE id = :i", i=one)
     there.do("UPDATE resource_providers SET name = 'one', parent_provider_id = :p WHERE id = :i", i=two, p=one)
     there.do("UPDATE resource_providers SET name = 'two' WHERE id = :i", i=one)
-    assert bring(store, there).equal
+    assert run_import(store, there).equal
     here = named(store)
     assert {name: row.uuid for name, row in here.items()} == {"one": uuids["two"], "two": uuids["one"]}
     assert here["one"].root_id == here["one"].parent_id == here["two"].id  # the source's own root is not believed
 
 
-def test_what_was_made_here_is_refused_kept_or_overwritten(store: Store, there: There) -> None:
+def test_what_was_made_here_is_refused_kept_or_overwritten(store: Store, there: SourceDatabase) -> None:
     host = a_host(there)
     there.claim({host: {"VCPU": 1}})
     mine = store.provider("mine", VCPU=8)
     consumer = ids.new_uuid()
     store.claim(consumer, {mine: {"VCPU": 5}})
     with pytest.raises(LocalProvidersExist, match=r"1 providers .*mine"):
-        bring(store, there)
+        run_import(store, there)
     assert named(store).keys() == {"mine"}
-    assert bring(store, there, merge=True).equal
+    assert run_import(store, there, merge=True).equal
     assert store.used(mine) == {"VCPU": 5}
     assert named(store).keys() == {"host", "mine"}
     store.assert_consistent()
-    assert bring(store, there, overwrite=True).equal
+    assert run_import(store, there, overwrite=True).equal
     assert named(store).keys() == {"host"}
     assert consumer not in dict(rows(store, schema.consumers, "uuid", "id"))
     store.assert_consistent()
 
 
-def test_a_provider_made_here_keeps_its_name_from_the_source(store: Store, there: There) -> None:
+def test_a_provider_made_here_keeps_its_name_from_the_source(store: Store, there: SourceDatabase) -> None:
     a_host(there, "same")
     store.provider("same")
     with pytest.raises(ProviderNameConflict, match="same"):
-        bring(store, there, merge=True)
+        run_import(store, there, merge=True)
 
 
-def test_a_database_that_others_wrote_to_since_is_not_overwritten_unasked(store: Store, there: There) -> None:
+def test_a_database_that_others_wrote_to_since_is_not_overwritten_unasked(store: Store, there: SourceDatabase) -> None:
     host = a_host(there)
-    bring(store, there)
+    run_import(store, there)
     uuid = named(store)["host"].uuid
     store.claim(ids.new_uuid(), {uuid: {"VCPU": 1}})
     with pytest.raises(LocalChangesExist, match="1 transactions"):
-        bring(store, there)
+        run_import(store, there)
     assert store.used(uuid)["VCPU"] == 1
     there.claim({host: {"VCPU": 4}})
-    assert bring(store, there, overwrite=True).equal
+    assert run_import(store, there, overwrite=True).equal
     assert store.used(uuid)["VCPU"] == 4
-    assert bring(store, there).done == {}
+    assert run_import(store, there).done == {}
 
 
-def test_a_dry_run_says_what_would_be_done_and_writes_nothing(store: Store, there: There) -> None:
+def test_a_dry_run_says_what_would_be_done_and_writes_nothing(store: Store, there: SourceDatabase) -> None:
     a_host(there)
-    outcome = bring(store, there, dry_run=True)
+    outcome = run_import(store, there, dry_run=True)
     assert (outcome.equal, outcome.written, outcome.done["providers", "made"]) == (True, False, 1)
     assert named(store) == {}
-    assert bring(store, there).written
+    assert run_import(store, there).written
 
 
 def test_an_import_that_breaks_leaves_the_database_as_it_was_and_may_be_repeated(
-    store: Store, there: There, monkeypatch: pytest.MonkeyPatch
+    store: Store, there: SourceDatabase, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = a_host(there)
     there.claim({host: {"VCPU": 1}})
@@ -192,31 +194,33 @@ def test_an_import_that_breaks_leaves_the_database_as_it_was_and_may_be_repeated
     with monkeypatch.context() as patch:
         patch.setattr(import_consumers, "remove_missing", killed)
         with pytest.raises(KeyboardInterrupt):
-            bring(store, there)
+            run_import(store, there)
     assert named(store) == {}
     assert rows(store, schema.consumers, "uuid") == []
-    assert bring(store, there).written
+    assert run_import(store, there).written
     store.assert_consistent()
 
 
-def test_a_result_that_differs_is_not_written(store: Store, there: There, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_result_that_differs_is_not_written(
+    store: Store, there: SourceDatabase, monkeypatch: pytest.MonkeyPatch
+) -> None:
     host = a_host(there)
     there.claim({host: {"VCPU": 1}})
     monkeypatch.setattr(import_consumers, "sync", lambda *_: 0)
-    outcome = bring(store, there)
+    outcome = run_import(store, there)
     assert (outcome.equal, outcome.written) == (False, False)
     differ = {row.what: (row.source, row.here) for row in outcome.compared if row.source != row.here}
     assert differ == {"consumers": (1, 0), "allocations": (1, 0), "VCPU allocated": (1, 0)}
     assert named(store) == {}
 
 
-def test_rows_that_refer_to_nothing_are_left_out_and_said(store: Store, there: There) -> None:
+def test_rows_that_refer_to_nothing_are_left_out_and_said(store: Store, there: SourceDatabase) -> None:
     host = a_host(there)
     consumer = there.claim({host: {"VCPU": 1}, 999: {"VCPU": 1}})
     there.allocate(consumer, host, "VCPU", 2)  # its tables allow one key twice: one row of the sum
     there.claim({})
     old = there.claim({host: {"MEMORY_MB": 8}}, record=False)
-    outcome = bring(store, there)
+    outcome = run_import(store, there)
     assert outcome.equal
     assert [note.split(" ", 1) for note in outcome.notes] == [
         ["1", "allocations of missing providers or resource classes are skipped"],
@@ -226,37 +230,37 @@ def test_rows_that_refer_to_nothing_are_left_out_and_said(store: Store, there: T
     assert store.used(named(store)["host"].uuid) == {"VCPU": 3, "MEMORY_MB": 8}
     owners = dict(rows(store, schema.consumers, "uuid", "project_id"))
     assert owners == {consumer: "p1", old: "00000000-0000-0000-0000-000000000000"}
-    assert bring(store, there).done == {}
+    assert run_import(store, there).done == {}
 
 
-def test_a_source_without_consumer_types_is_old_and_fine(store: Store, there: There) -> None:
+def test_a_source_without_consumer_types_is_old_and_fine(store: Store, there: SourceDatabase) -> None:
     host = a_host(there)
     there.claim({host: {"VCPU": 1}}, kind=None)
     there.do("DROP TABLE consumer_types")
     there.do("ALTER TABLE consumers DROP COLUMN consumer_type_id")
-    assert bring(store, there).written
+    assert run_import(store, there).written
     assert store.used(named(store)["host"].uuid)["VCPU"] == 1
 
 
-def test_what_is_no_placement_is_refused(store: Store, there: There, tmp_path: Path) -> None:
+def test_what_is_no_placement_is_refused(store: Store, there: SourceDatabase, tmp_path: Path) -> None:
     there.do("DROP TABLE inventories")
     with pytest.raises(SourceUnusable, match="no column resource_provider_id in a table inventories"):
-        bring(store, there)
+        run_import(store, there)
     nowhere = tmp_path / "nowhere.db"
     with pytest.raises(DatabaseUnreachable, match="unable to open"):
         importer.run(store.database, f"sqlite:///{nowhere}", ImportOptions(), lambda *_: None)
     assert not nowhere.exists()
 
 
-def test_a_provider_that_is_its_own_ancestor_is_refused(store: Store, there: There) -> None:
+def test_a_provider_that_is_its_own_ancestor_is_refused(store: Store, there: SourceDatabase) -> None:
     one, two = there.provider("one"), there.provider("two")
     there.do("UPDATE resource_providers SET parent_provider_id = :p WHERE id = :i", p=one, i=two)
     there.do("UPDATE resource_providers SET parent_provider_id = :p WHERE id = :i", p=two, i=one)
     with pytest.raises(SourceUnusable, match="is its own ancestor"):
-        bring(store, there)
+        run_import(store, there)
 
 
-def test_pages_and_batches_lose_nothing(store: Store, there: There, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pages_and_batches_lose_nothing(store: Store, there: SourceDatabase, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kilonova.operate.placement.import_inventories.BATCH", 2)
     hosts = [there.provider(f"host{n}", VCPU=5000) for n in range(5)]
     kept = there.claim({hosts[0]: {"VCPU": 1}})

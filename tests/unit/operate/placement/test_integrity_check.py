@@ -33,7 +33,7 @@ def found(store: Store) -> list[Finding]:
     return list(integrity_check.audit(store.database))
 
 
-def mend(store: Store) -> list[bool]:
+def repair_findings(store: Store) -> list[bool]:
     return [integrity_check.repair(store.writer, finding) for finding in found(store)]
 
 
@@ -46,19 +46,19 @@ def host(store: Store) -> str:
     return made
 
 
-def test_books_that_are_right_have_no_findings(store: Store, host: str) -> None:
+def test_a_consistent_database_has_no_findings(store: Store, host: str) -> None:
     store.provider("child", host, VCPU=1)
     assert found(store) == []
 
 
 @pytest.mark.parametrize("used", [0, 7])
-def test_use_that_is_not_the_sum_is_found_and_becomes_it(store: Store, host: str, used: int) -> None:
+def test_usage_that_differs_from_the_allocations_is_found_and_corrected(store: Store, host: str, used: int) -> None:
     where = sa.and_(of_provider(store, schema.inventories, host), schema.inventories.c.used == 3)
     do(store, sa.update(schema.inventories).where(where).values(used=used))
     (finding,) = found(store)
     assert (finding.check, finding.warning) == ("used", False)
     assert (finding.subject, finding.text) == (f"VCPU of host ({host})", f"used is {used}, the allocations are 3")
-    assert mend(store) == [True]
+    assert repair_findings(store) == [True]
     assert found(store) == []
     assert store.used(host)["VCPU"] == 3  # a reader that held the old number has been told
     store.assert_consistent()
@@ -69,7 +69,7 @@ def test_use_above_capacity_is_a_warning_that_nothing_is_done_about(store: Store
     (finding,) = found(store)
     assert (finding.check, finding.warning, finding.key) == ("over-capacity", True, 0)
     assert finding.text == "used is 3 of 2"
-    assert mend(store) == [False]
+    assert repair_findings(store) == [False]
 
 
 def test_a_capacity_that_its_numbers_do_not_make_is_computed_anew(store: Store, host: str) -> None:
@@ -77,7 +77,7 @@ def test_a_capacity_that_its_numbers_do_not_make_is_computed_anew(store: Store, 
     do(store, sa.update(schema.inventories).where(where).values(capacity=80))
     (finding,) = found(store)
     assert (finding.check, finding.text) == ("capacity", "capacity is 80, total, reserved and ratio make 8")
-    mend(store)
+    repair_findings(store)
     assert found(store) == []
     store.assert_consistent()
 
@@ -95,7 +95,7 @@ def test_allocations_without_an_inventory_get_one_without_room_so_that_they_can_
     (finding,) = found(store)
     assert (finding.check, finding.warning) == ("no-inventory", False)
     assert finding.text == "16 allocated and no inventory, so they cannot be given back"
-    assert mend(store) == [True]
+    assert repair_findings(store) == [True]
     assert [(one.check, one.warning) for one in found(store)] == [("over-capacity", True)]
     store.claim(consumer, {}, 1)
     assert store.used(host) == {"VCPU": 3, "MEMORY_MB": 0}
@@ -108,7 +108,7 @@ def test_a_consumer_that_holds_nothing_is_removed(store: Store, host: str) -> No
     do(store, sa.insert(schema.consumers).values(row))
     (finding,) = found(store)
     assert (finding.check, finding.subject) == ("idle", f"consumer {consumer}")
-    mend(store)
+    repair_findings(store)
     assert found(store) == []
     store.claim(consumer, {host: {"VCPU": 1}})  # which its old record would have refused
 
@@ -134,7 +134,7 @@ def test_a_wrong_root_becomes_the_topmost_ancestor(store: Store, host: str, root
     (finding,) = found(store)
     said = "none" if root == "none" else "child"
     assert (finding.check, finding.text) == ("tree", f"its root is {said}, its topmost ancestor host")
-    assert mend(store) == [True]
+    assert repair_findings(store) == [True]
     assert found(store) == []
     with store.database.read() as connection:
         assert {row.root_uuid for row in providers.list_tree(connection, host)} == {host}
@@ -146,7 +146,7 @@ def test_a_loop_is_said_and_left(store: Store) -> None:
     where = of_provider(store, schema.resource_providers, one)
     do(store, sa.update(schema.resource_providers).where(where).values(parent_id=id_of(store, two)))
     assert {finding.subject for finding in found(store)} == {f"one ({one})", f"two ({two})"}
-    assert mend(store) == [False, False]
+    assert repair_findings(store) == [False, False]
 
 
 def test_a_repair_looks_again_and_leaves_what_has_come_right_meanwhile(store: Store, host: str) -> None:

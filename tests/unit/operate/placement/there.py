@@ -38,7 +38,7 @@ _COLUMNS: dict[str, dict[str, Any]] = {
 }  # fmt: skip
 
 
-class There:
+class SourceDatabase:
     """An OpenStack Placement database to import from, with helpers that insert and delete rows."""
 
     def __init__(self, path: Path) -> None:

@@ -28,7 +28,7 @@ def _uuids(snapshot: ProviderSnapshot, answers: Candidates) -> list[tuple[str, .
 @both_ways
 @fuzz
 @given(api=worlds(), query=queries())
-def test_answers_equal_those_of_trying_everything(small: int, api: list[ProviderRecord], query: Query) -> None:
+def test_candidates_equal_those_of_brute_force(small: int, api: list[ProviderRecord], query: Query) -> None:
     snapshot = snapshot_update.build(api)
     with patch.object(vectorised_join, "MAX_COMBINATIONS", small):
         found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
@@ -38,7 +38,7 @@ def test_answers_equal_those_of_trying_everything(small: int, api: list[Provider
 
 @fuzz
 @given(worlds(flat=True, sharing=False), queries(nested=False))
-def test_flat_answers_equal_those_of_trying_everything(api: list[ProviderRecord], query: Query) -> None:
+def test_flat_candidates_equal_those_of_brute_force(api: list[ProviderRecord], query: Query) -> None:
     snapshot = snapshot_update.build(api)
     found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
     assert len(found) == len(set(found))

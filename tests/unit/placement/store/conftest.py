@@ -20,7 +20,7 @@ from kilonova.placement.store.schema import inventories as inventory_table
 from kilonova.placement.store.snapshot_cache import SnapshotCache
 from kilonova.placement.store.transactions import Writer
 from kilonova.sql.engine import Database
-from tests.databases import Shared
+from tests.databases import DatabasePool
 
 INCOMPLETE = IncompleteConsumer()
 
@@ -92,7 +92,7 @@ class Store:
 
 
 @pytest.fixture
-def database(shared: Shared, kind: str) -> Database:
+def database(shared: DatabasePool, kind: str) -> Database:
     """A database as Placement makes it."""
     return shared.empty(kind, "placement", metadata, prepare)
 

@@ -254,7 +254,7 @@ def test_an_owner_that_is_not_named_is_the_placeholder_and_later_kept(store: Sto
     assert (last.project_id, last.user_id, last.consumer_type, last.generation) == ("p", "u", "INSTANCE", 3)
 
 
-def test_a_race_without_end_is_told_as_a_concurrent_update(store: Store) -> None:
+def test_an_endless_race_is_reported_as_a_concurrent_update(store: Store) -> None:
     host = store.provider("host", VCPU=10)
     with pytest.raises(ConcurrentUpdate) as caught:
         store.writer.run(lambda tx: _lose())

@@ -109,7 +109,7 @@ WRITES: dict[str, Work] = {
 }
 
 
-def _picture(connection: Connection) -> dict[str, list[tuple[Any, ...]]]:
+def _dump_tables(connection: Connection) -> dict[str, list[tuple[Any, ...]]]:
     """Everything that is stored, but for the change log and the times."""
     kept = [table for table in schema.metadata.sorted_tables if table.name not in ("changes", "change_heads")]
     found = {}
@@ -121,10 +121,10 @@ def _picture(connection: Connection) -> dict[str, list[tuple[Any, ...]]]:
 
 def _seen(store: Store) -> dict[str, list[tuple[Any, ...]]]:
     with store.database.read() as connection:
-        return _picture(connection)
+        return _dump_tables(connection)
 
 
-class Before(NamedTuple):
+class BeforeStatementHook(NamedTuple):
     """Calls a function before a statement or COMMIT."""
 
     call: Callable[[Connection, str], None]
@@ -136,23 +136,23 @@ class Before(NamedTuple):
         """Nothing happens after it."""
 
 
-def _will_be(store: Store, work: Work) -> dict[str, list[tuple[Any, ...]]]:
+def _preview_write(store: Store, work: Work) -> dict[str, list[tuple[Any, ...]]]:
     """Return the database's contents after the write, which is then rolled back."""
     found: list[dict[str, list[tuple[Any, ...]]]] = []
 
     def look(connection: Connection, text: str) -> None:
         if text == "COMMIT":
             store.database.observer = None
-            found.append(_picture(connection))
+            found.append(_dump_tables(connection))
             raise Killed
 
-    with observed(store, Before(look)), pytest.raises(Killed):
+    with observed(store, BeforeStatementHook(look)), pytest.raises(Killed):
         work(store)
     return found[0]
 
 
 @dataclass
-class Dying:
+class CrashInjector:
     """Breaks the connection and ends the writer at the statement of this number, or at COMMIT (0)."""
 
     at: int
@@ -186,7 +186,7 @@ def observed(store: Store, observer: Observer) -> Iterator[None]:
 @contextmanager
 def dying(store: Store, at: int, *, after: bool) -> Iterator[list[str]]:
     """The connection breaks and the writer ends at the statement of this number; what was run is in the list."""
-    observer = Dying(at, after)
+    observer = CrashInjector(at, after)
     with observed(store, observer):
         yield observer.run
 
@@ -202,7 +202,7 @@ def _die(connection: Connection) -> None:
 @contextmanager
 def dying_at_commit(store: Store, *, after: bool) -> Iterator[None]:
     """Break the connection at COMMIT: before the database receives it, or after it has committed."""
-    with observed(store, Dying(0, after)):
+    with observed(store, CrashInjector(0, after)):
         yield
 
 
@@ -232,7 +232,7 @@ def test_a_write_that_dies_at_a_statement_leaves_nothing_and_at_the_end_all(stor
     _world(store)
     work = WRITES[name]
     store.snapshots.get_current()
-    before, will_be = _seen(store), _will_be(store, work)
+    before, will_be = _seen(store), _preview_write(store, work)
     assert before != will_be
     count = 0
     for at in range(1, 200):
@@ -250,10 +250,10 @@ def test_a_write_that_dies_at_a_statement_leaves_nothing_and_at_the_end_all(stor
         pytest.fail("the write has no end")
     assert count >= 4
     store.assert_consistent()  # the write that lived
-    assert _told(_seen(store)) == _told(will_be)
+    assert _count_rows(_seen(store)) == _count_rows(will_be)
 
 
-def _told(picture: dict[str, list[tuple[Any, ...]]]) -> dict[str, int]:
+def _count_rows(picture: dict[str, list[tuple[Any, ...]]]) -> dict[str, int]:
     """How many rows there are of each kind: ids differ from one attempt to the next.
 
     Sums of usage are in as many rows as slots that the transactions happened to use.
@@ -273,11 +273,11 @@ def test_a_write_that_dies_at_its_commit_leaves_nothing_or_all_and_every_snapsho
         assert _dies(store, work)
     assert _seen(store) == before
     store.assert_consistent()
-    will_be = _told(_will_be(store, work))
+    will_be = _count_rows(_preview_write(store, work))
     with dying_at_commit(store, after=True):
         assert _dies(store, work)
     assert _seen(store) != before
-    assert _told(_seen(store)) == will_be
+    assert _count_rows(_seen(store)) == will_be
     _trees_are_whole(store)
     for side in (store, Store.of(store.database)):
         side.assert_consistent()

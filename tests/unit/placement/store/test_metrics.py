@@ -13,14 +13,14 @@ from kilonova.placement.store.schema import inventories
 from kilonova.placement.store.snapshot_cache import SnapshotCache
 from kilonova.placement.store.transactions import Transaction, TransactionRace, Writer
 from kilonova.sql.engine import Database
-from tests.unit.core.metric_values import look
+from tests.unit.core.metric_values import read_samples
 from tests.unit.placement.store.conftest import Store
 
 RACE, LOST = (("kilonova_placement_write_conflicts_total", kind) for kind in ("race", "lost"))
 REFRESHES = "kilonova_placement_snapshot_refresh_seconds_count"
 
 
-class Races:
+class RacingWork:
     """A transaction body that loses a race with a concurrent writer the given number of times."""
 
     def __init__(self, times: int) -> None:
@@ -41,11 +41,11 @@ def metered(database: Database) -> tuple[Store, Meters]:
 
 def test_each_try_after_a_race_counts_and_the_last_one_as_lost(metered: tuple[Store, Meters]) -> None:
     store, meters = metered
-    store.writer.run(Races(2))
-    first = look(meters)
+    store.writer.run(RacingWork(2))
+    first = read_samples(meters)
     with pytest.raises(ConcurrentUpdate):
-        store.writer.run(Races(3))
-    second = look(meters)
+        store.writer.run(RacingWork(3))
+    second = read_samples(meters)
     assert (first[RACE], LOST in first) == (2, False)
     assert (second[RACE], second[LOST]) == (4, 1)
 
@@ -58,12 +58,12 @@ def test_a_refresh_says_whether_changes_were_applied_or_all_was_read(
     host = store.provider("host", VCPU=10)
     store.snapshots.get_current()
     store.snapshots.get_current()
-    before = look(meters)
+    before = read_samples(meters)
     assert (before[REFRESHES, "rebuilt"], before[REFRESHES, "applied"]) == (1, 1)  # nothing new is no refresh
     monkeypatch.setattr(snapshot_cache, "CHECK_INTERVAL", -1.0)
     with store.database.write() as connection:
         connection.execute(sa.update(inventories).values(used=3))
     assert store.used(host) == {"VCPU": 3}
-    after = look(meters)
+    after = read_samples(meters)
     assert after["kilonova_placement_snapshot_drifts_total", ""] == 1
     assert (after[REFRESHES, "rebuilt"], after[REFRESHES, "applied"]) == (2, 1)

@@ -25,7 +25,7 @@ def test_positions_before_the_record_or_after_its_end_are_unknown() -> None:
     assert recent.find_changed_after(13) is None
 
 
-def test_old_steps_are_forgotten_and_too_many_trees_are_not_told() -> None:
+def test_old_steps_are_forgotten_and_too_many_trees_are_not_listed() -> None:
     recent = RecentChanges(0)
     for position in range(1, recent_changes.MAX_STEPS + 3):
         recent = recent.with_step(position, {f"tree-{position}"})

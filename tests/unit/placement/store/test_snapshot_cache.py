@@ -163,12 +163,12 @@ def test_a_snapshot_that_drifted_is_found_by_the_checksum_and_read_anew(store: S
     with store.database.write() as connection:  # behind the log's back
         connection.execute(sa.update(table).values(used=7))
     assert store.used(host) == {"VCPU": 0}
-    with clock.use(_Later(clock.monotonic() + snapshot_cache.CHECK_INTERVAL + 1)):
+    with clock.use(_FixedClock(clock.monotonic() + snapshot_cache.CHECK_INTERVAL + 1)):
         assert store.used(host) == {"VCPU": 7}
     assert store.snapshots.drifts == 1
 
 
-class _Later(clock.SystemClock):
+class _FixedClock(clock.SystemClock):
     def __init__(self, now: float) -> None:
         self._now = now
 

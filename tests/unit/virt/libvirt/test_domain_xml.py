@@ -67,7 +67,7 @@ def values(element: ET.Element, path: str) -> list[str | None]:
         ({"os_type": "Windows"}, "clock/@offset", ["localtime"]),
     ],
 )
-def test_a_wish_reaches_its_place(wishes: dict[str, str], path: str, expected: list[str]) -> None:
+def test_a_requested_property_appears_in_the_xml(wishes: dict[str, str], path: str, expected: list[str]) -> None:
     assert values(domain(wishes), path) == expected
 
 
