@@ -20,7 +20,7 @@ from pathlib import Path
 
 from tests.deploy.deployment import DATABASES, Deployment, Ports, configuration, create_tables
 from tests.deploy.processes import Process, end
-from tests.deploy.servers import databases
+from tests.deploy.temporary_databases import databases
 from tests.http.compute.cloud import PASSWORD
 from tests.rabbitmq import virtual_host
 

@@ -20,7 +20,7 @@ from kilonova.embedded.volumes import tables as volumes
 from kilonova.placement.store import schema as placement
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database
-from tests.deploy.servers import SERVERS, databases
+from tests.deploy.temporary_databases import SERVERS, databases
 
 KINDS: Final = ("sqlite", *SERVERS)
 CLOUD: Final = {

@@ -27,7 +27,7 @@ from benchmarks.placement.load_dataset import fill_kilonova, fill_peer
 from benchmarks.placement.results_table import format_table
 from benchmarks.placement.services import Service
 from benchmarks.target import RequestFailed
-from tests.deploy.servers import databases
+from tests.deploy.temporary_databases import databases
 
 DATABASES = ("sqlite", "postgresql", "mariadb")
 CLIENTS = 8

@@ -22,7 +22,7 @@ from kilonova.placement.store import schema
 from kilonova.placement.store.db_sync import prepare
 from kilonova.scheduler.settings import DEFAULT_FILTERS
 from kilonova.sql.engine import Database
-from tests.scheduler.world import Cloud, Provider, build_request_spec
+from tests.scheduler.fake_cloud import Cloud, Provider, build_request_spec
 
 ZONES = 10
 TRAIT = "HW_CPU_X86_AVX512F"

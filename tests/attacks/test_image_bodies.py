@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.core import json
 from tests.http.compute.cloud import BASE, ComputeClient
-from tests.scenario.stage import IMAGE
+from tests.scenario.running_cloud import IMAGE
 
 LIMIT = 114688  # [oslo_middleware]max_request_body_size
 PATCH = {"Content_Type": "application/openstack-images-v2.1-json-patch"}

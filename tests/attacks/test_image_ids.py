@@ -11,7 +11,7 @@ import pytest
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.tables import metadata
 from tests.databases import KINDS, DatabasePool
-from tests.http.images.picture import ImageClient
+from tests.http.images.client import ImageClient
 
 
 @pytest.fixture(params=KINDS)

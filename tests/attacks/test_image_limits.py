@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import IMAGE
+from tests.scenario.running_cloud import IMAGE
 
 IDENTITY = "/identity/v3"
 FORMATS = {"disk_format": "raw", "container_format": "bare"}

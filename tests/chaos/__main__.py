@@ -27,12 +27,12 @@ import sqlalchemy as sa
 
 from kilonova.db import cell_schema
 from kilonova.sql.engine import Database
-from tests.chaos.one_process import HOSTS, one_process
-from tests.chaos.orders import BY_VOLUME_SERVICE, GONE, OWN_VOLUME, User
+from tests.chaos.all_in_one import HOSTS, one_process
+from tests.chaos.random_user import BY_VOLUME_SERVICE, GONE, OWN_VOLUME, User
 from tests.deploy.deployment import HOSTS as HOSTS_OF_AGENT
 from tests.deploy.deployment import Deployment, deployment
-from tests.deploy.people import OFFLOADED, DeploymentUsers, find_inconsistencies
-from tests.scenario.stage import VOLUME
+from tests.deploy.users_and_invariants import OFFLOADED, DeploymentUsers, find_inconsistencies
+from tests.scenario.running_cloud import VOLUME
 
 USERS: Final = 4
 QUIET_WITHIN: Final = 60.0  # seconds after the last process was started again

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from tests.contract.lifecycle import describe, live
+from tests.scenario.running_cloud import image, network, start_cloud
 from tests.scenario.sent_notifications import CONFIG
-from tests.scenario.stage import image, network, start_cloud
 
 DIFFERENCES: Final = (
     # Nova starts an evacuated guest and stops it again. Here it never runs.

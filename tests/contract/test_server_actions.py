@@ -25,7 +25,7 @@ from kilonova.db.queries import servers
 from kilonova.db.schema_sync import prepare_cell
 from kilonova.sql.engine import Database
 from tests.contract.action_table import ACTIONS, TASKS, VM_STATES, ActionExpectation
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 API: Any = SimpleNamespace()
 MEMBER, ADMIN = Context(overwrite=False), Context(is_admin=True, overwrite=False)

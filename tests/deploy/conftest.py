@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.deployment import HOSTS, deployment
-from tests.deploy.people import DeploymentUsers
+from tests.deploy.users_and_invariants import DeploymentUsers
 
 _running = ExitStack()
 

@@ -21,7 +21,7 @@ from kilonova.http.transport import SocketTransport
 from tests.deploy import peers as peers_
 from tests.deploy.balancer import Balancer
 from tests.deploy.processes import Process, assert_no_thread_crashed, command, end
-from tests.deploy.servers import SERVERS, databases
+from tests.deploy.temporary_databases import SERVERS, databases
 from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.rabbitmq import virtual_host
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.people import DeploymentUsers
 from tests.deploy.processes import Process, end
+from tests.deploy.users_and_invariants import DeploymentUsers
 
 
 class ExtraProcesses:

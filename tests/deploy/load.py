@@ -7,9 +7,9 @@ import time
 from typing import Any
 
 from kilonova.clients.rest import TransportError
-from tests.deploy.people import DeploymentUsers
+from tests.deploy.users_and_invariants import DeploymentUsers
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import image, network
+from tests.scenario.running_cloud import image, network
 
 USERS = 4
 _RETRY_SECONDS = 60.0  # seconds

@@ -9,10 +9,10 @@ import sqlalchemy as sa
 
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import HOSTS, deployment
-from tests.deploy.people import DeploymentUsers, clear, find_inconsistencies, wait_until_consistent
+from tests.deploy.users_and_invariants import DeploymentUsers, clear, find_inconsistencies, wait_until_consistent
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.moving import boot_with_volume
-from tests.scenario.stage import create, wait_for_status
+from tests.scenario.move_helpers import boot_with_volume
+from tests.scenario.running_cloud import create, wait_for_status
 from tests.support.doctor import doctor, faults
 from tests.support.waiting import wait_until
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
 from tests.deploy.load import Load
-from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
+from tests.deploy.users_and_invariants import DeploymentUsers, clear, wait_until_consistent
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

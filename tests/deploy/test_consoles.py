@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from websockets.sync.client import connect
 
-from tests.deploy.people import DeploymentUsers
+from tests.deploy.users_and_invariants import DeploymentUsers
 from tests.http.compute.consoles import open_console, token_of
 from tests.ports import free_port
-from tests.scenario.stage import boot, delete
+from tests.scenario.running_cloud import boot, delete
 
 
 @pytest.mark.full

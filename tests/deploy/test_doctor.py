@@ -9,7 +9,7 @@ import pytest
 from kilonova.db.queries import hosts
 from kilonova.sql.engine import Database
 from kilonova.wiring.embedded_process import WARNING
-from tests.deploy.people import DeploymentUsers, wait_until_consistent
+from tests.deploy.users_and_invariants import DeploymentUsers, wait_until_consistent
 from tests.rabbitmq import virtual_host
 from tests.support.doctor import assert_named, doctor, faults
 

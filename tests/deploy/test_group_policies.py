@@ -11,8 +11,8 @@ import sqlalchemy as sa
 
 from kilonova.sql.engine import Database
 from tests.deploy.deployment import HOSTS
-from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
-from tests.scenario.stage import image, network
+from tests.deploy.users_and_invariants import DeploymentUsers, clear, wait_until_consistent
+from tests.scenario.running_cloud import image, network
 
 SERVERS = 2 * HOSTS + 2
 """Two more than there are hosts."""

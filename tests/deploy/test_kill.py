@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.deploy.load import Load
-from tests.deploy.people import DeploymentUsers, clear, wait_until_consistent
+from tests.deploy.users_and_invariants import DeploymentUsers, clear, wait_until_consistent
 
 BUILDS = 50
 

@@ -22,7 +22,7 @@ from kilonova.sql.engine import Database
 from tests.databases import KINDS
 from tests.deploy import peers
 from tests.deploy.processes import end
-from tests.deploy.servers import databases
+from tests.deploy.temporary_databases import databases
 
 pytestmark = pytest.mark.full
 

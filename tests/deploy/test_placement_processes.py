@@ -16,7 +16,7 @@ import pytest
 from kilonova.core import ids, json
 from tests.databases import KINDS
 from tests.deploy.processes import Process, end
-from tests.deploy.servers import databases
+from tests.deploy.temporary_databases import databases
 
 WRITERS, TURNS, HOT = 8, 10, 40
 HEADERS = {"X-Auth-Token": "admin", "OpenStack-API-Version": "placement 1.39", "Accept": "application/json"}

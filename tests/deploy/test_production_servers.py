@@ -27,8 +27,8 @@ from tests.deploy.balancer import Balancer
 from tests.deploy.clock_offsets import FAKETIME
 from tests.deploy.deployment import HOSTS, deployment
 from tests.deploy.own_servers import mariadb_url, run_sql
-from tests.deploy.people import FLAVOR, DeploymentUsers, clear, wait_until_consistent
-from tests.deploy.servers import SERVERS, databases
+from tests.deploy.temporary_databases import SERVERS, databases
+from tests.deploy.users_and_invariants import FLAVOR, DeploymentUsers, clear, wait_until_consistent
 from tests.rabbitmq import free_ports
 from tests.support.doctor import assert_named, doctor
 

@@ -15,7 +15,7 @@ from kilonova.cmd.support import api_clients
 from kilonova.core import ids
 from tests.deploy.extra_processes import extra, free_port
 from tests.http.compute.cloud import BASE
-from tests.scenario.stage import PLACEMENT
+from tests.scenario.running_cloud import PLACEMENT
 from tests.support.waiting import wait_until
 
 __all__ = ["extra"]

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.clock_offsets import FAKETIME, WITH_FAKETIME
-from tests.faults.trouble import SECONDS
+from tests.faults.load_during_fault import SECONDS
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import create, wait_for_status
+from tests.scenario.running_cloud import create, wait_for_status
 from tests.upgrade.keep import people
 
 pytestmark = pytest.mark.full

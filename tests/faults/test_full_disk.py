@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.faults.load_during_fault import assert_recovers, build_usual_requests, cloud, send_requests_continuously
 from tests.faults.small_disk import small_disk
-from tests.faults.trouble import assert_recovers, build_usual_requests, cloud, send_requests_continuously
 
 
 @pytest.mark.parametrize("spare", [0, 100_000])

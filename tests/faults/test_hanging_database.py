@@ -14,7 +14,7 @@ from sqlalchemy.engine import make_url
 from kilonova.core import clock
 from kilonova.sql import watchdog
 from kilonova.sql.engine import Database, is_unreachable
-from tests.deploy.servers import SERVERS, databases
+from tests.deploy.temporary_databases import SERVERS, databases
 
 pytestmark = pytest.mark.full
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.faults.trouble import (
+from tests.faults.load_during_fault import (
     WORKERS,
     RequestResults,
     assert_recovers,

@@ -19,8 +19,8 @@ from typing import Any, TypeVar
 from kilonova.http.transport import SocketTransport
 from kilonova.rootless.client import RootlessNamespace
 from tests.http.compute.cloud import BASE, ComputeClient, login
-from tests.scenario import stage
-from tests.scenario.stage import NETWORK
+from tests.scenario import running_cloud
+from tests.scenario.running_cloud import NETWORK
 from tests.support.waiting import wait_until
 
 T = TypeVar("T")
@@ -87,7 +87,7 @@ class GuestCloud:
     @property
     def image(self) -> str:
         """The id of the image tiny."""
-        return stage.image(self.demo, "tiny")
+        return running_cloud.image(self.demo, "tiny")
 
     def add(self, kind: str, **values: Any) -> str:
         """Create a resource of the network service as demo; its id."""
@@ -102,7 +102,7 @@ class GuestCloud:
         """Ask for a server of demo: m1.nano, tiny, on the network private, with only port 22 open."""
         image = {} if "block_device_mapping_v2" in values else {"imageRef": self.image}
         usual = {"name": name, "key_name": "kilonova", "security_groups": [{"name": "ssh"}], **image}
-        self.guests.append(Guest(self, stage.create(self.demo, **usual | values), name))
+        self.guests.append(Guest(self, running_cloud.create(self.demo, **usual | values), name))
         return self.guests[-1]
 
     def boot(self, name: str, **values: Any) -> Guest:
@@ -153,7 +153,7 @@ class Guest:
     def floating_ip(self) -> str:
         """Is created at its first use."""
         if not self._floating_ip:
-            public = stage.network(self.cloud.demo, "public")
+            public = running_cloud.network(self.cloud.demo, "public")
             made = self.cloud.add("floatingip", floating_network_id=public, port_id=self.port["id"])
             shown = self.cloud.demo.get(f"/floatingips/{made}", service=NETWORK)["floatingip"]
             self._floating_ip = shown["floating_ip_address"]

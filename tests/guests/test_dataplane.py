@@ -14,8 +14,8 @@ import pytest
 from kilonova.embedded.network.dataplane import names, port_forwards_file
 from kilonova.rootless import uplink
 from kilonova.rootless.client import RootlessNamespace
+from tests.guests.fake_guests import DROP_TIMEOUT, METADATA, FakeGuest, NetworkHarness
 from tests.guests.outside import MACHINE, OTHER_METADATA
-from tests.guests.stand_ins import DROP_TIMEOUT, METADATA, FakeGuest, NetworkHarness
 from tests.http.network.conftest import NetworkClient
 from tests.support.waiting import wait_until
 

@@ -20,7 +20,7 @@ from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector, invariants
 from tests.guests.cloud import PATIENCE, Guest, GuestCloud, wait_long
-from tests.scenario import stage
+from tests.scenario import running_cloud
 
 pytestmark = pytest.mark.full
 
@@ -29,17 +29,17 @@ LONGEST_COMMAND = 0.4  # seconds, on an idle machine
 
 
 def attach_volume(guest: Guest) -> None:
-    body = {"volumeAttachment": {"volumeId": stage.volume(guest.cloud.demo), "delete_on_termination": True}}
+    body = {"volumeAttachment": {"volumeId": running_cloud.volume(guest.cloud.demo), "delete_on_termination": True}}
     guest.cloud.demo.at("2.79").request("POST", f"/servers/{guest.id}/os-volume_attachments", body)
 
 
 def attach_port(guest: Guest) -> None:
-    body = {"interfaceAttachment": {"net_id": stage.network(guest.cloud.demo)}}
+    body = {"interfaceAttachment": {"net_id": running_cloud.network(guest.cloud.demo)}}
     guest.cloud.demo.request("POST", f"/servers/{guest.id}/os-interface", body)
 
 
 def resize(guest: Guest) -> None:
-    stage.act(guest.cloud.demo, guest.id, "resize", {"flavorRef": "larger"})
+    running_cloud.act(guest.cloud.demo, guest.id, "resize", {"flavorRef": "larger"})
 
 
 def confirm(guest: Guest) -> None:
@@ -49,11 +49,13 @@ def confirm(guest: Guest) -> None:
 
 def revert(guest: Guest) -> None:
     guest.act("resize", {"flavorRef": "larger"}, then="VERIFY_RESIZE")
-    stage.act(guest.cloud.demo, guest.id, "revertResize")
+    running_cloud.act(guest.cloud.demo, guest.id, "revertResize")
 
 
 def migrate(guest: Guest) -> None:
-    stage.act(guest.cloud.admin.at("latest"), guest.id, "os-migrateLive", {"host": None, "block_migration": "auto"})
+    running_cloud.act(
+        guest.cloud.admin.at("latest"), guest.id, "os-migrateLive", {"host": None, "block_migration": "auto"}
+    )
 
 
 def delete(guest: Guest) -> None:
@@ -101,7 +103,9 @@ def emptied(cloud: GuestCloud) -> Iterator[None]:
 
 
 def create(cloud: GuestCloud) -> Guest:
-    server = stage.create(cloud.demo, name=NAME, flavorRef="small", imageRef=stage.image(cloud.demo, "sector"))
+    server = running_cloud.create(
+        cloud.demo, name=NAME, flavorRef="small", imageRef=running_cloud.image(cloud.demo, "sector")
+    )
     cloud.guests.append(Guest(cloud, server, NAME))
     return cloud.guests[-1]
 
@@ -161,7 +165,7 @@ def test_a_kill_leaves_nothing_half_done(
     kill(cloud, VICTIMS if victim == "all" else (victim,))
     cloud.admin.ok("DELETE", "/faults", service=LAB)
     if operation == "delete":
-        stage.server_gone(cloud.demo, guest.id, PATIENCE)
+        running_cloud.server_gone(cloud.demo, guest.id, PATIENCE)
         return
     wait_long(lambda: is_finished(guest), explain=guest.show)
     wait_until_consistent(cloud)

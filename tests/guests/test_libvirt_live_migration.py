@@ -22,7 +22,7 @@ from kilonova.virt.live_migration import CannotMigrate, MigrationAborted
 from tests.guests import boot_sector
 from tests.guests.cloud import wait_long
 from tests.guests.harnesses import Hosts
-from tests.guests.pairs import SLOW_LINK, LiveMigrationRun, long, paired
+from tests.guests.host_pairs import SLOW_LINK, LiveMigrationRun, long, paired
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration import tpm
 from tests.guests import boot_sector
 from tests.guests.harnesses import Hosts
-from tests.guests.pairs import HostPair, LiveMigrationRun, long, paired
+from tests.guests.host_pairs import HostPair, LiveMigrationRun, long, paired
 
 SECRET = b"only in this TPM"
 

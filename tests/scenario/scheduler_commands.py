@@ -11,7 +11,7 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
 from tests.http.compute.cloud import BASE
-from tests.scenario.stage import RunningCloud
+from tests.scenario.running_cloud import RunningCloud
 from tests.support.waiting import wait_until
 
 SERVICE = "/scheduler"

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.core import ids
 from kilonova.http.server.server import HttpServer
-from tests.scenario.stage import (
+from tests.scenario.running_cloud import (
     NO_LEFTOVERS,
     PLACEMENT,
     RunningCloud,
@@ -21,7 +21,7 @@ from tests.scenario.stage import (
     wait_for_status,
 )
 from tests.support.waiting import wait_until
-from tests.workflows.cyborg import Cyborg
+from tests.workflows.fake_cyborg import Cyborg
 
 SCHEDULER = "/scheduler"
 PROFILE = {"name": "fpga", "groups": [{"resources:FPGA": "1", "trait:COMPUTE_NODE": "forbidden", "accel:id": "b"}]}

@@ -9,7 +9,7 @@ import pytest
 
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import NETWORK, NO_LEFTOVERS, RunningCloud, boot, delete, network, start_cloud
+from tests.scenario.running_cloud import NETWORK, NO_LEFTOVERS, RunningCloud, boot, delete, network, start_cloud
 from tests.support.waiting import wait_until
 
 

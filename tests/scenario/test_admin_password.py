@@ -9,7 +9,7 @@ import pytest
 
 from tests.http.compute.cloud import boot
 from tests.scenario.password_search import find_files_containing
-from tests.scenario.stage import create, wait_for_status
+from tests.scenario.running_cloud import create, wait_for_status
 from tests.support.waiting import wait_until
 from tests.upgrade.keep import people, up
 

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.http.compute.cloud import BASE, ComputeClient
-from tests.scenario.busy_cloud import generate_load
-from tests.scenario.stage import IMAGE, NETWORK, VOLUME
+from tests.scenario.background_load import generate_load
+from tests.scenario.running_cloud import IMAGE, NETWORK, VOLUME
 from tests.support.waiting import wait_until
 from tests.upgrade.keep import people, up
 from tests.upgrade.released_state import unpack

@@ -17,7 +17,7 @@ from kilonova.virt.simulated.screen import HEIGHT, WIDTH
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console, token_of
-from tests.scenario.stage import boot, delete, settings, wait_for_status
+from tests.scenario.running_cloud import boot, delete, settings, wait_for_status
 
 CONFIG = """
 [console]

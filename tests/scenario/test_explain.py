@@ -14,8 +14,17 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.support import api_clients
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import BASE
+from tests.scenario.running_cloud import (
+    NO_LEFTOVERS,
+    RunningCloud,
+    boot,
+    create,
+    delete,
+    flavor,
+    start_cloud,
+    wait_for_status,
+)
 from tests.scenario.scheduler_commands import SERVICE, Command, command, wait_for_decision
-from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, boot, create, delete, flavor, start_cloud, wait_for_status
 
 __all__ = ["command"]  # fixtures
 

@@ -17,8 +17,8 @@ from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
 from kilonova.lab.faults import active_faults
 from kilonova.wiring import all_in_one
-from tests.scenario.laboratory import LAB, add_fault, clear_faults, command, start_listening_cloud
-from tests.scenario.stage import (
+from tests.scenario.lab_helpers import LAB, add_fault, clear_faults, command, start_listening_cloud
+from tests.scenario.running_cloud import (
     IMAGE,
     NETWORK,
     PLACEMENT,

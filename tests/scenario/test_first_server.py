@@ -15,7 +15,7 @@ from kilonova.http.transport import SocketTransport
 from kilonova.wiring import all_in_one
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.stage import (
+from tests.scenario.running_cloud import (
     IMAGE,
     NETWORK,
     NO_LEFTOVERS,

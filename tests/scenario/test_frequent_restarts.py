@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kilonova.workflows.engine.housekeeping import Housekeeper
-from tests.scenario.stage import act, boot, start_cloud, wait_for_status
+from tests.scenario.running_cloud import act, boot, start_cloud, wait_for_status
 
 
 @pytest.mark.integration

@@ -12,8 +12,8 @@ from kilonova.core.errors import KilonovaError
 from kilonova.virt.simulated.faults import FaultPlan
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
+from tests.scenario.running_cloud import RunningCloud, delete, image, start_cloud, wait_for_status
 from tests.scenario.scheduler_commands import wait_for_decision
-from tests.scenario.stage import RunningCloud, delete, image, start_cloud, wait_for_status
 from tests.support.waiting import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.locking

@@ -16,7 +16,7 @@ from kilonova.core import json
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.virt.simulated.store import GuestStore
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import RunningCloud, act, boot, create, delete, start_cloud, wait_for_status
+from tests.scenario.running_cloud import RunningCloud, act, boot, create, delete, start_cloud, wait_for_status
 from tests.support.waiting import wait_until
 
 

@@ -14,7 +14,7 @@ import pytest
 from kilonova.cmd.main import main
 from kilonova.cmd.support.client_files import write_client_files
 from tests.databases import CloudDatabases
-from tests.scenario.stage import (
+from tests.scenario.running_cloud import (
     PLACEMENT,
     SECRETS,
     RunningCloud,

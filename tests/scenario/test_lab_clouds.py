@@ -16,7 +16,7 @@ import pytest
 from kilonova.wiring.standalone import lab_clouds
 from kilonova.wiring.standalone.up_process import CloudRouter
 from tests.http.compute.cloud import login
-from tests.scenario.many_clouds import (
+from tests.scenario.lab_clouds import (
     LAB,
     LabCloudClients,
     lab_cloud,
@@ -26,7 +26,7 @@ from tests.scenario.many_clouds import (
     save,
     wait_for_builds,
 )
-from tests.scenario.stage import NETWORK, VOLUME, RunningCloud, start_cloud
+from tests.scenario.running_cloud import NETWORK, VOLUME, RunningCloud, start_cloud
 from tests.support.waiting import wait_until
 
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from tests.chaos.one_process import one_process
-from tests.deploy.people import OFFLOADED, DeploymentUsers, wait_until_consistent
-from tests.scenario.moving import HOST
-from tests.scenario.stage import create
+from tests.chaos.all_in_one import one_process
+from tests.deploy.users_and_invariants import OFFLOADED, DeploymentUsers, wait_until_consistent
+from tests.scenario.move_helpers import HOST
+from tests.scenario.running_cloud import create
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full

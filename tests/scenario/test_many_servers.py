@@ -13,7 +13,7 @@ import pytest
 from kilonova.core import clock
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, delete, flavor, image, network, start_cloud
+from tests.scenario.running_cloud import NO_LEFTOVERS, RunningCloud, delete, flavor, image, network, start_cloud
 from tests.support.waiting import wait_until
 
 VERSION = "2.96"

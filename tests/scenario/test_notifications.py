@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from tests.http.compute.action_results import wait_for_latest_action
 from tests.http.compute.actions import act, wait_for_status
 from tests.http.compute.cloud import remove
-from tests.http.compute.guest_output import wait_for_latest_action
+from tests.scenario.running_cloud import boot, start_cloud
 from tests.scenario.sent_notifications import CONFIG, sent
-from tests.scenario.stage import boot, start_cloud
 from tests.support.waiting import wait_until
 
 

@@ -11,7 +11,16 @@ import pytest
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
 from tests.scenario.pinned_servers import CONFIG, flavor, get_free_hardware
-from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, boot, create, delete, image, start_cloud, wait_for_status
+from tests.scenario.running_cloud import (
+    NO_LEFTOVERS,
+    RunningCloud,
+    boot,
+    create,
+    delete,
+    image,
+    start_cloud,
+    wait_for_status,
+)
 from tests.support.waiting import wait_until
 
 VERSION = "2.96"

@@ -16,7 +16,7 @@ from kilonova.cmd import nova_manage
 from kilonova.cmd.main import main
 from kilonova.cmd.support.client_files import write_client_files
 from kilonova.core import ids
-from tests.scenario.stage import PLACEMENT, SECRETS, RunningCloud, boot, create_http_server, delete, start_cloud
+from tests.scenario.running_cloud import PLACEMENT, SECRETS, RunningCloud, boot, create_http_server, delete, start_cloud
 
 QUICK = ("--age", "0", "--pause", "0.05")
 

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.scenario.stage import VOLUME, RunningCloud, boot, create, delete, flavor, image, start_cloud, volume
+from tests.scenario.running_cloud import VOLUME, RunningCloud, boot, create, delete, flavor, image, start_cloud, volume
 
 pytestmark = pytest.mark.locking
 

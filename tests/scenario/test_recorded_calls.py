@@ -14,8 +14,8 @@ from kilonova.core import json
 from kilonova.http.request_log import MAX_ENTRIES
 from kilonova.lab.calls import recorder
 from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.laboratory import LAB, add_fault, command, start_listening_cloud
-from tests.scenario.stage import NETWORK, RunningCloud, act, boot, delete, image, wait_for_status
+from tests.scenario.lab_helpers import LAB, add_fault, command, start_listening_cloud
+from tests.scenario.running_cloud import NETWORK, RunningCloud, act, boot, delete, image, wait_for_status
 
 SECRET = "c2VjcmV0IQ=="
 IDENTITY = "/identity/v3"

@@ -14,7 +14,15 @@ from kilonova.conductor.reconciler_loop import ReconcilerLoop
 from kilonova.conductor.reconcilers import state
 from kilonova.core import clock
 from tests.http.compute.cloud import BASE
-from tests.scenario.stage import VOLUME, boot, image, start_cloud, volume, wait_for_status, wait_for_volume_status
+from tests.scenario.running_cloud import (
+    VOLUME,
+    boot,
+    image,
+    start_cloud,
+    volume,
+    wait_for_status,
+    wait_for_volume_status,
+)
 from tests.support.waiting import wait_until
 
 IDENTITY = "/identity/v3"

@@ -13,8 +13,8 @@ import pytest
 
 from kilonova.wiring.standalone import database_templates
 from tests.http.compute.cloud import login
-from tests.scenario.many_clouds import LAB, lab_cloud, request_server, reset, restore, save, wait_for_builds
-from tests.scenario.stage import IMAGE, NO_LEFTOVERS, VOLUME, RunningCloud, start_cloud
+from tests.scenario.lab_clouds import LAB, lab_cloud, request_server, reset, restore, save, wait_for_builds
+from tests.scenario.running_cloud import IMAGE, NO_LEFTOVERS, VOLUME, RunningCloud, start_cloud
 
 
 @pytest.fixture(scope="module")

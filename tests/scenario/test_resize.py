@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.databases import CloudDatabases
-from tests.scenario.moving import (
+from tests.scenario.move_helpers import (
     act_and_wait,
     boot_with_volume,
     force_down,
@@ -20,7 +20,7 @@ from tests.scenario.moving import (
     refusal,
 )
 from tests.scenario.pinned_servers import CONFIG, flavor, get_free_hardware
-from tests.scenario.stage import NO_LEFTOVERS, RunningCloud, boot, delete, image, start_cloud, wait_for_status
+from tests.scenario.running_cloud import NO_LEFTOVERS, RunningCloud, boot, delete, image, start_cloud, wait_for_status
 from tests.support.waiting import wait_until
 
 TINY, SMALL, XLARGE = ({"flavorRef": number} for number in "125")

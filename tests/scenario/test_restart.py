@@ -9,7 +9,7 @@ import pytest
 
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import (
+from tests.scenario.running_cloud import (
     NETWORK,
     PLACEMENT,
     VOLUME,

@@ -9,8 +9,8 @@ import pytest
 
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.databases import CloudDatabases
-from tests.scenario.moving import act_and_wait, boot_with_volume, host_of, last_events, refusal
-from tests.scenario.stage import (
+from tests.scenario.move_helpers import act_and_wait, boot_with_volume, host_of, last_events, refusal
+from tests.scenario.running_cloud import (
     IMAGE,
     NO_LEFTOVERS,
     RunningCloud,

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
+from tests.http.compute.action_results import console, wait_for_latest_action
 from tests.http.compute.actions import IMAGE, act, wait_for_status
 from tests.http.compute.cloud import ComputeClient, boot, login
-from tests.http.compute.guest_output import console, wait_for_latest_action
-from tests.scenario.stage import VOLUME, RunningCloud, start_cloud
+from tests.scenario.running_cloud import VOLUME, RunningCloud, start_cloud
 from tests.support.waiting import wait_until
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.databases import CloudDatabases
 from tests.http.compute.cloud import ComputeClient, login
-from tests.scenario.stage import RunningCloud, boot, create, delete, image, start_cloud
+from tests.scenario.running_cloud import RunningCloud, boot, create, delete, image, start_cloud
 
 VERSION = "2.96"
 

@@ -8,7 +8,7 @@ from kilonova.embedded.identity import tokens
 from kilonova.workflows.steps import user_token
 from tests.http.compute.cloud import login
 from tests.scenario.password_search import find_files_containing
-from tests.scenario.stage import IMAGE, act, boot, create, image, start_cloud, wait_for_status
+from tests.scenario.running_cloud import IMAGE, act, boot, create, image, start_cloud, wait_for_status
 from tests.support.waiting import wait_until
 
 CONFIG = "[oslo_messaging_notifications]\ndriver = log\n[notifications]\nnotification_format = both\n"

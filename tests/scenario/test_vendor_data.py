@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.http.compute.cloud import boot
-from tests.http.metadata.vendor import serving
-from tests.scenario.stage import start_cloud
+from tests.http.metadata.fake_vendor_service import serving
+from tests.scenario.running_cloud import start_cloud
 
 
 def test_a_failure_that_is_fatal_fails_the_creation_of_servers_with_a_config_drive(tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.scheduler.world import Cloud
+from tests.scheduler.fake_cloud import Cloud
 
 
 @pytest.fixture

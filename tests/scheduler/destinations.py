@@ -10,7 +10,7 @@ from kilonova.core.context import Context
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.world import Cloud
+from tests.scheduler.fake_cloud import Cloud
 
 CONTEXT = Context(overwrite=False)
 

@@ -22,8 +22,8 @@ from kilonova.scheduler import registry, settings
 from kilonova.scheduler.plugins import Filter, RequestFilter, Weigher
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
-from tests.scheduler.own_placement import add_host, own_placement
-from tests.scheduler.world import Cloud, build_request_spec
+from tests.scheduler.fake_cloud import Cloud, build_request_spec
+from tests.scheduler.in_process_placement import add_host, own_placement
 
 CONTEXT = Context(overwrite=False)
 

@@ -23,7 +23,7 @@ from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.world import SMALL, Cloud, build_request_spec, recent_traces
+from tests.scheduler.fake_cloud import SMALL, Cloud, build_request_spec, recent_traces
 
 CONTEXT = Context(overwrite=False)
 

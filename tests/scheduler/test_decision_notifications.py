@@ -18,7 +18,7 @@ from kilonova.core.scheduling.request_spec import Destination, GroupSpec, ImageS
 from kilonova.scheduler.notifications import DecisionNotifications, build_unversioned_payload, build_versioned_payload
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.world import CELL, SMALL, Cloud, build_request_spec
+from tests.scheduler.fake_cloud import CELL, SMALL, Cloud, build_request_spec
 
 CONTEXT = Context(request_id="req-1", overwrite=False)
 

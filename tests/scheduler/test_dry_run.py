@@ -15,7 +15,7 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
-from tests.scheduler.world import Cloud, build_request_spec, recent_traces
+from tests.scheduler.fake_cloud import Cloud, build_request_spec, recent_traces
 
 CONTEXT = Context(overwrite=False)
 

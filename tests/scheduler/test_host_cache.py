@@ -13,7 +13,7 @@ from kilonova.core import clock, ids
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import host_states as queries
 from kilonova.scheduler.host_cache import CHECK_EVERY, RELOAD_EVERY, UNREPORTED_CLAIM_TTL, HostCache
-from tests.scheduler.world import CELL, SMALL, Cloud
+from tests.scheduler.fake_cloud import CELL, SMALL, Cloud
 
 
 class ManualClock:

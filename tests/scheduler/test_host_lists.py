@@ -28,9 +28,9 @@ from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.trace import Trace
-from tests.scheduler.own_placement import add_host, own_placement
-from tests.scheduler.states import request, state
-from tests.scheduler.world import Cloud, build_request_spec, recent_traces
+from tests.scheduler.fake_cloud import Cloud, build_request_spec, recent_traces
+from tests.scheduler.host_states import request, state
+from tests.scheduler.in_process_placement import add_host, own_placement
 
 CONTEXT = Context(overwrite=False)
 UNIT = FlavorSpec(id=1, flavorid="1", name="unit", memory_mb=512, vcpus=1, root_gb=1)

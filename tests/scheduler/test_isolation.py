@@ -19,7 +19,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, Request
 from kilonova.scheduler.request_context import ExternalServices
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
-from tests.scheduler.world import Cloud
+from tests.scheduler.fake_cloud import Cloud
 
 SUBJECTS = ("match", "other", "none")
 MINE, THEIRS, NOBODYS = "m" * 32, "o" * 32, "n" * 32

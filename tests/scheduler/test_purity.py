@@ -20,7 +20,7 @@ from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.stages import run_filters
 from kilonova.scheduler.trace import Trace
 from kilonova.scheduler.weighing import Ranking
-from tests.scheduler.states import aggregate, request, state
+from tests.scheduler.host_states import aggregate, request, state
 
 ROOM = Path(kilonova.scheduler.__file__).parent
 PLUGINS = [path for folder in ("filters", "weighers", "request_filters") for path in (ROOM / folder).glob("*.py")]

@@ -15,7 +15,7 @@ from kilonova.core import json
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec
 from kilonova.operate.scheduler_replay import ReplayOptions, ReplayResult, count_moved, replay
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.states import SMALL, aggregate, row
+from tests.scheduler.host_states import SMALL, aggregate, row
 
 AT = datetime(2026, 1, 1)
 

@@ -18,7 +18,7 @@ from kilonova.scheduler import request_context
 from kilonova.scheduler.request_context import ContextLoader, ExternalServices
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.world import SMALL, Cloud, Provider, build_request_spec
+from tests.scheduler.fake_cloud import SMALL, Cloud, Provider, build_request_spec
 
 CONTEXT = Context(overwrite=False)
 ROUTED = {"query_placement_for_routed_network_aggregates": True}

@@ -20,9 +20,9 @@ from kilonova.scheduler import host_cache, host_selector
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.destinations import CONTEXT, ask, hosts, scheduler
-from tests.scheduler.refusals import no_valid_host
-from tests.scheduler.world import CELL, SMALL, Cloud, build_request_spec, recent_traces
-from tests.statements import recorded
+from tests.scheduler.fake_cloud import CELL, SMALL, Cloud, build_request_spec, recent_traces
+from tests.scheduler.no_valid_host import no_valid_host
+from tests.sql_statements import recorded
 
 
 def test_a_server_gets_a_claimed_host_and_alternates(cloud: Cloud) -> None:

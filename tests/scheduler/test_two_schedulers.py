@@ -19,8 +19,8 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, Selection
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.own_placement import add_host, own_placement
-from tests.scheduler.world import Cloud, build_request_spec
+from tests.scheduler.fake_cloud import Cloud, build_request_spec
+from tests.scheduler.in_process_placement import add_host, own_placement
 
 CONTEXT = Context(overwrite=False)
 WRITERS = 8

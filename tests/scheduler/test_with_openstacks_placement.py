@@ -22,8 +22,8 @@ from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.deploy import peers
 from tests.deploy.processes import end
-from tests.scheduler.own_placement import add_host
-from tests.scheduler.world import SMALL, Cloud, build_request_spec
+from tests.scheduler.fake_cloud import SMALL, Cloud, build_request_spec
+from tests.scheduler.in_process_placement import add_host
 
 pytestmark = pytest.mark.integration
 

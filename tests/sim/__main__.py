@@ -27,10 +27,13 @@ def main() -> int:
     if asked.log:
         logging.basicConfig(level=logging.INFO, format="%(threadName)s %(name)s %(message)s", stream=sys.stdout)
 
-    from tests.sim import known_faults, primitives  # with all of the product, of which nothing may come after `install`
+    from tests.sim import (
+        known_faults,  # with all of the product, of which nothing may come after `install`
+        threading_primitives,  # with all of the product, of which nothing may come after `install`
+    )
 
     assert known_faults.FAULTS
-    primitives.install()
+    threading_primitives.install()
     seeds = [asked.seed] if asked.seed is not None else range(asked.first, asked.first + asked.seeds)
     if asked.known_faults:
         return _find_known(seeds)

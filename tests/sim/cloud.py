@@ -55,12 +55,12 @@ from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.recorder import ServerRecorder
 from tests.sim.hypervisors import EFFECT, Hypervisors
-from tests.sim.turns import Process, SimulatedClock, ThreadScheduler, caller, current
+from tests.sim.thread_scheduler import Process, SimulatedClock, ThreadScheduler, caller, current
 from tests.workflows.cloud import DATABASES, HOSTS, PROJECT, ROLES, TOKEN, USER, Cloud, template
-from tests.workflows.cyborg import Cyborg
-from tests.workflows.folders import create_fast_temp_folder
-from tests.workflows.manila import Manila
-from tests.workflows.outside import CloudSources
+from tests.workflows.fake_cyborg import Cyborg
+from tests.workflows.fake_manila import Manila
+from tests.workflows.faulty_services import CloudSources
+from tests.workflows.temp_folders import create_fast_temp_folder
 
 CONDUCTORS: Final = ("conductor-0", "conductor-1")
 COMMIT: Final = "commit"

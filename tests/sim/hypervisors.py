@@ -9,7 +9,7 @@ from kilonova.bus.guest import Disk, GuestSpec
 from kilonova.bus.live_migration import DriverData, Plan, Progress
 from kilonova.virt.driver import Device, GuestFailed, GuestState, Keep, PowerTarget
 from kilonova.virt.simulated.settings import MigrationLink
-from tests.workflows.outside import FaultyDriver
+from tests.workflows.faulty_services import FaultyDriver
 
 EFFECT: Final = "effect"
 """The kind of the points just after something outside was changed."""

@@ -22,7 +22,7 @@ from kilonova.core.server import Server
 from kilonova.db import api_schema, cell_schema
 from tests.sim.cloud import FaultRates, SimulatedCloud, restored, simulated_clock
 from tests.sim.scenario import OUTSIDE, Plan, Users, build_plan, schedule_faults
-from tests.sim.turns import ThreadScheduler
+from tests.sim.thread_scheduler import ThreadScheduler
 from tests.workflows.harness import live_rows
 from tests.workflows.invariants import assert_stable, get_live_servers
 from tests.workflows.scenarios import own_volumes, request_action, volume

@@ -18,8 +18,8 @@ from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.workflows.moves.live_migration_steps import CONTROL_EVENTS
 from tests.sim.cloud import COMMIT, CONDUCTORS, FaultRates, SimulatedCloud
 from tests.sim.hypervisors import EFFECT
-from tests.sim.turns import Process, Worker
-from tests.workflows import moving
+from tests.sim.thread_scheduler import Process, Worker
+from tests.workflows import move_requests
 from tests.workflows.image_requests import create_backup, create_image
 from tests.workflows.live_migration_scenarios import control_migration, migrate_live
 from tests.workflows.scenarios import (
@@ -213,11 +213,18 @@ class Users:
         with preserved():
             found = find(self._cloud.api, self._cloud.context, server).server
         by_state: dict[str, Sequence[Callable[[SimulatedCloud, str], object]]] = {
-            "resized": (moving.confirm, moving.revert),
-            "shelved": (moving.offload, moving.unshelve),
-            "shelved_offloaded": (moving.unshelve,),
+            "resized": (move_requests.confirm, move_requests.revert),
+            "shelved": (move_requests.offload, move_requests.unshelve),
+            "shelved_offloaded": (move_requests.unshelve,),
         }
-        others = (moving.resize, moving.resize_on_its_host, moving.migrate, moving.shelve, rebuild, _evacuate)
+        others = (
+            move_requests.resize,
+            move_requests.resize_on_its_host,
+            move_requests.migrate,
+            move_requests.shelve,
+            rebuild,
+            _evacuate,
+        )
         self._chance.choice(by_state.get(found.vm_state, others))(self._cloud, server)
 
     def _power(self, server: str) -> None:
@@ -238,14 +245,14 @@ def _request(cloud: SimulatedCloud) -> Context:
 def _evacuate(cloud: SimulatedCloud, server: str) -> None:
     """An administrator forces the server's host down for this one request."""
     with preserved():
-        moving.force_down(cloud, host := find(cloud.api, cloud.context, server).server.host)
+        move_requests.force_down(cloud, host := find(cloud.api, cloud.context, server).server.host)
     cloud.turns.start("operator", partial(_force_up, cloud, host), OUTSIDE)
-    moving.evacuate(cloud, server)
+    move_requests.evacuate(cloud, server)
 
 
 def _force_up(cloud: SimulatedCloud, host: str | None) -> None:
     cloud.turns.sleep(0.5)
-    moving.force_down(cloud, host, down=False)
+    move_requests.force_down(cloud, host, down=False)
 
 
 def _reset(cloud: SimulatedCloud, server: str, state: str) -> None:

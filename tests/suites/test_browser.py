@@ -18,7 +18,7 @@ from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import ComputeClient, login
 from tests.http.compute.consoles import open_console
 from tests.ports import free_port
-from tests.scenario.stage import boot, settings
+from tests.scenario.running_cloud import boot, settings
 from tests.suites.chromium import Page, page
 from tests.suites.console_pages import PIXELS, SECONDS, STATUS, TERMINAL, shows
 from tests.support.waiting import wait_until

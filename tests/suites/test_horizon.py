@@ -15,7 +15,7 @@ import requests
 
 from tests.http.compute.cloud import PASSWORD
 from tests.ports import free_port
-from tests.scenario.stage import RunningCloud, create_http_server, image, network, start_cloud
+from tests.scenario.running_cloud import RunningCloud, create_http_server, image, network, start_cloud
 from tests.suites.tempest.__main__ import PROGRAMS, ROOT
 from tests.support.waiting import wait_until
 

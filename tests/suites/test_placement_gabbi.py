@@ -18,7 +18,7 @@ from kilonova.placement.store.schema import metadata
 from tests.databases import KINDS, DatabasePool
 from tests.deploy.peers import ENVIRONMENT
 from tests.ports import free_port
-from tests.suites.placement_stage import PlacementService, fixtures
+from tests.suites.placement_fixtures import PlacementService, fixtures
 
 FILES: Final = sorted(ENVIRONMENT.glob("lib/python3*/site-packages/placement/tests/functional/gabbits/*.yaml"))
 

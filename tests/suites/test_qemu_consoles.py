@@ -17,7 +17,7 @@ from kilonova.db.queries.console_tokens import ConsoleToken
 from tests.suites.chromium import Page, page
 from tests.suites.console_pages import SECONDS, STATUS
 from tests.support.waiting import wait_until
-from tests.unit.http.listening import listening
+from tests.unit.http.raw_http import listening
 
 PROGRAM = "qemu-system-x86_64"
 PIXELS = """(() => {

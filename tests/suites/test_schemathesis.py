@@ -15,7 +15,7 @@ import pytest
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.versions import format_version
 from tests.ports import free_port
-from tests.scenario.stage import create_http_server, start_cloud
+from tests.scenario.running_cloud import create_http_server, start_cloud
 from tests.suites.tempest.__main__ import PROGRAMS
 
 SECONDS: Final = int(os.environ.get("KILONOVA_TEST_OPENAPI_SECONDS", "30"))

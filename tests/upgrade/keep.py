@@ -26,7 +26,7 @@ from kilonova import __version__
 from kilonova.clients.rest import Body
 from kilonova.http.transport import SocketTransport
 from tests.http.compute.cloud import BASE, ComputeClient, login
-from tests.scenario.stage import (
+from tests.scenario.running_cloud import (
     IMAGE,
     NETWORK,
     VOLUME,

@@ -13,7 +13,16 @@ import pytest
 
 from kilonova.cmd.main import main
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import IMAGE, NETWORK, VOLUME, act, delete, image, wait_for_status, wait_for_volume_status
+from tests.scenario.running_cloud import (
+    IMAGE,
+    NETWORK,
+    VOLUME,
+    act,
+    delete,
+    image,
+    wait_for_status,
+    wait_for_volume_status,
+)
 from tests.support.waiting import wait_until
 from tests.upgrade.keep import SNAPSHOT, people, seen, up
 from tests.upgrade.released_state import unpack

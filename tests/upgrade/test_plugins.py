@@ -14,8 +14,8 @@ from kilonova.scheduler import registry
 from kilonova.scheduler.request import SchedulingContext
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.destinations import ask, hosts, scheduler
-from tests.scheduler.states import aggregate, request, state
-from tests.scheduler.world import Cloud, build_request_spec
+from tests.scheduler.fake_cloud import Cloud, build_request_spec
+from tests.scheduler.host_states import aggregate, request, state
 from tests.unit.scheduler.numa_hosts import BUSY, CELLS, GPUS, flavor, gpus, host
 from tests.unit.scheduler.plugin_packages import installed
 from tools.released import release_names

@@ -10,10 +10,10 @@ import pytest
 
 from kilonova.cmd.main import main
 from tests.deploy.deployment import HOSTS, POOL, deployment
-from tests.deploy.people import FLAVOR, DeploymentUsers, wait_until_consistent
 from tests.deploy.processes import command, end
-from tests.deploy.servers import databases
-from tests.scenario.stage import (
+from tests.deploy.temporary_databases import databases
+from tests.deploy.users_and_invariants import FLAVOR, DeploymentUsers, wait_until_consistent
+from tests.scenario.running_cloud import (
     act,
     create,
     image,

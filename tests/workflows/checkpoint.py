@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.workflows.cloud import Cloud
+from tests.workflows.faulty_services import SlowNetwork
 from tests.workflows.harness import Change, Faults
-from tests.workflows.outside import SlowNetwork
 
 _OWN_FILES: Final = ("guests", "agent")
 

@@ -63,8 +63,17 @@ from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Workflow
 from kilonova.workflows.recorder import ServerRecorder
-from tests.workflows.cyborg import Cyborg
-from tests.workflows.folders import create_fast_temp_folder
+from tests.workflows.fake_cyborg import Cyborg
+from tests.workflows.fake_manila import Manila
+from tests.workflows.faulty_services import (
+    CloudSources,
+    ComputeForVolumes,
+    FaultyDriver,
+    FaultyTransport,
+    LossyBus,
+    SlowNetwork,
+    wrap_with_agent_kill,
+)
 from tests.workflows.harness import (
     Change,
     Faults,
@@ -77,16 +86,7 @@ from tests.workflows.harness import (
     expire_leases,
     live_rows,
 )
-from tests.workflows.manila import Manila
-from tests.workflows.outside import (
-    CloudSources,
-    ComputeForVolumes,
-    FaultyDriver,
-    FaultyTransport,
-    LossyBus,
-    SlowNetwork,
-    wrap_with_agent_kill,
-)
+from tests.workflows.temp_folders import create_fast_temp_folder
 
 PROJECT, USER, SERVICE = "d" * 32, "u" * 32, "5" * 32
 HOSTS = 4

@@ -12,8 +12,8 @@ import pytest
 from kilonova.core import ids
 from tests.support.seeds import RANDOM
 from tests.workflows.cloud import Cloud, new_cloud
-from tests.workflows.folders import create_fast_temp_folder
-from tests.workflows.walk import ScenarioRunner
+from tests.workflows.scenario_runner import ScenarioRunner
+from tests.workflows.temp_folders import create_fast_temp_folder
 
 
 @pytest.fixture

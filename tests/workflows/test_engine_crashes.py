@@ -16,7 +16,7 @@ from tests.workflows.harness import (
     assert_survives_failures,
     drive,
 )
-from tests.workflows.toy import toy_setup
+from tests.workflows.toy_cloud import toy_setup
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -9,8 +9,8 @@ import pytest
 
 from kilonova.compute.servers.actions import ACTIONS, CREATE, TASK_STATE_WORKFLOWS
 from kilonova.workflows.catalogue import WORKFLOWS
-from tests.workflows import faults, transport_faults
-from tests.workflows.faults import DELETE, TAKE_OVER, disturb, failures_of, overrides_of
+from tests.workflows import fault_injection, transport_faults
+from tests.workflows.fault_injection import DELETE, TAKE_OVER, disturb, failures_of, overrides_of
 from tests.workflows.harness import _flat
 from tests.workflows.workflow_scenarios import SCENARIOS, list_missing_scenarios
 
@@ -56,13 +56,13 @@ def test_undisturbed(walk, story):
 
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW)
 def test_killed_anywhere(walk, story, most):
-    assert faults.kill(walk, story, most=most) > 0
+    assert fault_injection.kill(walk, story, most=most) > 0
 
 
 @cases(ONE_PER_WORKFLOW, sampled=())
 def test_killed_anywhere_while_its_last_step_fails(walk, story, most):
     own = [one for one in failures_of(walk, story) if one.workflow.name == story.runs[-1]]
-    assert faults.kill(walk, story, [one for one in own if one.late and not one.retriable][-1], most) > 0
+    assert fault_injection.kill(walk, story, [one for one in own if one.late and not one.retriable][-1], most) > 0
 
 
 @cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
@@ -83,12 +83,12 @@ def test_overridden_anywhere(walk, story, most):
 
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW)
 def test_failing_at_each_step(walk, story, most):
-    assert faults.fail(walk, story, most) >= min(2, most or 2)
+    assert fault_injection.fail(walk, story, most) >= min(2, most or 2)
 
 
 @cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
 def test_every_do_and_undo_twice(walk, story, most):
-    assert faults.repeat(walk, story, most) >= 1
+    assert fault_injection.repeat(walk, story, most) >= 1
 
 
 @cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import decisions, servers
-from tests.statements import recorded
+from tests.sql_statements import recorded
 from tests.workflows.cloud import HOSTS, Cloud
 from tests.workflows.invariants import assert_stable
 from tests.workflows.scenarios import (

@@ -21,9 +21,9 @@ from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers, ports
 from tests.workflows.live_migration_scenarios import HOST, control_migration, migrate_live, on_host
 from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
-from tests.workflows.moving import evacuate, force_down
+from tests.workflows.move_requests import evacuate, force_down
+from tests.workflows.scenario_runner import FaultPoints, _reconcile
 from tests.workflows.scenarios import from_volume, guaranteed_port, remove, request_action
-from tests.workflows.walk import FaultPoints, _reconcile
 
 
 def end(cloud: Cloud, server: str) -> tuple[str, str | None, str]:

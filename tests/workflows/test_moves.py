@@ -17,14 +17,14 @@ from kilonova.core import states
 from kilonova.core.server import Server
 from kilonova.db import cell_schema
 from kilonova.db.queries import servers
-from tests.workflows import moving
+from tests.workflows import move_requests
 from tests.workflows.cloud import Cloud
+from tests.workflows.fake_manila import share
 from tests.workflows.image_requests import create_image
 from tests.workflows.invariants import assert_stable, get_live_servers, guests, running_twice
-from tests.workflows.manila import share
 from tests.workflows.repairs import apply_findings
+from tests.workflows.scenario_runner import FaultPoints, ScenarioRunner
 from tests.workflows.scenarios import add_accelerators, attach_share, booted, request_action, server_group, soft_delete
-from tests.workflows.walk import FaultPoints, ScenarioRunner
 from tests.workflows.workflow_scenarios import BY_NAME
 
 HOSTS = {f"sim-000{number}" for number in range(1, 5)}
@@ -60,43 +60,45 @@ def test_two_guests_of_a_server_never_run(walk: ScenarioRunner, story: str) -> N
 
 
 def test_a_server_runs_on_its_source_again_if_no_destination_takes_it(cloud: Cloud) -> None:
-    before = after(cloud, moving.server_with_bandwidth(cloud))
+    before = after(cloud, move_requests.server_with_bandwidth(cloud))
     cloud.bad_hosts = HOSTS - {str(before.host)}
-    now = after(cloud, before.uuid, moving.resize)
+    now = after(cloud, before.uuid, move_requests.resize)
     assert (now.vm_state, now.host, now.flavor) == (states.ACTIVE, before.host, before.flavor)
 
 
 def test_a_server_that_cannot_start_anywhere_is_in_error_until_a_hard_reboot(cloud: Cloud) -> None:
     (server,) = booted(cloud)
     cloud.bad_hosts = HOSTS
-    assert after(cloud, server, moving.resize).vm_state == states.ERROR
+    assert after(cloud, server, move_requests.resize).vm_state == states.ERROR
     cloud.bad_hosts = set()
     assert after(cloud, server, partial(request_action, action="reboot-hard")).vm_state == states.ACTIVE
 
 
 def test_a_revert_keeps_the_copy_if_the_source_has_lost_the_original(cloud: Cloud) -> None:
     before = after(cloud, booted(cloud)[0])
-    resized = after(cloud, before.uuid, moving.resize)
+    resized = after(cloud, before.uuid, move_requests.resize)
     cloud.driver.remove(str(before.host), before.uuid, ())
-    moving.revert(cloud, before.uuid)
+    move_requests.revert(cloud, before.uuid)
     cloud.run()
-    now = after(cloud, before.uuid, moving.confirm)
+    now = after(cloud, before.uuid, move_requests.confirm)
     assert (now.vm_state, now.host) == (states.ACTIVE, resized.host)
 
 
 def test_moves_keep_the_policy_of_a_group(cloud: Cloud) -> None:
     first, second, _ = booted(cloud, 3, hints={"group": [server_group(cloud)]})
-    assert after(cloud, first, moving.migrate).vm_state == states.RESIZED
-    assert after(cloud, second, moving.migrate).vm_state == states.ACTIVE, "the first may still go back to its source"
-    after(cloud, first, moving.confirm)
-    assert after(cloud, second, moving.migrate).vm_state == states.RESIZED
+    assert after(cloud, first, move_requests.migrate).vm_state == states.RESIZED
+    assert after(cloud, second, move_requests.migrate).vm_state == states.ACTIVE, (
+        "the first may still go back to its source"
+    )
+    after(cloud, first, move_requests.confirm)
+    assert after(cloud, second, move_requests.migrate).vm_state == states.RESIZED
 
 
 def test_the_only_member_of_an_affinity_group_can_move(cloud: Cloud) -> None:
     (server,) = booted(cloud, hints={"group": [server_group(cloud, "affinity")]})
-    moving.migrate(cloud, server)
+    move_requests.migrate(cloud, server)
     cloud.run()
-    assert after(cloud, server, moving.confirm).vm_state == states.ACTIVE
+    assert after(cloud, server, move_requests.confirm).vm_state == states.ACTIVE
 
 
 def test_shares_are_mounted_where_the_server_is(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -105,7 +107,7 @@ def test_shares_are_mounted_where_the_server_is(cloud: Cloud, monkeypatch: pytes
     after(cloud, server, partial(request_action, action="os-stop"))
     after(cloud, server, partial(attach_share, share=cloud.manila.shares[0]["id"]))
     after(cloud, server, partial(request_action, action="os-start"))
-    for request in (moving.migrate, moving.revert):
+    for request in (move_requests.migrate, move_requests.revert):
         host = str(after(cloud, server, request).host)
         assert [rule["access_to"] for rule in cloud.manila.rules.values() if rule["state"] == "active"] == [
             f"127.0.0.{host[-1]}"
@@ -114,18 +116,20 @@ def test_shares_are_mounted_where_the_server_is(cloud: Cloud, monkeypatch: pytes
 
 def test_accelerators_are_bound_anew_after_shelving_and_an_evacuation(cloud: Cloud) -> None:
     (server,) = booted(add_accelerators(cloud), flavor_ref="fpga", networks="none")
-    moving.force_down(cloud, after(cloud, server, moving.shelve, moving.offload, moving.unshelve).host)
-    assert after(cloud, server, moving.evacuate).vm_state == states.ACTIVE
+    move_requests.force_down(
+        cloud, after(cloud, server, move_requests.shelve, move_requests.offload, move_requests.unshelve).host
+    )
+    assert after(cloud, server, move_requests.evacuate).vm_state == states.ACTIVE
 
 
 def test_a_soft_deletion_confirms_a_resize(cloud: Cloud) -> None:
-    server = after(cloud, booted(cloud)[0], moving.resize, soft_delete)
+    server = after(cloud, booted(cloud)[0], move_requests.resize, soft_delete)
     assert (server.vm_state, guests(cloud)) == (states.SOFT_DELETED, {(server.uuid, server.host)})
 
 
 def test_a_resize_is_confirmed_after_the_window(cloud: Cloud) -> None:
     configure(cloud, resize_confirm_window=600)
-    server = after(cloud, booted(cloud)[0], moving.resize).uuid
+    server = after(cloud, booted(cloud)[0], move_requests.resize).uuid
     for state in (states.RESIZED, states.ACTIVE):
         later(cloud, 301, "migrations")
         assert assert_stable(cloud)[server].vm_state == state
@@ -133,8 +137,8 @@ def test_a_resize_is_confirmed_after_the_window(cloud: Cloud) -> None:
 
 def test_nothing_confirms_a_resize_while_its_destination_is_down(cloud: Cloud) -> None:
     configure(cloud, resize_confirm_window=1)
-    server = after(cloud, booted(cloud)[0], moving.resize)
-    moving.force_down(cloud, server.host)
+    server = after(cloud, booted(cloud)[0], move_requests.resize)
+    move_requests.force_down(cloud, server.host)
     later(cloud, 2, "migrations")
     assert assert_stable(cloud)[server.uuid].vm_state == states.RESIZED
 
@@ -142,7 +146,7 @@ def test_nothing_confirms_a_resize_while_its_destination_is_down(cloud: Cloud) -
 def test_a_snapshot_ends_when_its_host_dies(cloud: Cloud) -> None:
     (server,) = booted(cloud)
     cloud.stop_agent()
-    moving.force_down(cloud, get_live_servers(cloud)[server][1].host)
+    move_requests.force_down(cloud, get_live_servers(cloud)[server][1].host)
     create_image(cloud, server)
     began = cloud.clock.seconds
     cloud.run()
@@ -151,21 +155,21 @@ def test_a_snapshot_ends_when_its_host_dies(cloud: Cloud) -> None:
 
 
 def test_a_resize_is_confirmed_after_a_reset_and_blocks_other_moves_until_then(cloud: Cloud) -> None:
-    server = moving.server_reset_after_a_resize(cloud)
-    for request in (moving.migrate, moving.shelve):
+    server = move_requests.server_reset_after_a_resize(cloud)
+    for request in (move_requests.migrate, move_requests.shelve):
         with pytest.raises(ResizeUnconfirmed):
             request(cloud, server)
     later(cloud, 0, "migrations")
-    assert after(cloud, server, moving.migrate).vm_state == states.RESIZED
+    assert after(cloud, server, move_requests.migrate).vm_state == states.RESIZED
 
 
 def test_a_migration_that_has_lost_its_workflow_ends_and_releases_its_source(cloud: Cloud) -> None:
-    server = after(cloud, booted(cloud)[0], moving.resize).uuid
+    server = after(cloud, booted(cloud)[0], move_requests.resize).uuid
     with cloud.files["cell1"].write() as connection:
         connection.execute(cell_schema.migrations.update().values(status="post-migrating"))
     with pytest.raises(NotResized):
-        moving.confirm(cloud, server)
-    moving.reset(cloud, server)
+        move_requests.confirm(cloud, server)
+    move_requests.reset(cloud, server)
     for _ in range(3):
         later(cloud, 601, "migrations", "allocations", "guests")
     assert_stable(cloud)
@@ -173,15 +177,15 @@ def test_a_migration_that_has_lost_its_workflow_ends_and_releases_its_source(clo
 
 def test_a_shelved_server_is_offloaded_when_its_time_is_up(cloud: Cloud) -> None:
     configure(cloud, shelved_offload_time=600, shelved_poll_interval=1000)
-    server = after(cloud, booted(cloud)[0], moving.shelve).uuid
+    server = after(cloud, booted(cloud)[0], move_requests.shelve).uuid
     for seconds, state in ((1, states.SHELVED), (700, states.SHELVED), (301, states.SHELVED_OFFLOADED)):
         later(cloud, seconds, "shelved_servers")
         assert assert_stable(cloud)[server].vm_state == state
 
 
 def test_a_host_that_returns_switches_evacuated_guests_off_with_its_first_heartbeat(cloud: Cloud) -> None:
-    before = after(cloud, moving.server_on_a_dead_host(cloud))
-    moving.evacuate(cloud, before.uuid)
+    before = after(cloud, move_requests.server_on_a_dead_host(cloud))
+    move_requests.evacuate(cloud, before.uuid)
     cloud.run()
     cloud.driver.power(str(before.host), before.uuid, "running", 0)
     cloud.kill(whole=True)
@@ -192,13 +196,13 @@ def test_a_host_that_returns_switches_evacuated_guests_off_with_its_first_heartb
 def test_a_late_cleanup_command_spares_a_guest_that_has_moved_to_that_host(cloud: Cloud) -> None:
     (server,) = booted(cloud)
     listed = cloud.api.bus.call(list_guests, ListGuests(tuple(HOSTS)), to="agent-1").guests
-    after(cloud, server, moving.migrate, moving.revert)
+    after(cloud, server, move_requests.migrate, move_requests.revert)
     after(cloud, server, lambda *_: cloud.api.bus.cast(remove_guests, RemoveGuests(listed), to="agent-1"))
 
 
 def test_a_port_on_the_source_of_a_move_is_bound_to_the_host_of_its_server(cloud: Cloud) -> None:
     before = after(cloud, booted(cloud)[0])
-    after(cloud, before.uuid, moving.migrate, moving.confirm)
+    after(cloud, before.uuid, move_requests.migrate, move_requests.confirm)
     cloud.network.update_port(before.network_info[0]["id"], {"binding:host_id": before.host})
     for _ in range(2):
         later(cloud, GRACE_S + 1, "ports")
@@ -213,7 +217,7 @@ def test_a_port_on_a_host_that_no_move_explains_is_bound_again_only_by_an_operat
 
 
 def test_a_server_in_the_wrong_cell_keeps_its_guest_and_changes_its_cell(cloud: Cloud) -> None:
-    server = moving.server_in_the_wrong_cell(cloud)
+    server = move_requests.server_in_the_wrong_cell(cloud)
     for _ in range(2):
         later(cloud, GRACE_S + 1, "guests")
     assert_stable(cloud)
@@ -226,7 +230,7 @@ def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: ScenarioR
 
     def lock() -> None:
         try:
-            moving.build_requester(lock_and_reset.lock, None)(walk.cloud, walk.server)
+            move_requests.build_requester(lock_and_reset.lock, None)(walk.cloud, walk.server)
         except servers.ChangingCell:
             refused.append(number)
 

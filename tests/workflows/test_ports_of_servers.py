@@ -7,7 +7,7 @@ from kilonova.db.queries import servers
 from kilonova.embedded.network import ports as embedded_ports
 from tests.workflows.invariants import assert_stable, get_live_servers, ports
 from tests.workflows.live_migration_scenarios import HOST, on_host
-from tests.workflows.moving import confirm, migrate
+from tests.workflows.move_requests import confirm, migrate
 from tests.workflows.network_changes import change_network
 from tests.workflows.scenarios import attach_interface, booted, detach_interface, port, rebuild, remove, request_action
 

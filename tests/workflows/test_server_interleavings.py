@@ -16,10 +16,10 @@ from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.context import preserved, service_context
 from kilonova.core.errors import KilonovaError
 from tests.workflows.cloud import HOSTS, new_cloud
-from tests.workflows.folders import create_fast_temp_folder
 from tests.workflows.harness import Crash, Faults, When
 from tests.workflows.invariants import assert_stable, violated_groups
 from tests.workflows.scenarios import attach, boot, detach, from_volume, remove, request_action, server_group, volume
+from tests.workflows.temp_folders import create_fast_temp_folder
 
 pytestmark = pytest.mark.full
 

@@ -9,8 +9,8 @@ from kilonova.core.server import Server
 from kilonova.db.queries import shares
 from kilonova.virt.simulated.faults import FaultPlan, parse
 from tests.workflows.cloud import Cloud
+from tests.workflows.fake_manila import share
 from tests.workflows.invariants import get_live_servers
-from tests.workflows.manila import share
 from tests.workflows.scenarios import attach_share, booted, detach_share, remove, request_action
 
 

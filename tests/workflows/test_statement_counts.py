@@ -15,10 +15,10 @@ from typing import Final
 import pytest
 
 from kilonova.core import ids, states
-from tests.statements import recorded
+from tests.sql_statements import recorded
 from tests.workflows.checkpoint import restore
+from tests.workflows.scenario_runner import ScenarioRunner
 from tests.workflows.scenarios import boot
-from tests.workflows.walk import ScenarioRunner
 from tests.workflows.workflow_scenarios import SCENARIOS, Scenario
 
 PLAIN: Final = Scenario(

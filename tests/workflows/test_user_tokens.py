@@ -6,7 +6,7 @@ import sqlalchemy as sa
 from kilonova.core import ids, json
 from kilonova.db import api_schema
 from kilonova.embedded.volumes.tables import volumes as volume_rows
-from tests.workflows import moving
+from tests.workflows import move_requests
 from tests.workflows.cloud import PROJECT, TOKEN
 from tests.workflows.image_requests import create_image
 from tests.workflows.invariants import assert_stable, snapshots, volumes
@@ -84,7 +84,7 @@ def test_without_a_key_a_kill_leaves_no_volume(clouds):
     assert run_with_kills(clouds(password_keys=()), lambda cloud: boot(cloud, devices=from_volume()), stride=2) > 5
 
 
-@pytest.mark.parametrize("start", [create_image, moving.shelve])
+@pytest.mark.parametrize("start", [create_image, move_requests.shelve])
 @pytest.mark.parametrize("revoked", [False, True])
 def test_an_image_is_uploaded_as_its_user_and_removed_without(cloud, start, revoked):
     (server,) = booted(cloud)

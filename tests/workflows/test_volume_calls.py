@@ -9,7 +9,7 @@ from kilonova.core import ids
 from kilonova.embedded.volumes.tables import attachments as attachment_rows
 from kilonova.embedded.volumes.tables import volumes as volume_rows
 from kilonova.embedded.volumes.volumes import POOLS
-from tests.workflows import moving
+from tests.workflows import move_requests
 from tests.workflows.invariants import assert_stable, attachments, volumes
 from tests.workflows.repairs import run_twice
 from tests.workflows.scenarios import attach, boot, booted, from_volume, remove, run_with_kills, volume
@@ -86,7 +86,7 @@ def test_a_server_that_is_not_built_gives_its_volume_back(cloud, disk, end):
     (server,) = boot(cloud, devices=using(disk))
     if end == "no host":
         for host in cloud.driver.hosts():
-            moving.force_down(cloud, host)
+            move_requests.force_down(cloud, host)
     elif end == "no network":
         cloud.refuse["network", "POST"] = ("/ports", 409, b"{}")
     else:
@@ -133,7 +133,7 @@ def test_a_volume_is_deleted_once_the_service_has_finished_creating_it(clouds):
 
 def test_an_offloaded_server_gets_a_volume_without_a_connector(cloud, disk):
     (server,) = booted(cloud)
-    for step in (moving.shelve, moving.offload):
+    for step in (move_requests.shelve, move_requests.offload):
         step(cloud, server)
         cloud.run()
     attach(cloud, server, disk)
@@ -158,13 +158,13 @@ def test_a_swap_deletes_the_old_attachment_before_it_reports_the_end(cloud, disk
 def test_an_evacuated_guest_runs_only_after_the_old_host_has_lost_its_volumes(cloud, disk, monkeypatch):
     (server,) = booted(cloud, devices=using(disk))
     (old,), power, seen = attachments(cloud), cloud.driver.power, []
-    moving.force_down(cloud, stable(cloud)[server].host)
+    move_requests.force_down(cloud, stable(cloud)[server].host)
 
     def watched(host, guest, state, timeout):
         seen.append((state, old in attachments(cloud)))
         return power(host, guest, state, timeout)
 
     monkeypatch.setattr(cloud.driver, "power", watched)
-    moving.evacuate(cloud, server)
+    move_requests.evacuate(cloud, server)
     cloud.run()
     assert seen == [("shutdown", True), ("running", False)]

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.workflows.faults import Findings, _assert_allowed_failure_state, _assert_carried_out
-from tests.workflows.walk import FaultPoints, ScenarioRunner, callers
+from tests.workflows.fault_injection import Findings, _assert_allowed_failure_state, _assert_carried_out
+from tests.workflows.scenario_runner import FaultPoints, ScenarioRunner, callers
 from tests.workflows.workflow_scenarios import Scenario
 
 TRANSPORT_FAULTS: Final = {

@@ -18,10 +18,10 @@ from kilonova.core import states
 from kilonova.db.queries.hosts import COMPUTE
 from kilonova.embedded.volumes.volumes import POOLS
 from kilonova.workflows.engine.step import AnyWorkflow
-from tests.workflows import live_migration_scenarios, moving
+from tests.workflows import live_migration_scenarios, move_requests
 from tests.workflows.cloud import HOSTS, Cloud
+from tests.workflows.fake_manila import share
 from tests.workflows.image_requests import create_backup, create_image
-from tests.workflows.manila import share
 from tests.workflows.scenarios import (
     add_accelerators,
     attach,
@@ -356,26 +356,26 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
           workflows=("power",)),
     Scenario("stop with a share", states.STOPPED, after=("os-stop", "attach-share", "start with a share"), start=_stop,
           workflows=("power",)),
-    Scenario("shelve", states.SHELVED, start=moving.shelve),
-    Scenario("shelve a server on a volume", states.SHELVED_OFFLOADED, prepare=server_on_a_volume, start=moving.shelve,
+    Scenario("shelve", states.SHELVED, start=move_requests.shelve),
+    Scenario("shelve a server on a volume", states.SHELVED_OFFLOADED, prepare=server_on_a_volume, start=move_requests.shelve,
           fails=(states.SHELVED,), workflows=("shelve", "offload")),
-    Scenario("shelveOffload", states.SHELVED_OFFLOADED, after=("shelve",), start=moving.offload),
-    Scenario("unshelve-on-host", states.ACTIVE, after=("shelve",), start=moving.unshelve),
-    Scenario("unshelve", states.ACTIVE, after=("shelve", "shelveOffload"), start=moving.unshelve, fails=_ERROR),
-    Scenario("resize", states.RESIZED, prepare=moving.server_with_bandwidth, start=moving.resize),
-    Scenario("confirmResize", states.ACTIVE, prepare=moving.server_with_bandwidth, after=("resize",),
-          start=moving.confirm),
-    Scenario("revertResize", states.ACTIVE, prepare=moving.server_with_bandwidth, after=("resize",), start=moving.revert,
+    Scenario("shelveOffload", states.SHELVED_OFFLOADED, after=("shelve",), start=move_requests.offload),
+    Scenario("unshelve-on-host", states.ACTIVE, after=("shelve",), start=move_requests.unshelve),
+    Scenario("unshelve", states.ACTIVE, after=("shelve", "shelveOffload"), start=move_requests.unshelve, fails=_ERROR),
+    Scenario("resize", states.RESIZED, prepare=move_requests.server_with_bandwidth, start=move_requests.resize),
+    Scenario("confirmResize", states.ACTIVE, prepare=move_requests.server_with_bandwidth, after=("resize",),
+          start=move_requests.confirm),
+    Scenario("revertResize", states.ACTIVE, prepare=move_requests.server_with_bandwidth, after=("resize",), start=move_requests.revert,
           fails=_ERROR),
-    Scenario("resize on its host", states.RESIZED, prepare=moving.server_bound_to_its_host,
-          start=moving.resize_on_its_host, workflows=("resize",)),
-    Scenario("revert on its host", states.ACTIVE, prepare=moving.server_bound_to_its_host, after=("resize on its host",),
-          start=moving.revert, fails=_ERROR, workflows=("revert_resize",)),
-    Scenario("migrate", states.RESIZED, after=("os-stop",), start=moving.migrate_to_an_alternate),
-    Scenario("confirm-after-reset", states.ACTIVE, prepare=moving.server_reset_after_a_resize,
-          start=moving.confirm_after_reset),
-    Scenario("change-cell", states.ACTIVE, prepare=moving.server_in_the_wrong_cell, start=moving.change_cell, again=True),
-    Scenario("evacuate", states.ACTIVE, prepare=moving.server_on_a_dead_host, start=moving.evacuate, fails=_ERROR),
+    Scenario("resize on its host", states.RESIZED, prepare=move_requests.server_bound_to_its_host,
+          start=move_requests.resize_on_its_host, workflows=("resize",)),
+    Scenario("revert on its host", states.ACTIVE, prepare=move_requests.server_bound_to_its_host, after=("resize on its host",),
+          start=move_requests.revert, fails=_ERROR, workflows=("revert_resize",)),
+    Scenario("migrate", states.RESIZED, after=("os-stop",), start=move_requests.migrate_to_an_alternate),
+    Scenario("confirm-after-reset", states.ACTIVE, prepare=move_requests.server_reset_after_a_resize,
+          start=move_requests.confirm_after_reset),
+    Scenario("change-cell", states.ACTIVE, prepare=move_requests.server_in_the_wrong_cell, start=move_requests.change_cell, again=True),
+    Scenario("evacuate", states.ACTIVE, prepare=move_requests.server_on_a_dead_host, start=move_requests.evacuate, fails=_ERROR),
     Scenario("delete_volumes", None, prepare=_only_a_volume, start=_delete_unscheduled),
     Scenario("mirror_aggregates", None, prepare=_no_server, start=_join_aggregate),
     Scenario("forget_host", None, prepare=_no_server, start=_delete_host),

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.contract.clients.neighbours import open_contract_cloud
+from tests.contract.clients.service_clients import open_contract_cloud
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kilonova.embedded.volumes.app import VERSIONS
 from tests.contract.roles.examples import Examples, ResourceRecipe
-from tests.contract.roles.excess import labels
+from tests.contract.roles.over_limit_examples import labels
 
 _OWN, _MEMBERS = "/v3/<own project>", "/v3/<project>"
 _ACTION = "POST /v3/volumes/{id}/action "

@@ -13,7 +13,7 @@ from kilonova.virt.driver import GuestFailed
 from kilonova.virt.libvirt.migration.live_state import is_post_copy_interrupted
 from tests.guests import boot_sector
 from tests.guests.cloud import wait_long
-from tests.guests.pairs import SLOW_LINK, LiveMigrationRun, paired
+from tests.guests.host_pairs import SLOW_LINK, LiveMigrationRun, paired
 from tests.guests.system.harnesses import SystemHosts, system_hosts
 
 pytestmark = [pytest.mark.root, pytest.mark.full]

@@ -9,7 +9,7 @@ import pytest
 from kilonova.core import states
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from tests.guests import boot_sector
-from tests.guests.pairs import SLOW_LINK, LiveMigrationRun, paired
+from tests.guests.host_pairs import SLOW_LINK, LiveMigrationRun, paired
 from tests.guests.system.harnesses import system_hosts
 from tests.guests.system.machines import QEMU_USER
 

@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at
-from tests.http.bad_input.bodies import FieldPath, iter_field_paths, with_value
+from tests.http.bad_input.request_bodies import FieldPath, iter_field_paths, with_value
 from tests.http.bad_input.services import UNKNOWN, Case, cases
 from tests.http.compute.cloud import ComputeClient
 

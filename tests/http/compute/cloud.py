@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from kilonova.clients.rest import Transport
-from tests.http.compute import declared
+from tests.http.compute import response_validation
 from tests.support.api_client import ApiClient, Response, send
 from tests.support.waiting import wait_until
 
@@ -38,7 +38,7 @@ class ComputeClient(ApiClient):
         response = send(self.transport, method, BASE + service + path, body, sent)
         if service == COMPUTE and response.status < 300:
             version = response.headers["openstack-api-version"].split()[-1]
-            declared.check(method, path.partition("?")[0], version, body, response.body)
+            response_validation.check(method, path.partition("?")[0], version, body, response.body)
         return response
 
     def refused(self, status: int, method: str, path: str, body: Any = None, **more: Any) -> str:

@@ -12,8 +12,8 @@ from urllib.parse import parse_qs
 
 from kilonova.core import ids, json
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import start_cloud
-from tests.unit.http.listening import listening
+from tests.scenario.running_cloud import start_cloud
+from tests.unit.http.raw_http import listening
 
 PATH = "/os-baremetal-nodes"
 

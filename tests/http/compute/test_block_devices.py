@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
-from tests.scenario.stage import IMAGE, VOLUME, image, volume, volume_gone, wait_for_volume_status
+from tests.scenario.running_cloud import IMAGE, VOLUME, image, volume, volume_gone, wait_for_volume_status
 
 GIB, MIB = 1024**3, 1024**2
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from kilonova.virt.simulated.store import GuestStore
-from tests.scenario.stage import start_cloud
+from tests.scenario.running_cloud import start_cloud
 from tests.support.waiting import wait_until
 
 

@@ -14,7 +14,7 @@ from kilonova.sql.engine import Database
 from kilonova.virt.simulated.driver import SimulatedDriver
 from tests.http.compute.cloud import BASE, ComputeClient, boot, remove
 from tests.http.compute.consoles import open_console, token_of
-from tests.scenario.stage import start_cloud
+from tests.scenario.running_cloud import start_cloud
 from tests.support.waiting import wait_until
 
 

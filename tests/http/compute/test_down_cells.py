@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from kilonova.core import clock
 from kilonova.sql.engine import Database
 from tests.http.compute.cloud import ComputeClient, boot, login
-from tests.scenario.stage import NETWORK, RunningCloud, start_cloud
+from tests.scenario.running_cloud import NETWORK, RunningCloud, start_cloud
 
 CELL = "c1c1c1c1-0000-4000-8000-00000000dead"
 PARTS = {"id", "status", "links"}

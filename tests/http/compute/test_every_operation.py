@@ -12,7 +12,7 @@ from kilonova.api.compute.operations import OPS
 from kilonova.api.compute.versions import VERSIONS
 from kilonova.http.operation import AnyOp
 from kilonova.http.versions import Version, at, format_version, parse
-from tests.http.bad_input.bodies import build_minimal_value
+from tests.http.bad_input.request_bodies import build_minimal_value
 from tests.http.bad_input.services import BY_NAME, Case
 from tests.http.compute.cloud import ComputeClient
 

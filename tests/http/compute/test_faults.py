@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.scenario.stage import create, start_cloud, wait_for_status
+from tests.scenario.running_cloud import create, start_cloud, wait_for_status
 
 HOST = "sim-0001"
 

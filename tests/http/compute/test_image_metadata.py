@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.http.compute.cloud import ComputeClient
-from tests.scenario.stage import IMAGE
+from tests.scenario.running_cloud import IMAGE
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from kilonova.core import ids
+from tests.http.compute.action_results import console, wait_for_latest_action
 from tests.http.compute.actions import IMAGE, act, wait_for_status
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.http.compute.guest_output import console, wait_for_latest_action
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p51X0tMQ someone"
 

@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.api.compute.server_schemas import EFFECTIVE_SORT_KEYS
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.stage import NETWORK
+from tests.scenario.running_cloud import NETWORK
 
 
 @pytest.fixture(scope="module")

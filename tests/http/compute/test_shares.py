@@ -10,10 +10,10 @@ import pytest
 
 from kilonova.core import ids
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.stage import start_cloud
+from tests.scenario.running_cloud import start_cloud
 from tests.support.waiting import wait_until
-from tests.unit.http.listening import listening
-from tests.workflows.manila import Manila, share
+from tests.unit.http.raw_http import listening
+from tests.workflows.fake_manila import Manila, share
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.http.compute.cloud import ComputeClient, boot, remove
-from tests.scenario.stage import start_cloud
+from tests.scenario.running_cloud import start_cloud
 
 REGISTERED = {"servers": 2, "class:VCPU": 3, "server_key_pairs": 1, "server_groups": 0, "server_metadata_items": 1}
 

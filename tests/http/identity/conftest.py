@@ -11,7 +11,7 @@ from kilonova.embedded.identity.app import make_app, make_identity
 from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.model import Identity
 from kilonova.sql.engine import Database
-from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, login
+from tests.http.identity.client import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, login
 
 
 @pytest.fixture

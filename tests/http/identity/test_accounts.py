@@ -11,7 +11,7 @@ from kilonova.embedded.identity.bootstrap import bootstrap
 from kilonova.embedded.identity.model import Identity
 from kilonova.embedded.identity.tables import USERS
 from kilonova.embedded.resource.unimplemented import UnimplementedApi
-from tests.http.identity.account import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, id_of, login, password_login
+from tests.http.identity.client import BASE, PASSWORD, SERVICE_PASSWORD, IdentityClient, id_of, login, password_login
 
 
 @pytest.mark.parametrize(("path", "status"), [("", 300), ("/", 300), ("/v3", 200), ("/v3/", 200)])

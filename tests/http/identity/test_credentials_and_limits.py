@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.core import clock
-from tests.http.identity.account import IdentityClient, id_of, login
+from tests.http.identity.client import IdentityClient, id_of, login
 
 
 def make(client: IdentityClient, admin: IdentityClient, **values: Any) -> tuple[str, Any]:

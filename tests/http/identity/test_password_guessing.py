@@ -10,7 +10,7 @@ from kilonova.core import clock, json
 from kilonova.embedded.identity.app import make_app
 from kilonova.embedded.identity.model import Identity
 from kilonova.http.transport import WsgiTransport
-from tests.http.identity.account import PASSWORD, IdentityClient, id_of, login, password_login
+from tests.http.identity.client import PASSWORD, IdentityClient, id_of, login, password_login
 
 TOKENS = "/v3/auth/tokens"
 

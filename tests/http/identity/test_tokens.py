@@ -14,7 +14,7 @@ from kilonova.core import clock
 from kilonova.embedded.identity.app import make_app
 from kilonova.embedded.identity.model import Identity, IdentitySettings, Revocation
 from kilonova.embedded.identity.tables import TOKENS
-from tests.http.identity.account import PASSWORD, IdentityClient, id_of, login, password_login
+from tests.http.identity.client import PASSWORD, IdentityClient, id_of, login, password_login
 
 TOKENS_PATH = "/v3/auth/tokens"
 

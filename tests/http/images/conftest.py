@@ -11,7 +11,7 @@ import pytest
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.records import ImageContext
 from kilonova.sql.engine import Database
-from tests.http.images.picture import ImageClient
+from tests.http.images.client import ImageClient
 
 
 @pytest.fixture

@@ -17,8 +17,8 @@ from kilonova.embedded.images.app import build_image_row, make_app, make_context
 from kilonova.embedded.images.tables import IMAGES, MEMBERS, metadata
 from kilonova.sql.engine import Database
 from tests.databases import KINDS, DatabasePool
-from tests.http.images.picture import ImageClient
-from tests.http.images.slow_search import ReferenceSearch
+from tests.http.images.client import ImageClient
+from tests.http.images.reference_search import ReferenceSearch
 
 VISIBILITIES = ("public", "private", "shared", "community")
 STATUSES = ("accepted", "pending", "rejected")

@@ -12,7 +12,7 @@ import pytest
 from kilonova.embedded.images.app import make_app, make_context
 from kilonova.embedded.images.tables import metadata
 from tests.databases import KINDS, DatabasePool
-from tests.http.images.picture import ChunkedBody, ImageClient
+from tests.http.images.client import ChunkedBody, ImageClient
 from tests.support.api_client import Response
 
 MIB = 1024 * 1024

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.http.images.picture import BYTES, V21, ImageClient
+from tests.http.images.client import BYTES, V21, ImageClient
 
 IMAGE = "/v2/images/{id}"
 CHANGES: dict[str, Any] = {

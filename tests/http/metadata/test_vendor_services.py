@@ -21,9 +21,9 @@ from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
 from tests.http.compute.cloud import PASSWORD
 from tests.http.metadata.conftest import USER_DATA, Guest, MetadataCloud
-from tests.http.metadata.vendor import configured, serving
+from tests.http.metadata.fake_vendor_service import configured, serving
 from tests.support.waiting import wait_until
-from tests.unit.http.listening import listening
+from tests.unit.http.raw_http import listening
 
 PATH = "/openstack/latest/vendor_data2.json"
 

@@ -25,7 +25,7 @@ from kilonova.placement.candidates.snapshot import ProviderRecord
 from kilonova.placement.policy import make_policy
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
-from tests.http.placement.by_rule import (
+from tests.http.placement.candidate_oracle import (
     CLASSES,
     TRAITS,
     apply_changes,
@@ -38,8 +38,8 @@ from tests.http.placement.by_rule import (
     uuid_of,
 )
 from tests.http.placement.conftest import PlacementClient
-from tests.unit.placement.candidates.worlds import AGGREGATES, NOW, queries
-from tests.unit.placement.candidates.worlds import numbers as stocks
+from tests.unit.placement.candidates.hypothesis_strategies import AGGREGATES, NOW, queries
+from tests.unit.placement.candidates.hypothesis_strategies import numbers as stocks
 
 PROVIDERS: Final = frozenset(range(1, 6))
 NAMES: Final = {"resource_classes": CLASSES, "traits": TRAITS}

@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from kilonova.placement.app import make_app
 from kilonova.placement.store.db_sync import prepare
 from kilonova.sql.engine import Database
-from tests.http.bad_input.bodies import iter_field_paths, with_value
+from tests.http.bad_input.request_bodies import iter_field_paths, with_value
 from tests.http.placement.conftest import PlacementClient
 from tests.support.api_client import Response
 

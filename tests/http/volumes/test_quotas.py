@@ -12,7 +12,7 @@ from kilonova.embedded.volumes.app import make_app
 from kilonova.embedded.volumes.tables import METADATA, USAGE
 from kilonova.sql.engine import Database
 from tests.databases import KINDS, DatabasePool
-from tests.statements import recorded
+from tests.sql_statements import recorded
 
 
 @pytest.fixture(params=KINDS)

@@ -17,7 +17,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.webui import one_time_keys, static_files
 from kilonova.wiring import all_in_one
 from tests.http.compute.cloud import BASE, PASSWORD, ComputeClient, boot, login, remove
-from tests.scenario.stage import settings
+from tests.scenario.running_cloud import settings
 from tests.support.api_client import Response
 from tests.support.waiting import wait_until
 

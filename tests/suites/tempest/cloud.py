@@ -14,7 +14,7 @@ from kilonova.http.versions import format_version
 from tests.http.compute.cloud import PASSWORD, ComputeClient
 from tests.http.compute.qos_policies import create_bandwidth_policy
 from tests.ports import free_port
-from tests.scenario.stage import NETWORK, RunningCloud, create_http_server, image, network, start_cloud
+from tests.scenario.running_cloud import NETWORK, RunningCloud, create_http_server, image, network, start_cloud
 
 HOSTS: Final = 4
 _TEMPLATE = Path(__file__).with_name("tempest.conf")

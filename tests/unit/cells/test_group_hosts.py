@@ -24,7 +24,7 @@ from kilonova.db.queries.group_hosts import MemberHost
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database, in_transaction
 from tests.unit.conftest import CELL
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 AT_ONCE = 4
 

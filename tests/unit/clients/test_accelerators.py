@@ -7,7 +7,7 @@ import pytest
 from kilonova.clients.accelerators import Binding, DeviceProfileNotFound, HttpAccelerators
 from kilonova.clients.rest import RemoteInvalid, RemoteUnavailable, TransportError
 from kilonova.core.context import Context
-from tests.unit.clients.scripted import ScriptedTransport, rest
+from tests.unit.clients.scripted_transport import ScriptedTransport, rest
 
 
 def client(transport: ScriptedTransport) -> HttpAccelerators:

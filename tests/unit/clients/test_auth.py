@@ -17,8 +17,8 @@ from kilonova.clients.rest import EndpointNotFound, RemoteUnavailable
 from kilonova.conf.load import load
 from kilonova.core import clock
 from kilonova.http.transport import WsgiTransport
-from tests.unit.clients.scripted import ScriptedTransport, rest
-from tests.unit.http.keystone import URL, Keystone, token
+from tests.unit.clients.scripted_transport import ScriptedTransport, rest
+from tests.unit.http.fake_keystone import URL, Keystone, token
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from kilonova.clients.network import HttpNetwork
 from kilonova.clients.rest import RemoteUnavailable
 from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
-from tests.unit.clients.scripted import ScriptedTransport, rest
+from tests.unit.clients.scripted_transport import ScriptedTransport, rest
 
 NEXT = "https://other.invalid/prefix/things?limit=1&marker=a"
 LINKS = [{"rel": "previous", "href": "https://other.invalid/things?marker=z"}, {"rel": "next", "href": NEXT}]

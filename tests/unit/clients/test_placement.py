@@ -17,7 +17,7 @@ from kilonova.clients.placement import (
 )
 from kilonova.clients.rest import RemoteUnavailable, TransportError
 from kilonova.core import clock, json
-from tests.unit.clients.scripted import ScriptedTransport, rest
+from tests.unit.clients.scripted_transport import ScriptedTransport, rest
 
 REQUEST = {"allocations": {"rp1": {"resources": {"VCPU": 1}}}, "mappings": {"": ["rp1"]}}
 RACE = {"errors": [{"code": "placement.concurrent_update", "detail": "Provider changed, try again"}]}

@@ -24,7 +24,7 @@ from kilonova.clients.rest import (
 )
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
-from tests.unit.clients.scripted import ScriptedTransport, rest
+from tests.unit.clients.scripted_transport import ScriptedTransport, rest
 
 
 class RenewingTokens:

@@ -9,7 +9,7 @@ import pytest
 
 from kilonova.clients.rest import RemoteForbidden, RemoteInvalid
 from kilonova.clients.servers import EmbeddedFlavor, HttpServers, Migration
-from tests.unit.clients.scripted import ScriptedTransport, rest
+from tests.unit.clients.scripted_transport import ScriptedTransport, rest
 
 FLAVOR = {
     "original_name": "m1", "vcpus": 2, "ram": 512, "disk": 10, "ephemeral": 0, "swap": 0, "extra_specs": {"a": "b"},

@@ -25,8 +25,8 @@ from kilonova.db.cell_schema import instances
 from kilonova.db.queries import hosts, quota_usage, requests, servers
 from kilonova.db.queries.requests import BuildRequest
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import nodes
-from tests.unit.db.rows import server as row
+from tests.unit.db.sample_rows import nodes
+from tests.unit.db.sample_rows import server as row
 
 SERVERS = {"postgresql": os.environ.get("KILONOVA_TEST_POSTGRESQL"), "mariadb": os.environ.get("KILONOVA_TEST_MARIADB")}
 CELL0 = "00000000-0000-0000-0000-000000000000"

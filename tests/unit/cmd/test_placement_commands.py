@@ -19,7 +19,7 @@ from kilonova.core import ids
 from kilonova.operate.placement.integrity_check import Finding
 from kilonova.placement.store import schema
 from kilonova.sql.engine import Database
-from tests.unit.operate.placement.there import SourceDatabase
+from tests.unit.operate.placement.source_database import SourceDatabase
 from tests.unit.placement.store.conftest import Store
 
 

@@ -16,7 +16,7 @@ from kilonova.core import states
 from kilonova.core.server import BlockDevice, ServerExtra
 from kilonova.db.queries import block_devices, servers
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 from tests.workflows.harness import jumping_clock
 
 VOLUME = "11111111-2222-3333-4444-555555555555"

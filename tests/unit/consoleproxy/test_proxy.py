@@ -22,7 +22,7 @@ from kilonova.core import clock
 from kilonova.core.errors import NotFound
 from kilonova.db.queries.console_tokens import ConsoleToken
 from tests.support.waiting import wait_until
-from tests.unit.http.listening import listening
+from tests.unit.http.raw_http import listening
 
 
 class Echo(socketserver.StreamRequestHandler):

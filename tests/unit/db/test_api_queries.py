@@ -27,7 +27,7 @@ from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.db.queries.quota_usage import Usage
 from kilonova.db.queries.requests import BuildRequest
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 
 def test_an_aggregate_is_renamed_filled_emptied_and_removed(api: Database) -> None:

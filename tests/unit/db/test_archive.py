@@ -14,7 +14,7 @@ from kilonova.db.cell_schema import archived_rows, instances, share_mapping
 from kilonova.db.queries import actions, archive, journal, servers
 from kilonova.db.queries.new_workflow import NO_PARAMS, NewWorkflow
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 CTX = Context(user_id="u", project_id="p", overwrite=False)
 LATER = timedelta(days=1)

@@ -11,7 +11,7 @@ from kilonova.db.cell_schema import migrations
 from kilonova.db.queries import actions, block_devices, host_workload, hosts, journal, reconciliation, servers
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import nodes, server
+from tests.unit.db.sample_rows import nodes, server
 
 AN_HOUR = timedelta(hours=1)
 

@@ -5,7 +5,7 @@ import pytest
 from kilonova.core import clock
 from kilonova.db.queries import compute_nodes, host_map, hosts, services
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import node, nodes
+from tests.unit.db.sample_rows import node, nodes
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from kilonova.core.server import ServerExtra
 from kilonova.db.queries import console_tokens, servers
 from kilonova.db.queries.console_tokens import MAX_PER_SERVER, ConsoleToken
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 ONE, OTHER = server("one"), server("other")
 TOKEN = ConsoleToken("0", "serial", "127.0.0.1", 5900, None, None, ONE.uuid, "http://127.0.0.1:6080/", 1000)

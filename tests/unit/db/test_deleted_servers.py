@@ -13,8 +13,8 @@ from kilonova.db.cell_schema import instances
 from kilonova.db.queries import quota_usage, reconciliation
 from kilonova.db.queries.servers import FIELDS
 from kilonova.sql.engine import Database
-from tests.reads import ReadMeter, analyse
-from tests.unit.db.rows import server
+from tests.query_cost import ReadMeter, analyse
+from tests.unit.db.sample_rows import server
 
 START: Final = datetime(2026, 1, 1)
 DELETED: Final = 3000

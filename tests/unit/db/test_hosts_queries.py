@@ -11,9 +11,9 @@ from kilonova.db.cell_schema import agents, compute_nodes, services
 from kilonova.db.queries import hosts
 from kilonova.db.queries.services import list_services, set_disabled
 from kilonova.sql.engine import Database
-from tests.statements import recorded
+from tests.sql_statements import recorded
 from tests.unit.conftest import CELL
-from tests.unit.db.rows import node, nodes
+from tests.unit.db.sample_rows import node, nodes
 
 
 class ManualClock(clock.SystemClock):

@@ -21,8 +21,8 @@ from kilonova.db.queries.server_lists import Order
 from kilonova.db.queries.servers import FIELDS
 from kilonova.sql.engine import Database
 from tests.databases import DatabasePool
-from tests.reads import ReadMeter, analyse
-from tests.unit.db.rows import server
+from tests.query_cost import ReadMeter, analyse
+from tests.unit.db.sample_rows import server
 
 SERVERS: Final = 10_000
 START: Final = datetime(2026, 1, 1)

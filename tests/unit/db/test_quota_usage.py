@@ -22,7 +22,7 @@ from kilonova.sql import migrate
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from tests.unit.conftest import CELL
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 SPEC = RequestSpec("p", "u", FlavorSpec(id=1, flavorid="f", name="f", memory_mb=64, vcpus=2, root_gb=1))
 NOTHING = Usage(0, 0, 0)

@@ -10,7 +10,7 @@ from kilonova.core import ids
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import repair_evidence
 from kilonova.db.queries.servers import FIELDS
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 AT = datetime(2026, 1, 1)
 

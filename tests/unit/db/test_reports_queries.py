@@ -9,7 +9,7 @@ from kilonova.core.server import ServerExtra
 from kilonova.db import cell_schema
 from kilonova.db.queries import migrations, server_usage, servers
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 NOON, HOUR = datetime(2020, 1, 1, 12), timedelta(hours=1)
 

@@ -16,7 +16,7 @@ from kilonova.db.queries import server_lists, server_search, servers
 from kilonova.db.queries.server_filters import ServerFilter
 from kilonova.db.queries.server_lists import Order
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 START = datetime(2026, 1, 1)
 NAMES = ("web", "web-1", "db.1", "x")

@@ -7,7 +7,7 @@ import pytest
 from kilonova.core import clock, liveness
 from kilonova.db.queries import hosts, services
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import nodes
+from tests.unit.db.sample_rows import nodes
 
 OWN = {"nova-conductor": "conductor", "nova-scheduler": "scheduler"}
 

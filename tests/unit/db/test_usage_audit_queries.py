@@ -8,7 +8,7 @@ from kilonova.core import clock
 from kilonova.core.server import ServerExtra
 from kilonova.db.queries import hosts, servers, usage_audits
 from kilonova.sql.engine import Database
-from tests.unit.db.rows import nodes, server
+from tests.unit.db.sample_rows import nodes, server
 
 START, END = datetime(2026, 2, 1), datetime(2026, 3, 1)
 

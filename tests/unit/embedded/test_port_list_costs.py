@@ -16,7 +16,7 @@ from kilonova.embedded.network.ports import PORT
 from kilonova.embedded.network.tables import PORTS
 from kilonova.sql.engine import Database
 from tests.databases import DatabasePool
-from tests.reads import ReadMeter, analyse
+from tests.query_cost import ReadMeter, analyse
 
 MANY: Final = 3600
 PAGE: Final = 5

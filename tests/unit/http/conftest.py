@@ -11,7 +11,7 @@ from kilonova.conf.load import load
 from kilonova.core import json
 from kilonova.http.auth import Auth
 from kilonova.http.transport import WsgiTransport
-from tests.unit.http.keystone import CREDENTIALS, Keystone
+from tests.unit.http.fake_keystone import CREDENTIALS, Keystone
 
 
 @pytest.fixture

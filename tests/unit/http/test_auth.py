@@ -11,7 +11,7 @@ from kilonova.core import clock
 from kilonova.core.context import Context, current
 from kilonova.http.auth import CACHE_SECONDS, IDENTITY_HEADERS, Auth, TokenCache
 from kilonova.http.transport import WsgiTransport
-from tests.unit.http.keystone import CREDENTIALS, Keystone, token
+from tests.unit.http.fake_keystone import CREDENTIALS, Keystone, token
 
 
 def ask(auth: Auth, method: str = "GET", /, **headers: str) -> dict[str, Any]:

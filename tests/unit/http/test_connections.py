@@ -14,7 +14,7 @@ import pytest
 from kilonova.cmd.support.certificate_generation import generate
 from kilonova.core import clock
 from kilonova.http.server.settings import ServerSettings, create_tls_context
-from tests.unit.http.listening import ask, client, listening, until_closed
+from tests.unit.http.raw_http import ask, client, listening, until_closed
 
 GET = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 END = b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"

@@ -15,7 +15,7 @@ from kilonova.http.operation import Op
 from kilonova.http.router import Router
 from kilonova.http.server.settings import ServerSettings
 from tests.support.waiting import wait_until
-from tests.unit.http.listening import ask, client, listening, until_closed
+from tests.unit.http.raw_http import ask, client, listening, until_closed
 
 STREAMED = Router((Op("PUT", "/files/{id}", lambda _: None, stream=True),))
 END = b"Host: x\r\nConnection: close\r\n\r\n"

@@ -17,7 +17,7 @@ from kilonova.http.operation import Op
 from kilonova.http.router import Router
 from kilonova.http.transport import WsgiTransport
 from tests.unit.http.conftest import Echo
-from tests.unit.http.keystone import Keystone, token
+from tests.unit.http.fake_keystone import Keystone, token
 
 INBOUND = "req-12345678-1234-1234-1234-123456789abc"
 

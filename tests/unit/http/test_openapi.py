@@ -18,7 +18,7 @@ from kilonova.http.openapi import build_document, convert_schema
 from kilonova.http.operation import AnyOp, Op
 from kilonova.http.validate import Validator
 from kilonova.http.versions import at, format_version, parse
-from tests.http.bad_input.bodies import build_minimal_value, iter_field_paths, with_value
+from tests.http.bad_input.request_bodies import build_minimal_value, iter_field_paths, with_value
 from tests.unit.http.schema_references import references
 
 NEWEST = VERSIONS.maximum

@@ -12,7 +12,7 @@ from kilonova.core.errors import Conflict, Forbidden, NotFound, Unavailable, Uns
 from kilonova.http.fields import Field, Int, Obj, Param, Query, Str
 from kilonova.http.operation import AnyOp, AnyRequest, Op, Response
 from kilonova.http.versions import Since
-from tests.unit.http.ask import NOBODY, AllowPolicy, app, ask
+from tests.unit.http.app_requests import NOBODY, AllowPolicy, app, ask
 
 BODY = Obj(Field("name", Str(1, 5), required=True), Field("size", Int(0)))
 

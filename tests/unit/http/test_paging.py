@@ -9,7 +9,7 @@ import pytest
 from kilonova.http import paging
 from kilonova.http.fields import Query
 from kilonova.http.operation import AnyRequest, Op
-from tests.unit.http.ask import app, ask
+from tests.unit.http.app_requests import app, ask
 
 MOST = 3
 NUMBERS = range(7)

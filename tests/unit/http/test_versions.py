@@ -21,7 +21,7 @@ from kilonova.http.versions import (
     parse,
     span,
 )
-from tests.unit.http.ask import app, ask
+from tests.unit.http.app_requests import app, ask
 
 COMPUTE = Versions("compute", {"2.1": "a", "2.2": "b", "2.104": "c"}, legacy_header="X-OpenStack-Nova-API-Version")
 

@@ -19,7 +19,7 @@ from kilonova.core.server import BlockDevice, ServerExtra, ServerShare
 from kilonova.metadata import device_addresses, openstack
 from kilonova.metadata.server_data import ServerMetadata
 from kilonova.metadata.settings import MetadataSettings
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 API: Any = None  # these files need no other service
 SHARE = ServerShare("u", "s", "the-share", "active", "music", "10.0.0.1:/x", "NFS", "10.0.0.2")

@@ -13,7 +13,7 @@ from kilonova.placement.candidates import search, snapshot_update
 from kilonova.placement.candidates.request import Candidates, Query
 from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot
 from kilonova.placement.store.name_tables import NameTables
-from tests.unit.placement.candidates.worlds import CLASSES, SHARES, TRAITS, queries, worlds
+from tests.unit.placement.candidates.hypothesis_strategies import CLASSES, SHARES, TRAITS, queries, worlds
 
 fuzz = settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 

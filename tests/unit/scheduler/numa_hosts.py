@@ -16,7 +16,7 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.scheduler.host_state import (
     HostState,
 )
-from tests.scheduler.states import state
+from tests.scheduler.host_states import state
 
 CELLS = tuple(
     HostCell(

@@ -15,7 +15,7 @@ from kilonova.scheduler import registry
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.weighing import Ranking
-from tests.scheduler.states import aggregate, request, state
+from tests.scheduler.host_states import aggregate, request, state
 from tests.unit.scheduler.plugin_packages import installed
 
 PACKAGE = Path(__file__).parents[3] / "examples/scheduler-plugin"

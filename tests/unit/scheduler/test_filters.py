@@ -22,7 +22,7 @@ from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.verdict import PASS, Verdict
-from tests.scheduler.states import WHEN, aggregate, request, state
+from tests.scheduler.host_states import WHEN, aggregate, request, state
 
 
 def verdict(row: Filter, asked: Request, host: HostState) -> Verdict:

@@ -20,7 +20,7 @@ from kilonova.scheduler.host_state import (
     consume,
     host_names,
 )
-from tests.scheduler.states import SMALL, WHEN, aggregate, row, state
+from tests.scheduler.host_states import SMALL, WHEN, aggregate, row, state
 
 
 def usage(**classes: tuple[int, int]) -> dict[str, Any]:

@@ -27,7 +27,7 @@ from kilonova.scheduler.host_state import (
 from kilonova.scheduler.topology import limits_for, requested_hardware
 from kilonova.scheduler.verdict import PASS, Verdict
 from kilonova.scheduler.weighers import pci
-from tests.scheduler.states import WHEN, request, row
+from tests.scheduler.host_states import WHEN, request, row
 from tests.unit.scheduler.numa_hosts import BUSY, CELLS, GPUS, flavor, gpus, host
 
 

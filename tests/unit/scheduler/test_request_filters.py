@@ -12,7 +12,7 @@ from kilonova.scheduler.plugins import Additions, RequestFilter
 from kilonova.scheduler.registry import REQUEST_FILTERS
 from kilonova.scheduler.request import SchedulingContext
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.states import aggregate, request
+from tests.scheduler.host_states import aggregate, request
 
 ROWS = {row.name: row for row in REQUEST_FILTERS}
 

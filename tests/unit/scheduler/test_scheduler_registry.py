@@ -12,7 +12,7 @@ from kilonova.conf import load
 from kilonova.core.scheduling.errors import UnknownPlugin
 from kilonova.scheduler import registry, settings
 from kilonova.scheduler.settings import SchedulerSettings
-from tests.scheduler.states import request, state
+from tests.scheduler.host_states import request, state
 
 
 def test_the_key_of_every_row_is_its_name() -> None:

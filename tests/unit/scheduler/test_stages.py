@@ -15,7 +15,7 @@ from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.stages import build_no_valid_host, find_target_nodes, restrict_to_named_hosts, run_filters
 from kilonova.scheduler.trace import MAX_REASONS, FilterResult, Trace
 from kilonova.scheduler.verdict import PASS, fail
-from tests.scheduler.states import request, row, state
+from tests.scheduler.host_states import request, row, state
 
 STATES = [state(name) for name in ("Alpha", "beta", "gamma")]
 

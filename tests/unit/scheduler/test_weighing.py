@@ -16,7 +16,7 @@ from kilonova.scheduler.plugins import Weigher
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.stages import order_hosts
 from kilonova.scheduler.weighing import Ranking, normalise, sort_by_score
-from tests.scheduler.states import SMALL, aggregate, request, state
+from tests.scheduler.host_states import SMALL, aggregate, request, state
 
 WEIGHERS = registry.load_enabled_weighers(SchedulerSettings())
 NONE = math.nan

@@ -20,7 +20,7 @@ from kilonova.sql import migrate
 from kilonova.sql.engine import Database
 from kilonova.sql.types import exists_in_dialect
 from tests.databases import CLOUD, EMBEDDED, KINDS
-from tests.deploy.servers import databases
+from tests.deploy.temporary_databases import databases
 from tools.migration import DATABASES
 
 Make = Callable[[], Database]

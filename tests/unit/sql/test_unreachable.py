@@ -12,7 +12,7 @@ from kilonova.db import api_schema
 from kilonova.db.api_schema import quota_locks
 from kilonova.sql.engine import Database, is_unreachable
 from tests.databases import DatabasePool
-from tests.deploy.servers import SERVERS
+from tests.deploy.temporary_databases import SERVERS
 
 _HOLD = sa.update(quota_locks).where(quota_locks.c.project_id == sa.bindparam("b")).values(taken=1)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import all_in_one
 from kilonova.wiring.metrics import TABLES
-from tests.scenario.stage import settings
+from tests.scenario.running_cloud import settings
 from tests.unit.core.metric_values import read_samples
 
 SERVICES = {

@@ -7,7 +7,7 @@ from kilonova.http.transport import WsgiTransport
 from kilonova.wiring import service_roles
 from kilonova.wiring.service_users import ServiceUsers
 from tests.support.waiting import wait_until
-from tests.unit.http.keystone import CREDENTIALS, Keystone, token
+from tests.unit.http.fake_keystone import CREDENTIALS, Keystone, token
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from kilonova.conf.load import COMPUTE, describe_ignored_options, load
 from kilonova.conf.service_clients import get_connection_options
 from kilonova.core import json
 from kilonova.wiring.service_users import ServiceUsers
-from tests.unit.http.keystone import token
+from tests.unit.http.fake_keystone import token
 
 
 class QuietHandler(WSGIRequestHandler):

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from kilonova.sql.engine import Database
-from tests.unit.workflows.lab import EngineHarness
+from tests.unit.workflows.engine_harness import EngineHarness
 from tests.workflows.harness import jumping_clock
 
 

@@ -13,9 +13,9 @@ from kilonova.workflows.engine.command_outbox import FIRST_RESEND_S, CommandOutb
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.context import AgentAddress
 from kilonova.workflows.engine.step import NOTHING, Failure, Parked, Run, Step, Workflow
-from tests.unit.workflows.lab import EngineHarness
+from tests.unit.workflows.engine_harness import EngineHarness
 from tests.workflows.harness import JumpingClock, ManualPool, ManualTimers, jumping_clock
-from tests.workflows.toy import CELL, SERVER, destroy, guest_of, spawn, untyped
+from tests.workflows.toy_cloud import CELL, SERVER, destroy, guest_of, spawn, untyped
 
 
 class RecordingBus:

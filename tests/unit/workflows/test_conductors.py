@@ -15,7 +15,7 @@ from kilonova.sql.engine import Database
 from kilonova.workflows.engine.context import NullRecorder
 from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step, Workflow
-from tests.unit.workflows.lab import Seen, steps, traced_function, waiting
+from tests.unit.workflows.engine_harness import Seen, steps, traced_function, waiting
 from tests.workflows.harness import (
     Faults,
     JumpingClock,
@@ -25,7 +25,7 @@ from tests.workflows.harness import (
     expire_leases,
     jumping_clock,
 )
-from tests.workflows.toy import CELL, SERVER, begin, kept_events, make_toy_context, rows, spawn, untyped
+from tests.workflows.toy_cloud import CELL, SERVER, begin, kept_events, make_toy_context, rows, spawn, untyped
 
 
 class ConductorPair:

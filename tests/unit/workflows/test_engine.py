@@ -15,8 +15,8 @@ from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Failure, Run, Step
 from kilonova.workflows.steps.preempt import wait_for_cancelled
-from tests.unit.workflows.lab import EngineHarness, Seen, steps, traced_function, waiting
-from tests.workflows.toy import CELL, SERVER, begin, kept_events, untyped
+from tests.unit.workflows.engine_harness import EngineHarness, Seen, steps, traced_function, waiting
+from tests.workflows.toy_cloud import CELL, SERVER, begin, kept_events, untyped
 
 # -- order, records, commits ----------------------------------------------------------------------------------------
 

@@ -5,8 +5,8 @@ import json
 import sqlalchemy as sa
 
 from kilonova.workflows.engine import state_machine
-from tests.unit.workflows.lab import steps
-from tests.workflows.toy import CELL, begin, untyped
+from tests.unit.workflows.engine_harness import steps
+from tests.workflows.toy_cloud import CELL, begin, untyped
 
 
 def begin_with_log(lab, log):

@@ -6,8 +6,8 @@ from typing import Any
 
 from kilonova.bus.calls import Event
 from kilonova.workflows.engine.step import NOTHING, Alternates, Done, Parked, Run, Step
-from tests.unit.workflows.lab import EngineHarness, Seen, steps, waiting
-from tests.workflows.toy import CELL, SERVER, kept_events, untyped
+from tests.unit.workflows.engine_harness import EngineHarness, Seen, steps, waiting
+from tests.workflows.toy_cloud import CELL, SERVER, kept_events, untyped
 
 # -- waiting ---------------------------------------------------------------------------------------------------------
 

@@ -8,8 +8,8 @@ import pytest
 
 from kilonova.core.errors import Conflict
 from kilonova.workflows.engine.step import Done, Step
-from tests.unit.workflows.lab import EngineHarness, Seen, traced_function
-from tests.workflows.toy import untyped
+from tests.unit.workflows.engine_harness import EngineHarness, Seen, traced_function
+from tests.workflows.toy_cloud import untyped
 
 
 def step(seen: Seen, name: str, at_once: Any = None) -> Step:

@@ -22,7 +22,7 @@ from kilonova.workflows.engine.engine import Engine
 from kilonova.workflows.engine.settings import EngineSettings
 from kilonova.workflows.engine.step import NOTHING, Done, Parked, Run, Step
 from tests.support.waiting import wait_until
-from tests.workflows.toy import untyped
+from tests.workflows.toy_cloud import untyped
 
 PARKED = 3_000
 

@@ -12,7 +12,7 @@ from kilonova.compute.servers.guest_features import FeatureUnsupported
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.server import Server
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 API: Any = None  # nothing of it is used but by the check of a host
 MEMBER, ADMIN = Context(overwrite=False), Context(is_admin=True, overwrite=False)

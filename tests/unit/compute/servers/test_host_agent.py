@@ -10,7 +10,7 @@ import pytest
 from kilonova.bus.calls import GetConsoleOutput, console_output
 from kilonova.compute.servers import host_agent
 from kilonova.core.context import Context
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 
 @pytest.mark.parametrize("agent", [None, SimpleNamespace(up=False)], ids=["unknown", "down"])

@@ -11,7 +11,7 @@ from kilonova.clients.rest import RemoteInvalid
 from kilonova.compute.servers import security_groups
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.context import Context
-from tests.unit.db.rows import server
+from tests.unit.db.sample_rows import server
 
 
 class Network:

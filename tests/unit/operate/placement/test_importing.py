@@ -17,7 +17,7 @@ from kilonova.operate.placement.importer import ImportOptions, ImportResult, Loc
 from kilonova.placement.store import schema
 from kilonova.sql.connectivity import DatabaseUnreachable
 from kilonova.sql.engine import Database
-from tests.unit.operate.placement.there import MOMENT, SourceDatabase
+from tests.unit.operate.placement.source_database import MOMENT, SourceDatabase
 from tests.unit.placement.store.conftest import Store
 
 AGGREGATE = "aaaaaaaa-0000-4000-8000-000000000000"

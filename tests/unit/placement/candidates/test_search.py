@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from kilonova.placement.candidates import search, search_space, snapshot_update, vectorised_join
 from kilonova.placement.candidates.request import Candidates, Query, RequestGroup
 from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot
-from tests.unit.placement.candidates import reference
-from tests.unit.placement.candidates.worlds import NOW, SHARES, queries, worlds
+from tests.unit.placement.candidates import brute_force
+from tests.unit.placement.candidates.hypothesis_strategies import NOW, SHARES, queries, worlds
 
 both_ways = pytest.mark.parametrize("small", [0, vectorised_join.MAX_COMBINATIONS], ids=["search", "join"])
 """Everything searched scope by scope, and everything of these small worlds joined."""
@@ -33,7 +33,7 @@ def test_candidates_equal_those_of_brute_force(small: int, api: list[ProviderRec
     with patch.object(vectorised_join, "MAX_COMBINATIONS", small):
         found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
     assert len(found) == len(set(found)), "an answer came twice"
-    assert set(found) == reference.find(api, query, SHARES)
+    assert set(found) == brute_force.find(api, query, SHARES)
 
 
 @fuzz
@@ -42,7 +42,7 @@ def test_flat_candidates_equal_those_of_brute_force(api: list[ProviderRecord], q
     snapshot = snapshot_update.build(api)
     found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
     assert len(found) == len(set(found))
-    assert set(found) == reference.find(api, query, SHARES)
+    assert set(found) == brute_force.find(api, query, SHARES)
 
 
 @both_ways
@@ -54,7 +54,7 @@ def test_before_nesting_an_answer_never_takes_two_providers_of_one_tree(
     snapshot = snapshot_update.build(api)
     with patch.object(vectorised_join, "MAX_COMBINATIONS", small):
         found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
-    assert set(found) == reference.find(api, query, SHARES)
+    assert set(found) == brute_force.find(api, query, SHARES)
 
 
 @pytest.mark.integration
@@ -65,7 +65,7 @@ def test_a_limit_gives_that_many_of_the_answers_or_all(
     small: int, api: list[ProviderRecord], query: Query, limit: int
 ) -> None:
     snapshot = snapshot_update.build(api)
-    every = reference.find(api, query, SHARES)
+    every = brute_force.find(api, query, SHARES)
     with patch.object(vectorised_join, "MAX_COMBINATIONS", small):
         found = _uuids(snapshot, search.find(snapshot, replace(query, limit=limit), sharing=SHARES))
     assert len(found) == len(set(found)) == min(limit, len(every))
@@ -80,7 +80,7 @@ def test_a_search_that_is_cut_gives_answers_all_the_same_and_says_so(
     small: int, api: list[ProviderRecord], query: Query, steps: int
 ) -> None:
     snapshot = snapshot_update.build(api)
-    every = reference.find(api, query, SHARES)
+    every = brute_force.find(api, query, SHARES)
     with patch.object(vectorised_join, "MAX_COMBINATIONS", small), patch.object(vectorised_join, "_CHUNK_ROWS", 4):
         answers = search.find(snapshot, replace(query, steps=steps), sharing=SHARES)
     found = _uuids(snapshot, answers)
@@ -100,7 +100,7 @@ def test_what_is_laid_out_in_two_passes_gives_the_same_answers(
     with patch.object(vectorised_join, "MAX_COMBINATIONS", small), patch.object(search_space, "MAX_PAIRS", 0):
         found = _uuids(snapshot, search.find(snapshot, query, sharing=SHARES))
     assert len(found) == len(set(found))
-    assert set(found) == reference.find(api, query, SHARES)
+    assert set(found) == brute_force.find(api, query, SHARES)
 
 
 def _host(id_: int, children: int, room: int) -> list[ProviderRecord]:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from kilonova.placement.candidates import search, snapshot_update
 from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnapshot, Rows, compute_checksum
-from tests.unit.placement.candidates.worlds import SHARES, queries, worlds
+from tests.unit.placement.candidates.hypothesis_strategies import SHARES, queries, worlds
 
 fuzz = settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 

@@ -19,7 +19,7 @@ from kilonova.placement.store.inventories import Inventory
 from kilonova.placement.store.reshape import NewInventories
 from kilonova.placement.store.transactions import Transaction
 from kilonova.sql.connection import Connection, Observer
-from tests.deploy.servers import SERVERS
+from tests.deploy.temporary_databases import SERVERS
 from tests.unit.placement.store.conftest import INCOMPLETE, Store
 
 ROOT, CHILD, LEAF, OTHER, SPARE = (f"0000000{n}-0000-4000-8000-000000000000" for n in range(1, 6))

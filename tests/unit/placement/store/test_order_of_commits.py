@@ -15,7 +15,7 @@ from kilonova.core import ids
 from kilonova.placement.store import change_log, providers
 from kilonova.placement.store.change_log import ChangeKind
 from kilonova.placement.store.transactions import Transaction
-from tests.deploy.servers import SERVERS
+from tests.deploy.temporary_databases import SERVERS
 from tests.unit.placement.store.conftest import Store
 
 

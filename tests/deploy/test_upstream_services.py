@@ -1,0 +1,51 @@
+"""The server lifecycle and concurrent builds and deletes, with OpenStack's own Keystone or Placement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.deploy.deployment import HOSTS, deployment
+from tests.deploy.load import Load
+from tests.deploy.users_and_invariants import DeploymentUsers, clear, find_inconsistencies, wait_until_consistent
+from tests.scenario.running_cloud import create, delete, wait_for_status
+
+pytestmark = pytest.mark.full
+
+BUILDS = 20
+
+
+@pytest.fixture(scope="module", params=["keystone", "placement"])
+def people(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeploymentUsers]:
+    directory = tmp_path_factory.mktemp(request.param)
+    with deployment("mariadb", directory, peers=frozenset({request.param})) as made:
+        found = DeploymentUsers(made)
+        found.settle_in(2 * HOSTS)
+        yield found
+
+
+def test_a_server_is_made_and_deleted_and_leaves_nothing(people: DeploymentUsers) -> None:
+    server = create(people.demo)
+    assert wait_for_status(people.demo, server, "ACTIVE")["addresses"]["private"]
+    assert find_inconsistencies(people) == {}
+    assert people.allocated().keys() == {server}
+    delete(people.demo, server)
+    assert find_inconsistencies(people) == {}
+    assert people.allocated() == {}
+
+
+def test_builds_and_deletes_with_a_conductor_killed_among_them_leave_what_servers_need(people: DeploymentUsers) -> None:
+    load = Load(people, BUILDS)
+    load.start()
+    load.reaches(BUILDS // 2)
+    people.made.processes["conductor-1"].kill()
+    people.made.processes["conductor-1"].start()
+    load.end()
+    wait_until_consistent(people)
+    clear(people)
+
+
+def test_an_unknown_token_is_rejected(people: DeploymentUsers) -> None:
+    answer = people.made.transport().send("GET", "http://any/compute/v2.1/servers", {"X-Auth-Token": "0" * 32}, None)
+    assert answer[0] == 401

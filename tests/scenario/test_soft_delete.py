@@ -1,0 +1,90 @@
+"""Soft delete: users can restore a deleted server within the reclaim interval, or delete it permanently."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.databases import CloudDatabases
+from tests.http.compute.cloud import ComputeClient
+from tests.scenario.running_cloud import (
+    NO_LEFTOVERS,
+    VOLUME,
+    RunningCloud,
+    act,
+    boot,
+    create,
+    server_gone,
+    start_cloud,
+    volume,
+    volume_gone,
+    wait_for_status,
+    wait_for_volume_status,
+)
+
+
+@pytest.fixture(scope="module")
+def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+    config = "[DEFAULT]\nreclaim_instance_interval = 3600\n"
+    with start_cloud(tmp_path_factory.mktemp("kept") / "state", places, config=config) as made:
+        yield made
+
+
+def listed(client: ComputeClient, query: str) -> set[str]:
+    return {row["id"] for row in client.get(f"/servers?{query}")["servers"]}
+
+
+def test_a_deleted_server_can_be_restored_with_all_it_had(here: RunningCloud) -> None:
+    demo = here.demo
+    server = boot(demo)["id"]
+    disk = volume(demo)
+    demo.ok("POST", f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
+    before = wait_for_status(demo, server, "ACTIVE")
+    demo.ok("DELETE", f"/servers/{server}", status=204)
+    assert wait_for_status(demo, server, "SOFT_DELETED")["OS-EXT-STS:power_state"] == 4
+    demo.ok("DELETE", f"/servers/{server}", status=204)  # a second time changes nothing
+    assert listed(demo, "") == set()
+    assert listed(here.admin, "all_tenants=1&deleted=1&status=SOFT_DELETED") == {server}
+    assert "while it is in vm_state soft-delete" in demo.refused(
+        409, "POST", f"/servers/{server}/action", {"os-start": None}
+    )
+    act(demo, server, "restore")
+    after = wait_for_status(demo, server, "ACTIVE")
+    assert (after["addresses"], listed(demo, "")) == (before["addresses"], {server})
+    assert "while it is in vm_state active" in demo.refused(409, "POST", f"/servers/{server}/action", {"restore": None})
+    history = demo.get(f"/servers/{server}/os-instance-actions")["instanceActions"]
+    assert [row["action"] for row in history] == ["restore", "delete", "attach_volume", "create"]
+    act(demo, server, "forceDelete")
+    server_gone(demo, server)
+    wait_for_volume_status(demo, disk, "available")
+    demo.ok("DELETE", f"/volumes/{disk}", service=VOLUME)
+    volume_gone(demo, disk)
+    assert here.left() == NO_LEFTOVERS
+
+
+def test_a_deleted_server_does_not_count_against_the_quota_and_comes_back_only_if_it_fits(here: RunningCloud) -> None:
+    demo, quota = here.demo.at("2.37"), f"/os-quota-sets/{here.demo.project}"
+    here.admin.ok("PUT", quota, {"quota_set": {"instances": 1}})
+    first = boot(demo, networks="none")["id"]
+    demo.ok("DELETE", f"/servers/{first}", status=204)
+    wait_for_status(demo, first, "SOFT_DELETED")
+    second = boot(demo, networks="none")["id"]
+    refused = demo.refused(403, "POST", f"/servers/{first}/action", {"restore": None})
+    assert "already used 1 of 1 instances" in refused
+    assert wait_for_status(demo, first, "SOFT_DELETED")
+    act(demo, second, "forceDelete")
+    server_gone(demo, second)
+    act(demo, first, "restore")
+    wait_for_status(demo, first, "ACTIVE")
+    assert demo.get("/limits")["limits"]["absolute"]["totalInstancesUsed"] == 1
+    act(demo, first, "forceDelete")
+    server_gone(demo, first)
+    here.admin.ok("DELETE", quota)
+
+
+def test_a_server_that_never_ran_is_deleted_at_once(here: RunningCloud) -> None:
+    made = create(here.admin, availability_zone="nova:nowhere")
+    wait_for_status(here.admin, made, "ERROR")
+    here.admin.ok("DELETE", f"/servers/{made}", status=204)
+    server_gone(here.admin, made)

@@ -1,0 +1,280 @@
+"""The faults that `test_every_workflow.py` injects into each scenario, at every fault point or in every step.
+
+After every fault the cloud must hold exactly the resources that the surviving servers need (`invariants.py`). The
+functions here check the rest: if no step failed, an acknowledged request is carried out, and an unacknowledged one is
+either carried out or has changed nothing. After a step failure the server is in one of the states that its scenario
+allows.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
+
+from kilonova.compute.servers.actions import ACTIONS, ROWS
+from kilonova.workflows.catalogue import WORKFLOWS
+from kilonova.workflows.engine.step import NOTHING, Alternates, AnyStep, AnyWorkflow, Done
+from tests.workflows.checkpoint import Checkpoint, save
+from tests.workflows.cloud import Cloud
+from tests.workflows.harness import InjectedFailure, _flat, expire_leases
+from tests.workflows.scenario_runner import FaultPoints, ScenarioResult, ScenarioRunner, callers
+from tests.workflows.scenarios import remove, repeat_step, request_action
+from tests.workflows.workflow_scenarios import BY_NAME, Scenario
+
+_MAX_FINDINGS = 5
+"""The number of findings after which a test stops."""
+
+
+class Findings:
+    """Collects the errors of a scenario, each with the fault that caused it."""
+
+    def __init__(self, story: Scenario) -> None:
+        self._story = story
+        self._found: list[str] = []
+
+    @contextmanager
+    def after(self, fault: str) -> Iterator[None]:
+        """Record any exception raised in the block as a finding for the named fault."""
+        try:
+            yield
+        except Exception as error:
+            self._found.append(f"{self._story.name}, {fault}: {error or type(error).__name__}")
+            if len(self._found) == _MAX_FINDINGS:
+                self.report()
+
+    def report(self) -> None:
+        """Raise AssertionError if there are findings."""
+        if self._found:
+            raise AssertionError("\n\n".join(self._found))
+
+
+# -- allowed end states ------------------------------------------------------------------------------------------------
+
+
+def _assert_carried_out(told: ScenarioResult, plain: ScenarioResult) -> None:
+    if told.answered is not None:
+        assert told.after == plain.after, f"{told.after} is not {plain.after}"
+    else:
+        assert told.after in (plain.before, plain.after), f"{told.after} is neither {plain.before} nor {plain.after}"
+
+
+def _assert_deleted(told: ScenarioResult, _plain: ScenarioResult) -> None:
+    assert told.after.vm_state is None, "the server is still there"
+    if "delete" in told.runs:  # else it had no host yet
+        assert told.runs[-1] == "delete", f"the deletion did not wait for {told.runs[-1]}"
+
+
+def _assert_vm_state(vm_state: str | None, told: ScenarioResult, plain: ScenarioResult) -> None:
+    expected = plain.after._replace(vm_state=vm_state)
+    assert told.after == expected, f"{told.after} is not {expected}"
+
+
+def _assert_allowed_failure_state(story: Scenario, told: ScenarioResult) -> None:
+    allowed = (told.before.vm_state, story.ends, *story.fails)
+    assert told.after.vm_state in allowed, f"{told.after.vm_state} is none of {allowed}"
+
+
+# -- faults at points --------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Disturbance:
+    """A concurrent event that happens while one thread of a scenario is paused.
+
+    act(cloud, server): triggers the event. end(result, undisturbed): checks the outcome. of_server: the user must
+    already know the server's ID. before_effects: also trigger it between a read from another service and the following
+    write; reconcilers may then repair the consequences.
+    """
+
+    name: str
+    act: Callable[[Cloud, str], None]
+    end: Callable[[ScenarioResult, ScenarioResult], None]
+    of_server: bool = True
+    before_effects: bool = False
+
+
+def _take_over(cloud: Cloud, _server: str) -> None:
+    conductor, pool = cloud.process.conductor, cloud.process.pool
+    assert conductor is not None
+    assert conductor._stop_serving is not None
+    conductor._stop_serving()
+    conductor.engine._stopped = True
+    for task in [task for task in pool.tasks if getattr(task[0], "__self__", None) is conductor.engine]:
+        pool.tasks.remove(task)
+    for database, tables in cloud.databases():
+        expire_leases(database, tables)
+    cloud.number += 1
+    cloud.start_conductor(me=f"conductor-{cloud.number}")
+    _work(cloud)
+
+
+def _delete(cloud: Cloud, server: str) -> None:
+    remove(cloud, server)
+    _work(cloud)
+
+
+def _override(action: str, cloud: Cloud, server: str) -> None:
+    request_action(cloud, server, action)
+    _work(cloud)
+
+
+def _work(cloud: Cloud) -> None:
+    """Run all pending work, unless the scheduler is the paused thread: it handles one request at a time."""
+    if not any(caller.startswith("scheduler/") for caller in callers()):
+        cloud.work()
+
+
+TAKE_OVER: Final = Disturbance("taken over", _take_over, _assert_carried_out, of_server=False, before_effects=True)
+"""Another conductor takes over and runs until idle. Then the first resumes the step function in which it stalled, and
+exits. Other services cannot reject its late requests, because they do not know about conductors."""
+DELETE: Final = Disturbance("deleted", _delete, _assert_deleted)
+"""The owner deletes the server, and the deletion goes as far as it can before the scenario resumes."""
+
+
+def overrides_of(story: Scenario) -> list[Disturbance]:
+    """Return a disturbance for each action that is allowed to override the scenario's running action."""
+    task = ROWS[story.name].task_state if story.name in ROWS else None
+    return [
+        Disturbance(
+            f"overridden by {row.name}", partial(_override, row.name), partial(_assert_vm_state, BY_NAME[row.name].ends)
+        )
+        for row in ACTIONS
+        if row.workflow and isinstance(row.tasks, tuple) and task in row.tasks
+    ]
+
+
+def spread(items: list[Any], most: int | None) -> list[Any]:
+    """Return at most `most` evenly spaced items: the middle item of each of `most` equal parts."""
+    if most is None or len(items) <= most:
+        return items
+    return [items[(2 * index + 1) * len(items) // (2 * most)] for index in range(most)]
+
+
+def disturb(walk: ScenarioRunner, story: Scenario, how: Disturbance, most: int | None = None) -> int:
+    """Run a scenario with the disturbance at each fault point, or at `most` of them. Return the number of runs."""
+    plain, findings = walk.plain(story), Findings(story)
+    places = spread(_select_points(walk, story, plain, how), most)
+    for number in places:
+        with findings.after(f"{how.name} {plain.places[number - 1]}"):
+            faults = FaultPoints(number, lambda: how.act(walk.cloud, walk.server), repaired=how.before_effects)
+            told = walk.tell(story, faults)
+            assert faults.fired, "the fault was not made"
+            assert told.places == plain.places[:number], f"the fault was made {told.places[-1]}"
+            how.end(told, plain)
+    findings.report()
+    return len(places)
+
+
+def _select_points(walk: ScenarioRunner, story: Scenario, plain: ScenarioResult, how: Disturbance) -> list[int]:
+    """Return the numbers of the fault points to test: of two with only reads between them, the second."""
+    kinds = [place.startswith("before") for place in plain.places]
+    if how.before_effects:
+        return [number for number, looked in enumerate([*kinds[1:], False], 1) if not looked]
+    if how.of_server and not plain.server:
+        return []
+    known = 0 if walk.begin(story)[1] else plain.answered or 0  # the user of a new server gets its id by the answer
+    return [number for number, before in enumerate(kinds, 1) if number > known and not before]
+
+
+def kill(walk: ScenarioRunner, story: Scenario, failure: StepFailure | None = None, most: int | None = None) -> int:
+    """Kill the process at each fault point of a scenario, or at `most` of them. Return the number of points.
+
+    failure: a step failure to inject as well.
+    """
+    checkpoints: dict[int, Checkpoint] = {}
+
+    def keep() -> None:
+        if faults.passed[-1].startswith("after"):
+            checkpoints[len(faults.passed)] = save(walk.cloud)
+
+    faults, findings = FaultPoints(each=keep), Findings(story)
+    plain = walk.tell(story, faults, change=failure.change if failure else None, failed=failure is not None)
+    for number in spread(list(checkpoints), most):
+        checkpoint = checkpoints[number]
+        with findings.after(f"killed {plain.places[number - 1]}{f', {failure}' if failure else ''}"):
+            told = walk.survive(story, plain, number, checkpoint, change=failure.change if failure else None)
+            _assert_allowed_failure_state(story, told) if failure else _assert_carried_out(told, plain)
+    findings.report()
+    return len(checkpoints)
+
+
+# -- faults in steps ---------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class StepFailure:
+    """An injected failure of one step, instead of its work or after it. retriable: another host may be tried."""
+
+    workflow: AnyWorkflow
+    step: AnyStep
+    late: bool
+    retriable: bool
+    made: list[str] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        when = "after" if self.late else "instead of"
+        return f"failed {when} the work of {self.workflow.name}/{self.step.name}{', retriably' * self.retriable}"
+
+    def change(self, step: AnyStep) -> AnyStep:
+        """Return a failing copy of the step if it is the chosen step, otherwise the step unchanged."""
+        return dataclasses.replace(step, do=self._do, at_once=None) if step is self.step else step
+
+    def twice(self, step: AnyStep) -> AnyStep:
+        """Like `change`, but also call every do and undo twice."""
+        return repeat_step(self.change(step))
+
+    def _do(self, api: Any, run: Any) -> Any:
+        outcome = self.step.do(api, run) if self.late else None
+        if outcome is None or isinstance(outcome, Done):
+            self.made.append(run.id)
+            raise InjectedFailure("injected", retriable=self.retriable)
+        return outcome
+
+
+def failures_of(walk: ScenarioRunner, story: Scenario) -> list[StepFailure]:
+    """Return every possible failure of every step of the workflows that a scenario runs."""
+    found = []
+    for workflow in WORKFLOWS:
+        if workflow.name in walk.plain(story).runs:
+            alternates = [step for item in workflow.steps if isinstance(item, Alternates) for step in item.steps]
+            for step in _flat(workflow):
+                kinds = (False, True) if step in alternates else (False,)
+                found += [StepFailure(workflow, step, late, kind) for late in (False, True) for kind in kinds]
+    return found
+
+
+def fail(walk: ScenarioRunner, story: Scenario, most: int | None = None) -> int:
+    """Run a scenario with each step failure, or with `most` of them. Return the number of runs."""
+    failures = spread(failures_of(walk, story), most)
+    return _fail(walk, story, [(str(failure), failure, failure.change) for failure in failures])
+
+
+def repeat(walk: ScenarioRunner, story: Scenario, most: int | None = None) -> int:
+    """Run a scenario with every step done twice, then also with failures of the steps that have an undo.
+
+    most: the maximum number of failures. Returns the number of runs.
+    """
+    findings = Findings(story)
+    with findings.after("with every step done twice"):
+        _assert_carried_out(walk.tell(story, FaultPoints(), change=repeat_step), walk.plain(story))
+    findings.report()
+    failures = [one for one in failures_of(walk, story) if one.late and not one.retriable]
+    undone = spread([one for one in failures if one.step.undo is not NOTHING], most)
+    return 1 + _fail(walk, story, [(f"with every step done and undone twice, {one}", one, one.twice) for one in undone])
+
+
+def _fail(
+    walk: ScenarioRunner, story: Scenario, failures: list[tuple[str, StepFailure, Callable[[AnyStep], AnyStep]]]
+) -> int:
+    findings = Findings(story)
+    for name, failure, change in failures:
+        with findings.after(name):
+            told = walk.tell(story, FaultPoints(), change=change, failed=True)
+            assert failure.made, "the step did not fail"
+            _assert_allowed_failure_state(story, told)
+    findings.report()
+    return len(failures)
