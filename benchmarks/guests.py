@@ -71,7 +71,7 @@ def boot(cloud: GuestCloud, name: str) -> Guest:
 
 def measure_footprint(cloud: GuestCloud, guest: Guest, baseline: tuple[float, float]) -> None:
     """Print the memory and idle CPU usage of a guest and of the cloud's other processes."""
-    others = {"control plane": cloud.pid, **cloud.yard.get_pids()}
+    others = {"control plane": cloud.pid, **cloud.rootless.get_pids()}
     _print_memory("memory of a guest with 192 MiB", guest.qemu())
     _print_memory("memory of all else, above a simulated cloud", list(others.values()), baseline)
     for name, pid in others.items():

@@ -28,7 +28,9 @@ settings.load_profile("random" if RANDOM else "fixed")
 exchanges.record()
 os.environ.pop("KILONOVA_STATE_DIR", None)  # after `kilonova env`, tests would stop or erase the developer's cloud
 # Tests of other folders import these modules before pytest reads tests/workflows/conftest.py.
-pytest.register_assert_rewrite(*(f"tests.workflows.{name}" for name in ("census", "faults", "stories", "walk")))
+pytest.register_assert_rewrite(
+    *(f"tests.workflows.{name}" for name in ("invariants", "fault_injection", "scenarios", "scenario_runner"))
+)
 pytest.register_assert_rewrite("tests.contract.clients.cases")
 
 

@@ -77,7 +77,7 @@ class DatabasePool:
         (make or _making(metadata))(database)
         return database
 
-    def places(self, kind: str) -> CloudDatabases:
+    def cloud_databases(self, kind: str) -> CloudDatabases:
         """Return the databases for one cloud at a time. They have no tables before its first start."""
         if kind not in self._places:
             self._places[kind] = CloudDatabases(kind, "", lambda: None) if kind == "sqlite" else self._cloud(kind)

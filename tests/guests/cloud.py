@@ -81,7 +81,7 @@ class GuestCloud:
         return output(self.command(*words))
 
     @property
-    def yard(self) -> RootlessNamespace:
+    def rootless(self) -> RootlessNamespace:
         return RootlessNamespace(self.directory / "yard")
 
     @property

@@ -10,9 +10,9 @@ import pytest
 
 from kilonova.cmd.support import guest_checks
 from tests.guests.cloud import GuestCloud, running
-from tests.guests.namespaces import libvirtd, yard
+from tests.guests.namespaces import libvirtd, rootless
 
-__all__ = ["libvirtd", "yard"]
+__all__ = ["libvirtd", "rootless"]
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -42,7 +42,7 @@ def _echo_instance_id(environ: Doc, start_response: Callable[..., Any]) -> list[
 class FakeGuest:
     """A network namespace that acts as a guest. If `netns` is None, it is the rootless namespace itself."""
 
-    yard: RootlessNamespace
+    rootless: RootlessNamespace
     netns: str | None
     port: Doc
 
@@ -51,10 +51,10 @@ class FakeGuest:
         return str(self.port["fixed_ips"][0]["ip_address"])
 
     def sh(self, script: str) -> str:
-        return self.yard.run(["sh", "-ec", script], netns=self.netns)
+        return self.rootless.run(["sh", "-ec", script], netns=self.netns)
 
     def dhcp(self) -> dict[str, str]:
-        script = self.yard.runtime_dir / "dhcp-script"
+        script = self.rootless.runtime_dir / "dhcp-script"
         script.write_text(_DHCP_SCRIPT)
         script.chmod(0o700)
         lease = self.sh(f"busybox udhcpc -fnq -t 10 -T 1 -O staticroutes -O mtu -O bootfile -s {script}")
@@ -65,13 +65,13 @@ class FakeGuest:
 
     def connects(self, address: str, port: int, timeout: float = DROP_TIMEOUT) -> bool:
         try:
-            self.yard.connect((address, port), netns=self.netns, timeout=timeout).close()
+            self.rootless.connect((address, port), netns=self.netns, timeout=timeout).close()
         except OSError:
             return False
         return True
 
     def listen(self, port: int, ipv6: bool = False) -> socket.socket:
-        listener = self.yard.listen(("::" if ipv6 else "0.0.0.0", port), netns=self.netns)
+        listener = self.rootless.listen(("::" if ipv6 else "0.0.0.0", port), netns=self.netns)
         listener.settimeout(10)
         return listener
 
@@ -93,7 +93,7 @@ class FakeGuest:
         return int(self.sh("nft list ruleset").partition("packets")[2].split()[0])
 
     def metadata(self, request: str = "GET / HTTP/1.0\r\n\r\n", at: str = METADATA) -> str:
-        with self.yard.connect((at, 80), netns=self.netns) as connection, connection.makefile() as answer:
+        with self.rootless.connect((at, 80), netns=self.netns) as connection, connection.makefile() as answer:
             connection.sendall(request.encode())
             return answer.read().partition("\n\n")[2]
 
@@ -101,9 +101,9 @@ class FakeGuest:
 class NetworkHarness:
     """The network service and its data plane, with helpers that change resources through the API."""
 
-    def __init__(self, yard: RootlessNamespace) -> None:
-        self.yard, self.events, self.outer = yard, RecordingNotifier(), FakeGuest(yard, None, {})
-        database = Database(f"sqlite:///{yard.directory.parent}/network.db")
+    def __init__(self, rootless: RootlessNamespace) -> None:
+        self.rootless, self.events, self.outer = rootless, RecordingNotifier(), FakeGuest(rootless, None, {})
+        database = Database(f"sqlite:///{rootless.directory.parent}/network.db")
         topology.bootstrap(database, admin_project="p", demo_project="p", public_cidr="127.102.0.0/16")
         self.app = make_app(database, notifier=self.events, wired=True)
         self.api = NetworkClient(self.app, "p", ("admin", "service"))
@@ -114,8 +114,8 @@ class NetworkHarness:
         self._start()
 
     def _start(self) -> None:
-        proxy = MetadataProxy(self.yard, _echo_instance_id, str)
-        self.wires = DataPlane(self.yard, self.app.api, proxy, {"one": "t001", "two": "t002"})
+        proxy = MetadataProxy(self.rootless, _echo_instance_id, str)
+        self.wires = DataPlane(self.rootless, self.app.api, proxy, {"one": "t001", "two": "t002"})
         self.wires.start()
 
     def close(self) -> None:
@@ -188,7 +188,7 @@ class NetworkHarness:
         tap, bridge = prefix + port["id"][:11], port["binding:vif_details"]["bridge_name"]
         self.outer.sh(f"""ip netns add {tap}
             ip link add {tap} master {bridge} up type veth peer name eth0 address {port["mac_address"]} netns {tap}""")
-        guest = FakeGuest(self.yard, tap, port)
+        guest = FakeGuest(self.rootless, tap, port)
         guest.sh("echo 0 > /proc/sys/net/ipv6/conf/eth0/accept_dad; ip link set eth0 up")
         return guest
 

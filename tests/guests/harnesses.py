@@ -51,11 +51,11 @@ class Images:
 class Hosts:
     """Hosts with these names. Their guests boot from `boot_sector`."""
 
-    def __init__(self, yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd], *names: str) -> None:
-        self.yard, self.directory, self.images = yard, yard.directory.parent, Images()
+    def __init__(self, rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd], *names: str) -> None:
+        self.rootless, self.directory, self.images = rootless, rootless.directory.parent, Images()
         self.image = self.images.add(boot_sector.DISK)
         self._hosts = [self._host(name, number, libvirtd(name)) for number, name in enumerate(names, 1)]
-        yard.run(["ip", "link", "add", BRIDGE, "up", "type", "bridge"])
+        rootless.run(["ip", "link", "add", BRIDGE, "up", "type", "bridge"])
 
     def driver(self, patience: int = 120) -> LibvirtDriver:
         """A new driver for all of them."""
@@ -101,7 +101,7 @@ class Hosts:
             socket_dir=daemon.socket_dir,
             tpm_path=home / "libvirt/qemu/swtpm",
             peer_uri=daemon.uri,
-            run=self.yard.run,
+            run=self.rootless.run,
             tap_prefix=f"t{number:03}",
             tap_owner=0,
         )

@@ -37,7 +37,7 @@ def differences(cloud: GuestCloud, hosts: int) -> list[str]:
 
 def processes(cloud: GuestCloud, program: str) -> Iterator[tuple[int, str]]:
     """Yield the PID and command line of each process of a program in the rootless namespace."""
-    for member in cloud.yard.layout.list_members():
+    for member in cloud.rootless.layout.list_members():
         with suppress(OSError):
             argv = Path(f"/proc/{member.pid}/cmdline").read_text().split("\0")
             if program in argv[0]:
@@ -58,18 +58,18 @@ def _of_server(server: dict[str, Any], ports: list[dict[str, Any]]) -> tuple[set
 
 
 def _in_namespace(cloud: GuestCloud) -> Iterator[tuple[object, ...]]:
-    yard = cloud.yard
+    rootless = cloud.rootless
     yield from (("qemu", *re.findall(r"-uuid (\S+)", line)) for _, line in processes(cloud, libvirtd.EMULATOR))
-    daemons = {pid: name.removeprefix(names.DHCP_PREFIX) for name, pid in yard.list_daemons().items()}
+    daemons = {pid: name.removeprefix(names.DHCP_PREFIX) for name, pid in rootless.list_daemons().items()}
     yield from (("dhcp", daemons.get(pid)) for pid, _ in processes(cloud, "dnsmasq"))
-    links = json.loads(yard.run(["ip", "-json", "link"]))
+    links = json.loads(rootless.run(["ip", "-json", "link"]))
     yield from (("tap", link["ifname"]) for link in links if names.TAP.fullmatch(link["ifname"]))
-    rules = yard.run(["sh", "-c", "nft list ruleset; ip -all netns exec nft list ruleset; true"])
+    rules = rootless.run(["sh", "-c", "nft list ruleset; ip -all netns exec nft list ruleset; true"])
     yield from {("rules", mac) for mac in re.findall(r"fa:16:3e(?::\w\w){3}", rules)}
 
 
 def _on_host(cloud: GuestCloud, host: int) -> Iterator[tuple[object, ...]]:
-    daemon, instances = libvirtd.get_daemon(cloud.yard, host), cloud.directory / f"hosts/qemu-{host}/instances"
+    daemon, instances = libvirtd.get_daemon(cloud.rootless, host), cloud.directory / f"hosts/qemu-{host}/instances"
     for domain in Connection(daemon.uri).get().listAllDomains():
         uuid = domain.UUIDString()
         yield "domain", host, uuid

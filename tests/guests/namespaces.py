@@ -11,7 +11,7 @@ from kilonova.rootless.client import RootlessNamespace
 
 
 @pytest.fixture(scope="module")
-def yard(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RootlessNamespace]:
+def rootless(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RootlessNamespace]:
     made = RootlessNamespace(tmp_path_factory.mktemp("state") / "yard")
     try:
         yield made.open()
@@ -20,12 +20,12 @@ def yard(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RootlessNamespace
 
 
 @pytest.fixture(scope="module")
-def libvirtd(yard: RootlessNamespace) -> Callable[[str], daemons.Libvirtd]:
+def libvirtd(rootless: RootlessNamespace) -> Callable[[str], daemons.Libvirtd]:
     """Starts the daemon of a host. Hosts are numbered from 1, in the order of their first use."""
     numbers: dict[str, int] = {}
 
     def start(name: str) -> daemons.Libvirtd:
         number = numbers.setdefault(name, len(numbers) + 1)
-        return daemons.start(yard, name, number, yard.directory.parent / "hosts" / name)
+        return daemons.start(rootless, name, number, rootless.directory.parent / "hosts" / name)
 
     return start

@@ -27,8 +27,8 @@ RULES = [
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(yard, libvirtd, "one", "two")
+def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(rootless, libvirtd, "one", "two")
 
 
 @pytest.fixture

@@ -21,8 +21,8 @@ from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
-def site(yard: RootlessNamespace) -> Iterator[NetworkHarness]:
-    made = NetworkHarness(yard)
+def site(rootless: RootlessNamespace) -> Iterator[NetworkHarness]:
+    made = NetworkHarness(rootless)
     yield made
     made.close()
 
@@ -99,7 +99,7 @@ def test_groups_admit_what_their_rules_say(site: NetworkHarness, peer: FakeGuest
     )
     guest = site.guest(group=group)
     assert [port for port in (102, 103, 200, 201, 300, 301) if peer.seen_by(guest, port)] == [102, 200, 300]
-    assert FakeGuest(site.yard, names.format_network_namespace(site.private["id"]), {}).seen_by(
+    assert FakeGuest(site.rootless, names.format_network_namespace(site.private["id"]), {}).seen_by(
         guest, 22
     )  # as `kilonova ssh`
     broadcast = partial(peer.pings, "10.0.0.255", "-b")
@@ -122,7 +122,7 @@ def test_groups_admit_what_their_rules_say(site: NetworkHarness, peer: FakeGuest
 def test_a_connection_ends_with_its_rule_and_not_before(site: NetworkHarness, peer: FakeGuest) -> None:
     group = site.group()
     rule, guest = site.rule(group, tcp=22), site.guest(group=group)
-    with guest.listen(22) as listener, site.yard.connect((guest.ip, 22), netns=peer.netns) as client:
+    with guest.listen(22) as listener, site.rootless.connect((guest.ip, 22), netns=peer.netns) as client:
         with site.stopped():
             site.rule(group, tcp=23)
         with listener.accept()[0] as server:
@@ -179,7 +179,7 @@ def test_a_guest_gets_only_its_own_metadata_and_cannot_keep_others_from_theirs(
     assert guest.metadata(f"POST / HTTP/1.1\r\n{headers}\r\n\r\n!") == guest.port["device_id"] + "!"
     assert guest.metadata("nonsense\r\n\r\n") == ""
     with ExitStack() as stack:
-        idle = [stack.enter_context(site.yard.connect((METADATA, 80), netns=guest.netns)) for _ in range(20)]
+        idle = [stack.enter_context(site.rootless.connect((METADATA, 80), netns=guest.netns)) for _ in range(20)]
         assert idle[-1].recv(1) == b""
         assert peer.metadata() == peer.port["device_id"]
     guest.sh(f"ip address add {peer.ip}/32 dev eth0; ip route replace {METADATA} dev eth0 src {peer.ip}")
@@ -193,7 +193,7 @@ def test_a_flood_of_broadcasts_is_cut_down(site: NetworkHarness, peer: FakeGuest
 s = socket(type=SOCK_DGRAM)
 s.setsockopt(SOL_SOCKET, SO_BROADCAST, 1)
 for _ in range(20000): s.sendto(b"", ("10.0.0.255", 9))"""
-    send = partial(site.yard.run, [sys.executable, "-Sc", flood], netns=guest.netns)
+    send = partial(site.rootless.run, [sys.executable, "-Sc", flood], netns=guest.netns)
     assert 0 < peer.receives("udp dport 9", send) < 15_000
     assert peer.dhcp()["ip"] == peer.ip
 
@@ -229,7 +229,7 @@ def test_a_guest_cannot_advertise_itself_as_a_router(site: NetworkHarness) -> No
     def arrives(icmp_type: int) -> int:
         send = f"""from socket import *
 socket(AF_INET6, SOCK_RAW, 58).sendto(bytes([{icmp_type}, *[0] * 15]), ("ff02::1", 0, 0, if_nametoindex("eth0")))"""
-        run = partial(site.yard.run, [sys.executable, "-Sc", send], netns=guest.netns)
+        run = partial(site.rootless.run, [sys.executable, "-Sc", send], netns=guest.netns)
         return victim.receives(f"icmpv6 type {icmp_type}", run)
 
     echo_request, router_advertisement = 128, 134
@@ -258,7 +258,7 @@ def test_routers_route_and_translate(site: NetworkHarness) -> None:
     site.change("router", first, routes=[{"destination": "10.4.0.0/16", "nexthop": two.ip}])
     assert one.seen_by(two, at="10.4.0.1") == one.ip
     site.change("router", first, routes=[])
-    assert "10.4." not in site.yard.run(["ip", "route"], netns=names.format_router_namespace(first["id"]))
+    assert "10.4." not in site.rootless.run(["ip", "route"], netns=names.format_router_namespace(first["id"]))
     for noun, resource in (("port", two.port), ("network", {"id": two.port["network_id"]}), ("router", first)):
         site.change(noun, resource, admin_state_up=False)
         assert not site.outer.pings(of_two)
@@ -276,7 +276,7 @@ def test_floating_ips_answer_on_the_loopback_of_the_host(site: NetworkHarness) -
     with socket.create_server((address, 2222)):
         rule = site.rule(group, tcp=2222)
         site.settle()
-    offered = {one.port: one.host_port or 0 for one in port_forwards_file.read(site.yard.directory)}
+    offered = {one.port: one.host_port or 0 for one in port_forwards_file.read(site.rootless.directory)}
     assert offered == {2222: 22222, 8080: 8080}
     for port, host_port in offered.items():
         with guest.listen(port) as listener, socket.create_connection((address, host_port), 10) as client:
@@ -315,7 +315,7 @@ def test_ipv6_by_slaac_and_dhcp(site: NetworkHarness) -> None:
     assert two.pings(one.ip, "-s 3000")
     assert two.pings("fd00:1::1")
     assert two.metadata(at="fe80::a9fe:a9fe%eth0") == two.port["device_id"]
-    assert FakeGuest(site.yard, names.format_network_namespace(slaac["network_id"]), {}).seen_by(two, 23)
+    assert FakeGuest(site.rootless, names.format_network_namespace(slaac["network_id"]), {}).seen_by(two, 23)
     two.sh("echo 1 | tee /proc/sys/net/ipv6/conf/*/proxy_ndp /proc/sys/net/ipv6/conf/eth0/forwarding")
     two.sh("echo 0 > /proc/sys/net/ipv6/neigh/eth0/proxy_delay; ip neighbour add proxy fd00:1::8 dev eth0")
     two.sh("ip address add fd00:1::9/64 dev eth0")
@@ -355,7 +355,7 @@ def test_drift_is_repaired(site: NetworkHarness, peer: FakeGuest) -> None:
 def test_what_is_gone_is_removed_and_a_broken_router_stops_nothing_else(site: NetworkHarness, peer: FakeGuest) -> None:
     def everything() -> set[str]:
         listed = site.outer.sh("ip -brief link | cut -d ' ' -f 1; ls /run/netns; nft list tables | cut -d . -f 1")
-        return {*listed.splitlines(), *site.yard.list_daemons()}
+        return {*listed.splitlines(), *site.rootless.list_daemons()}
 
     before = everything()
     subnet = site.subnet("ff05::/64")  # the kernel refuses such an address

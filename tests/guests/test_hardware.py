@@ -43,8 +43,8 @@ CPU = max(os.sched_getaffinity(0))
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(yard, libvirtd, HOST)
+def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(rootless, libvirtd, HOST)
 
 
 @pytest.fixture

@@ -123,7 +123,7 @@ def hold(cloud: GuestCloud, operation: str, call: str) -> Guest:
 
 
 def kill(cloud: GuestCloud, victims: tuple[str, ...]) -> None:
-    known = {"control": cloud.pid, **cloud.yard.get_pids()}
+    known = {"control": cloud.pid, **cloud.rootless.get_pids()}
     known |= {f"qemu-{pid}": pid for pid, _ in invariants.processes(cloud, "qemu-system")}
     for name, pid in known.items():
         if name.startswith(victims):
@@ -180,12 +180,12 @@ def test_a_host_gets_no_servers_while_its_libvirt_hangs(cloud: GuestCloud) -> No
     def disabled() -> list[str]:
         return [one["host"] for one in cloud.admin.get("/os-services")["services"] if one["status"] == "disabled"]
 
-    cloud.yard.signal("libvirtd-qemu-1", signal.SIGSTOP)
+    cloud.rootless.signal("libvirtd-qemu-1", signal.SIGSTOP)
     try:
         assert wait_long(disabled) == ["qemu-1"]
         assert [create(cloud).becomes("ACTIVE").host for _ in range(2)] == ["qemu-2", "qemu-2"]
     finally:
-        cloud.yard.signal("libvirtd-qemu-1", signal.SIGCONT)
+        cloud.rootless.signal("libvirtd-qemu-1", signal.SIGCONT)
     wait_long(lambda: not disabled())
 
 
@@ -193,7 +193,7 @@ def test_after_a_reboot_of_the_machine_servers_are_off_or_still_suspended(cloud:
     running, suspended = create(cloud).becomes("ACTIVE"), create(cloud).becomes("ACTIVE")
     suspended.act("suspend", then="SUSPENDED")
     os.kill(cloud.pid, signal.SIGKILL)
-    cloud.yard.destroy()
+    cloud.rootless.destroy()
     cloud.start()
     running.becomes("SHUTOFF").act("os-start")
     suspended.act("resume")

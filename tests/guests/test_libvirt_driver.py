@@ -31,8 +31,8 @@ BLANK = bytes(1 << 20)
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(yard, libvirtd, HOST)
+def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(rootless, libvirtd, HOST)
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ def test_a_guest_that_died_with_libvirt_is_reported_and_commands_are_not(hosts: 
     driver.start(HOST, spec)
     for state in ("paused", "running", "reboot-soft"):
         driver.power(HOST, spec.uuid, state, 0)
-    for pid in (hosts.yard.list_daemons()[DAEMON], *processes.find_pids(spec.uuid)):
+    for pid in (hosts.rootless.list_daemons()[DAEMON], *processes.find_pids(spec.uuid)):
         os.kill(pid, signal.SIGKILL)
     assert told.get(timeout=PATIENCE)[0] == states.SHUTDOWN
     assert driver.guest(HOST, spec.uuid).power_state == states.SHUTDOWN
@@ -139,14 +139,14 @@ def test_calls_end_and_the_host_is_unreachable_while_libvirt_hangs(hosts: Hosts)
     with closing(hosts.driver(patience=4)) as driver:
         watched(driver)
         before = driver.state(HOST)
-        hosts.yard.signal(DAEMON, signal.SIGSTOP)
+        hosts.rootless.signal(DAEMON, signal.SIGSTOP)
         try:
             with pytest.raises(HypervisorUnreachable):
                 driver.guests(HOST)
             wait_long(driver.silent_hosts)
             assert driver.state(HOST).vcpus == before.vcpus
         finally:
-            hosts.yard.signal(DAEMON, signal.SIGCONT)
+            hosts.rootless.signal(DAEMON, signal.SIGCONT)
         wait_long(lambda: not driver.silent_hosts())
         assert driver.guests(HOST) == []
 
@@ -156,7 +156,7 @@ def test_calls_end_and_the_host_is_unreachable_while_libvirt_hangs(hosts: Hosts)
 def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
     hosts: Hosts, driver: LibvirtDriver, delay: float
 ) -> None:
-    spec, daemon = hosts.guest(vifs=(hosts.port(),)), hosts.yard.list_daemons()[DAEMON]
+    spec, daemon = hosts.guest(vifs=(hosts.port(),)), hosts.rootless.list_daemons()[DAEMON]
 
     def started() -> bool:
         with suppress(HypervisorUnreachable):
@@ -165,7 +165,7 @@ def test_a_start_succeeds_with_one_qemu_when_libvirt_dies_in_it(
 
     with ThreadPoolExecutor() as pool:
         starting = pool.submit(started)
-        while not starting.done() and not any(hosts.yard.runtime_dir.glob(f"r*/libvirt/qemu/run/*{spec.uuid}.pid")):
+        while not starting.done() and not any(hosts.rootless.runtime_dir.glob(f"r*/libvirt/qemu/run/*{spec.uuid}.pid")):
             time.sleep(0.001)
         time.sleep(delay)
         os.kill(daemon, signal.SIGKILL)

@@ -26,8 +26,8 @@ from tests.guests.host_pairs import SLOW_LINK, LiveMigrationRun, long, paired
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(yard, libvirtd, "one", "two")
+def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(rootless, libvirtd, "one", "two")
 
 
 @pytest.fixture(params=["copied", long("shared")])
@@ -52,13 +52,13 @@ def memory_is_whole(move: LiveMigrationRun) -> bool:
     return min(counts) >= max(counts) - 1
 
 
-def kill(yard: RootlessNamespace, victim: str, host: str) -> None:
+def kill(rootless: RootlessNamespace, victim: str, host: str) -> None:
     if victim == "libvirtd":
-        before = yard.list_daemons()[f"libvirtd-{host}"]
+        before = rootless.list_daemons()[f"libvirtd-{host}"]
         os.kill(before, signal.SIGKILL)
-        wait_long(lambda: yard.list_daemons().get(f"libvirtd-{host}", before) != before)
+        wait_long(lambda: rootless.list_daemons().get(f"libvirtd-{host}", before) != before)
     else:
-        (pid,) = yard.runtime_dir.glob(f"r{1 if host == 'one' else 2}/libvirt/qemu/run/kn-*.pid")
+        (pid,) = rootless.runtime_dir.glob(f"r{1 if host == 'one' else 2}/libvirt/qemu/run/kn-*.pid")
         os.kill(int(pid.read_text()), signal.SIGTERM if victim == "qemu, gently" else signal.SIGKILL)
 
 
@@ -120,9 +120,9 @@ def test_a_guest_stays_if_the_destination_cannot_take_it(hosts: Hosts) -> None:
     ("victim", "host"), [("qemu, gently", "two"), ("libvirtd", "one"), ("qemu", "two"), ("libvirtd", "two")]
 )
 def test_a_guest_runs_on_after_a_break_in_the_middle(
-    endless: LiveMigrationRun, yard: RootlessNamespace, victim: str, host: str
+    endless: LiveMigrationRun, rootless: RootlessNamespace, victim: str, host: str
 ) -> None:
-    kill(yard, victim, host)
+    kill(rootless, victim, host)
     with pytest.raises(GuestFailed):
         endless.finish()
     endless.roll_back()
@@ -130,9 +130,9 @@ def test_a_guest_runs_on_after_a_break_in_the_middle(
 
 @pytest.mark.full
 def test_a_guest_that_dies_in_the_middle_keeps_its_disk_on_the_source(
-    endless: LiveMigrationRun, yard: RootlessNamespace
+    endless: LiveMigrationRun, rootless: RootlessNamespace
 ) -> None:
-    kill(yard, "qemu", "one")
+    kill(rootless, "qemu", "one")
     with pytest.raises(GuestFailed):
         endless.finish()
     assert endless.pair.driver.withdraw("two", endless.spec.uuid, endless.id, ())
@@ -153,7 +153,7 @@ def test_a_new_agent_aborts_a_migration_that_it_has_paused(endless: LiveMigratio
 
 @pytest.mark.full
 def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(
-    endless: LiveMigrationRun, yard: RootlessNamespace
+    endless: LiveMigrationRun, rootless: RootlessNamespace
 ) -> None:
     domain = endless.pair.domain("one", endless.spec)
     wait_long(lambda: endless.look() and domain.jobStats()["memory_iteration"] > 3)
@@ -161,7 +161,7 @@ def test_a_guest_that_is_too_busy_arrives_when_forced_though_nobody_sees_it(
     endless.steer("pause")
     wait_long(lambda: not domain.isActive())
     endless.pair.restart_agent()
-    kill(yard, "libvirtd", "one")
+    kill(rootless, "libvirtd", "one")
     assert endless.finish() == states.RUNNING
     assert memory_is_whole(endless)
 

@@ -33,8 +33,8 @@ class Killed(BaseException):
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(yard, libvirtd, "one", "two")
+def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(rootless, libvirtd, "one", "two")
 
 
 def written(pair: HostPair, spec: GuestSpec, byte: int = 1) -> GuestSpec:

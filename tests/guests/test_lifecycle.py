@@ -83,7 +83,7 @@ def test_a_guest_outlives_each_process_of_the_rootless_namespace(
     cloud: GuestCloud, guest: Guest, outside: str, victim: str
 ) -> None:
     def pids() -> set[int]:
-        return {pid for name, pid in cloud.yard.get_pids().items() if name.startswith(victim)}
+        return {pid for name, pid in cloud.rootless.get_pids().items() if name.startswith(victim)}
 
     with booting(guest, 0):
         killed = pids()
@@ -112,8 +112,8 @@ def test_a_server_whose_qemu_is_killed_is_shut_off_and_starts_again(guest: Guest
 
 def test_a_deleted_server_leaves_no_process_file_or_tap(cloud: GuestCloud, guest: Guest) -> None:
     port = guest.port["id"][:11]
-    assert port in cloud.yard.run(["ip", "link"])
+    assert port in cloud.rootless.run(["ip", "link"])
     guest.delete()
     assert not guest.qemu()
     assert not list(cloud.directory.rglob(f"*{guest.id}*"))
-    wait_long(lambda: port not in cloud.yard.run(["sh", "-c", "ip link; nft list ruleset"]))
+    wait_long(lambda: port not in cloud.rootless.run(["sh", "-c", "ip link; nft list ruleset"]))

@@ -32,8 +32,8 @@ NOVA = "http://openstack.org/xmlns/libvirt/nova/"
 
 
 @pytest.fixture(scope="module")
-def hosts(yard, libvirtd):
-    return Hosts(yard, libvirtd, HOST)
+def hosts(rootless, libvirtd):
+    return Hosts(rootless, libvirtd, HOST)
 
 
 @pytest.fixture

@@ -32,8 +32,8 @@ HOST = "one"
 
 
 @pytest.fixture(scope="module")
-def hosts(yard: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
-    return Hosts(yard, libvirtd, HOST)
+def hosts(rootless: RootlessNamespace, libvirtd: Callable[[str], Libvirtd]) -> Hosts:
+    return Hosts(rootless, libvirtd, HOST)
 
 
 @pytest.fixture

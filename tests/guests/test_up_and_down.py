@@ -69,12 +69,12 @@ def test_a_snapshot_brings_back_guest_and_volume_after_a_reset(own: GuestCloud, 
         data.write(b"kept")
     console = guest.console()
     own.kilonova("snapshot", "save", "one")
-    assert libvirtd.count_guests(own.yard) == 1
+    assert libvirtd.count_guests(own.rootless) == 1
     own.kilonova("reset")
-    assert (libvirtd.count_guests(own.yard), file.exists()) == (0, False)
-    assert "t001" not in own.yard.run(["ip", "link"])
+    assert (libvirtd.count_guests(own.rootless), file.exists()) == (0, False)
+    assert "t001" not in own.rootless.run(["ip", "link"])
     own.kilonova("snapshot", "restore", "one")
-    assert libvirtd.count_guests(own.yard) == 1
+    assert libvirtd.count_guests(own.rootless) == 1
     assert guest.becomes("ACTIVE").console() == console  # it has not booted again
     with file.open("rb") as data:
         assert data.read(4) == b"kept"
@@ -85,12 +85,12 @@ def test_a_snapshot_brings_back_guest_and_volume_after_a_reset(own: GuestCloud, 
 def test_the_cloud_recovers_when_every_process_of_the_rootless_namespace_is_killed(
     own: GuestCloud, guest: Guest
 ) -> None:
-    identity = own.yard.get_identity()
+    identity = own.rootless.get_identity()
     for number in (signal.SIGSTOP, signal.SIGKILL):
-        for member in own.yard.layout.list_members():
+        for member in own.rootless.layout.list_members():
             member.signal(number)
     guest.becomes("SHUTOFF").act("os-start")
-    assert own.yard.get_identity() != identity
+    assert own.rootless.get_identity() != identity
 
 
 @pytest.mark.usefixtures("guest")
@@ -104,20 +104,20 @@ def test_the_banner_suggests_a_login_if_guests_are_running(own: GuestCloud) -> N
 def test_guests_outlive_down_until_they_are_ended(own: GuestCloud, guest: Guest) -> None:
     assert json.loads(own.kilonova("status", "-f", "json"))["guests"] == 1
     assert "1 guest keeps running" in own.kilonova("down")
-    pids = own.yard.get_pids().values()
+    pids = own.rootless.get_pids().values()
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
     assert own.kilonova("down", "--guests").endswith("Ended 1 guest. Disks are kept.")
-    assert (own.yard.layout.list_members(), own.yard.runtime_dir.exists()) == ([], False)
+    assert (own.rootless.layout.list_members(), own.rootless.runtime_dir.exists()) == ([], False)
     own.start()
     guest.becomes("SHUTOFF")
 
 
 @pytest.mark.usefixtures("guest")
 def test_fresh_leaves_nothing_of_a_killed_cloud(own: GuestCloud) -> None:
-    pids = [*own.yard.get_pids().values(), *(member.pid for member in own.yard.layout.list_members())]
+    pids = [*own.rootless.get_pids().values(), *(member.pid for member in own.rootless.layout.list_members())]
     os.kill(own.pid, signal.SIGKILL)
     wait_long(lambda: not processes.find(own.pid))
     assert "simulated" in own.kilonova("up", "--fresh", "--detach", "--port=0")
     assert not any(map(processes.find, pids))
-    assert not own.yard.runtime_dir.exists()
+    assert not own.rootless.runtime_dir.exists()

@@ -11,11 +11,11 @@ from kilonova.rootless import uplink
 from kilonova.rootless.client import RootlessNamespace
 
 
-def _visit(yard: RootlessNamespace, resolver: Path, address: str) -> None:
+def _visit(rootless: RootlessNamespace, resolver: Path, address: str) -> None:
     subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
     resolver.write_text(f"nameserver {address}\n")
     with socket.create_server((address, 80)), socket.socket(type=socket.SOCK_DGRAM) as name_server:
-        yard.connect((address, 80)).close()
+        rootless.connect((address, 80)).close()
         name_server.bind((address, 53))
         name_server.settimeout(30)
         assert name_server.recv(100) == b"question\n"
@@ -23,17 +23,17 @@ def _visit(yard: RootlessNamespace, resolver: Path, address: str) -> None:
 
 
 def main(directory: Path) -> None:
-    resolver, yard = directory / "resolv.conf", RootlessNamespace(directory / "yard")
+    resolver, rootless = directory / "resolv.conf", RootlessNamespace(directory / "yard")
     resolver.touch()
     subprocess.run(["mount", "-n", "--bind", resolver, "/etc/resolv.conf"], check=True)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     try:
         asking = f"while sleep 0.1; do echo question >/dev/udp/{uplink.NAME_SERVER}/53; done"
-        yard.open().ensure_daemon("asker", ["bash", "-c", asking])
+        rootless.open().ensure_daemon("asker", ["bash", "-c", asking])
         for address in ("192.0.2.1", "203.0.113.1"):
-            _visit(yard, resolver, address)
+            _visit(rootless, resolver, address)
     finally:
-        yard.destroy()
+        rootless.destroy()
 
 
 if __name__ == "__main__":

@@ -8,6 +8,6 @@ from tests.databases import KINDS, CloudDatabases, DatabasePool
 
 
 @pytest.fixture(scope="module", params=KINDS)
-def places(request: pytest.FixtureRequest, shared: DatabasePool) -> CloudDatabases:
+def cloud_databases(request: pytest.FixtureRequest, shared: DatabasePool) -> CloudDatabases:
     """The databases for this module's cloud, parametrized by backend."""
-    return shared.places(str(request.param))
+    return shared.cloud_databases(str(request.param))

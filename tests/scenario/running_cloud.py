@@ -105,17 +105,22 @@ def settings(directory: Path, *, hosts: int = 2, port: int = 8774, config: str =
 
 @contextmanager
 def start_cloud(
-    directory: Path, places: CloudDatabases | None = None, *, hosts: int = 2, port: int = 8774, config: str = ""
+    directory: Path,
+    cloud_databases: CloudDatabases | None = None,
+    *,
+    hosts: int = 2,
+    port: int = 8774,
+    config: str = "",
 ) -> Iterator[RunningCloud]:
     """Run a cloud without a socket for the duration of the context.
 
     places: its databases; by default SQLite files in the directory. If the directory does not exist yet, the cloud is
     new and the databases are emptied.
     """
-    with places.held() if places is not None else nullcontext():
-        if places is not None and not directory.exists():
-            places.empty()
-        config = (places.config if places is not None else "") + config
+    with cloud_databases.held() if cloud_databases is not None else nullcontext():
+        if cloud_databases is not None and not directory.exists():
+            cloud_databases.empty()
+        config = (cloud_databases.config if cloud_databases is not None else "") + config
         cloud = all_in_one(settings(directory, hosts=hosts, port=port, config=config))
         try:
             cloud.start(listen=False)

@@ -160,8 +160,8 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
 ) -> None:
     config = configuration(url)
     (tmp_path / "backup").mkdir()
-    places = CloudDatabases(kind, "", lambda: None)
-    with start_cloud(tmp_path / "state", places, config=config) as before:
+    cloud_databases = CloudDatabases(kind, "", lambda: None)
+    with start_cloud(tmp_path / "state", cloud_databases, config=config) as before:
         (tmp_path / "state/state.json").write_text("{}")  # which `kilonova up` makes
         before.admin.ok(
             "PUT", f"/os-quota-sets/{before.demo.project}", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}
@@ -174,7 +174,7 @@ def test_a_cloud_on_a_database_server_is_restored_without_contradictions(
     shutil.rmtree(tmp_path / "state")
     follow("restore files")
     follow(f"restore {kind}")
-    with start_cloud(tmp_path / "state", places, config=config) as after:
+    with start_cloud(tmp_path / "state", cloud_databases, config=config) as after:
         assert isinstance(after.cloud.app, CloudRouter)
         repairs = next(part for part in after.cloud.app.main.current.cloud._parts if isinstance(part, ReconcilerLoop))
         # A server that was copied while its cell took it over stays in BUILD until this reconciler has run.

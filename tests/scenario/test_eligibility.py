@@ -23,9 +23,9 @@ FLAVORS = {
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
     """Three hosts. The columns are: reserved (host 1), mixed (hosts 1 and 2), unused, and no aggregate (host 3)."""
-    with start_cloud(tmp_path_factory.mktemp("board") / "state", places, hosts=3) as made:
+    with start_cloud(tmp_path_factory.mktemp("board") / "state", cloud_databases, hosts=3) as made:
         admin = made.admin
         for name, (ram, specs) in FLAVORS.items():
             admin.ok("POST", "/flavors", {"flavor": {"id": name, "name": name, "ram": ram, "vcpus": 1, "disk": 1}})

@@ -9,8 +9,10 @@ from tests.scenario.move_helpers import act_and_wait, boot_with_volume, force_do
 from tests.scenario.running_cloud import boot, start_cloud, wait_for_status
 
 
-def test_a_server_leaves_a_host_that_is_down_and_the_host_cleans_up(tmp_path: Path, places: CloudDatabases) -> None:
-    with start_cloud(tmp_path / "state", places) as here:
+def test_a_server_leaves_a_host_that_is_down_and_the_host_cleans_up(
+    tmp_path: Path, cloud_databases: CloudDatabases
+) -> None:
+    with start_cloud(tmp_path / "state", cloud_databases) as here:
         server, _ = boot_with_volume(here.demo)
         admin, source, used = here.admin.at("2.94"), host_of(here, server), here.used()
         assert "still in use" in refusal(admin, 400, server, "evacuate", {})

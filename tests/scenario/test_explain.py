@@ -34,8 +34,8 @@ HEARTBEAT_TABLES = {"agents", "services", "conductors", "compute_nodes"}
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("explain") / "state", places, hosts=3, config=CONFIG) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("explain") / "state", cloud_databases, hosts=3, config=CONFIG) as made:
         yield made
 
 

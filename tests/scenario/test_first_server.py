@@ -52,8 +52,8 @@ def own_network(client: ComputeClient) -> str:
 
 
 @pytest.mark.locking
-def test_a_server_from_its_request_to_its_end(tmp_path: Path, places: CloudDatabases) -> None:
-    with start_cloud(tmp_path / "state", places) as here:
+def test_a_server_from_its_request_to_its_end(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", cloud_databases) as here:
         demo = here.demo.at("2.96")
         nets, pictures = own_network(demo), own_image(demo)
         server = boot(demo, name="first", imageRef=pictures, networks=[{"uuid": nets}])

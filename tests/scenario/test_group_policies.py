@@ -71,9 +71,11 @@ def builds_fail_together(monkeypatch):
 
 
 @pytest.mark.usefixtures("builds_fail_together")
-def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(tmp_path: Path, places: CloudDatabases) -> None:
+def test_members_that_are_to_be_apart_do_not_meet_on_an_alternate_host(
+    tmp_path: Path, cloud_databases: CloudDatabases
+) -> None:
     config = "[simulated]\nfaults = spawn@1-2\n"
-    with start_cloud(tmp_path / "state", places, hosts=3, config=config) as here:
+    with start_cloud(tmp_path / "state", cloud_databases, hosts=3, config=config) as here:
         demo, admin = here.demo.at(VERSION), here.admin.at(VERSION)
         apart = group(demo, "anti-affinity")
         found = settled(here, ask(demo, apart, 2))

@@ -35,11 +35,13 @@ enable_isolated_aggregate_filtering = True
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
     """A cloud that listens, with its clouds.yaml: host sim-0001 in zone east, sim-0002 in west, sim-0003 in none."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    with start_cloud(tmp_path_factory.mktemp("isolation") / "state", places, hosts=3, port=port, config=CONFIG) as made:
+    with start_cloud(
+        tmp_path_factory.mktemp("isolation") / "state", cloud_databases, hosts=3, port=port, config=CONFIG
+    ) as made:
         for zone, host in (("east", "sim-0001"), ("west", "sim-0002")):
             aggregate(made, zone, host, availability_zone=zone)
         server = create_http_server(made.cloud)

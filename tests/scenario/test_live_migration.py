@@ -60,8 +60,8 @@ def test_migrations_are_queued_watched_aborted_and_forced_to_complete(tmp_path: 
 
 
 @pytest.fixture(scope="module")
-def cloud(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("live") / "state", places, config=pinned_servers.CONFIG) as made:
+def cloud(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("live") / "state", cloud_databases, config=pinned_servers.CONFIG) as made:
         yield made
 
 

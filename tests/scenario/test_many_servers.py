@@ -52,10 +52,12 @@ def all_active(client: ComputeClient, count: int) -> list[dict[str, Any]]:
     return servers
 
 
-def test_many_servers_of_one_request_hold_no_thread_each(tmp_path: Path, places: CloudDatabases) -> None:
-    count = 50 if places.kind == "sqlite" else 25  # a statement costs the client of a server several times as much
+def test_many_servers_of_one_request_hold_no_thread_each(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
+    count = (
+        50 if cloud_databases.kind == "sqlite" else 25
+    )  # a statement costs the client of a server several times as much
     slow = "[simulated]\nspawn_delay = 0.2\n"
-    with start_cloud(tmp_path / "state", places, hosts=4, config=slow) as here:
+    with start_cloud(tmp_path / "state", cloud_databases, hosts=4, config=slow) as here:
         unlimited(here)
         demo = here.demo.at(VERSION)
         before, most = threading.active_count(), 0
@@ -74,8 +76,8 @@ def test_many_servers_of_one_request_hold_no_thread_each(tmp_path: Path, places:
         assert here.left() == NO_LEFTOVERS
 
 
-def test_a_range_of_servers_is_cut_to_what_the_quota_leaves(tmp_path: Path, places: CloudDatabases) -> None:
-    with start_cloud(tmp_path / "state", places) as here:
+def test_a_range_of_servers_is_cut_to_what_the_quota_leaves(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", cloud_databases) as here:
         demo = here.demo.at(VERSION)
         limits = demo.get("/limits")["limits"]["absolute"]
         create_many(demo, 2, limits["maxTotalInstances"] + 10)

@@ -27,8 +27,8 @@ VERSION = "2.96"
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("pinned") / "state", places, hosts=2, config=CONFIG) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("pinned") / "state", cloud_databases, hosts=2, config=CONFIG) as made:
         sets = {"instances": -1, "cores": -1, "ram": -1}
         made.admin.ok("PUT", f"/os-quota-sets/{made.demo.project}", {"quota_set": sets})
         yield made

@@ -20,9 +20,9 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIyn7mIiAi91woU2cHSUtBxy4rLmPST7Nod1p
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
     config = "[application_credential]\nuser_limit = 3\n"
-    with start_cloud(tmp_path_factory.mktemp("quota") / "state", places, config=config) as made:
+    with start_cloud(tmp_path_factory.mktemp("quota") / "state", cloud_databases, config=config) as made:
         yield made
 
 

@@ -70,8 +70,8 @@ def _count(here: RunningCloud, request: str) -> int:
     return len(made.texts)
 
 
-def test_reading_costs_no_more_statements_than_before(tmp_path: Path, places: CloudDatabases) -> None:
-    with start_cloud(tmp_path / "state", places) as here:
+def test_reading_costs_no_more_statements_than_before(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", cloud_databases) as here:
         servers = [boot(here.admin)["id"] for _ in range(3)]
         names = {"server": servers[0], "project": here.admin.project}
         # the least of several, because a cache may be empty or expire

@@ -36,8 +36,8 @@ def ram_used(here: RunningCloud) -> int:
     return int(here.demo.get("/limits")["limits"]["absolute"]["totalRAMUsed"])
 
 
-def test_a_resize_is_reverted_and_another_one_confirmed(tmp_path: Path, places: CloudDatabases) -> None:
-    with start_cloud(tmp_path / "state", places) as here:
+def test_a_resize_is_reverted_and_another_one_confirmed(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", cloud_databases) as here:
         server, _ = boot_with_volume(here.demo)
         source, before, used = host_of(here, server), ram_used(here), here.used()
         assert act_and_wait(here.demo, server, "resize", SMALL, "VERIFY_RESIZE")["flavor"]["id"] == "2"

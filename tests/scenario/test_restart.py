@@ -77,13 +77,13 @@ def without_links(value: Any) -> Any:
 
 
 @pytest.fixture(scope="module")
-def lives(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[dict[str, Any]]:
+def lives(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[dict[str, Any]]:
     """The state seen before a restart, and the restarted cloud, which runs on another port."""
     directory = tmp_path_factory.mktemp("restart") / "state"
-    with start_cloud(directory, places) as first:
+    with start_cloud(directory, cloud_databases) as first:
         made = create_resources(first)
         before, token, lines = collect_visible_state(first), first.demo.token, len(first.log())
-    with start_cloud(directory, places, port=8775) as second:
+    with start_cloud(directory, cloud_databases, port=8775) as second:
         yield {"made": made, "before": before, "token": token, "lines": lines, "here": second}
 
 

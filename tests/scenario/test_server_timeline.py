@@ -27,8 +27,8 @@ Command = Callable[[ComputeClient, str], tuple[int, str]]
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("story") / "state", places, config=CONFIG) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("story") / "state", cloud_databases, config=CONFIG) as made:
         yield made
 
 

@@ -30,9 +30,9 @@ def images(here: RunningCloud) -> list[Any]:
 
 
 def test_a_shelved_server_leaves_its_host_and_keeps_addresses_and_volumes(
-    tmp_path: Path, places: CloudDatabases
+    tmp_path: Path, cloud_databases: CloudDatabases
 ) -> None:
-    with start_cloud(tmp_path / "state", places) as here:
+    with start_cloud(tmp_path / "state", cloud_databases) as here:
         server, disk = boot_with_volume(here.demo)
         before = here.demo.get(f"/servers/{server}")["server"]
         assert act_and_wait(here.demo, server, "shelve", None, OFFLOADED)["addresses"] == before["addresses"]

@@ -25,9 +25,9 @@ from tests.scenario.running_cloud import (
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
     config = "[DEFAULT]\nreclaim_instance_interval = 3600\n"
-    with start_cloud(tmp_path_factory.mktemp("kept") / "state", places, config=config) as made:
+    with start_cloud(tmp_path_factory.mktemp("kept") / "state", cloud_databases, config=config) as made:
         yield made
 
 

@@ -22,9 +22,11 @@ def scope(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture(scope="module")
-def here(scope: str, tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
+def here(
+    scope: str, tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases
+) -> Iterator[RunningCloud]:
     config = f"[DEFAULT]\nosapi_compute_unique_server_name_scope = {scope}\n"
-    with start_cloud(tmp_path_factory.mktemp("names") / "state", places, config=config) as made:
+    with start_cloud(tmp_path_factory.mktemp("names") / "state", cloud_databases, config=config) as made:
         yield made
 
 

@@ -10,8 +10,8 @@ from tests.scenario.running_cloud import boot, image, start_cloud, volume, wait_
 ELSEWHERE = "the server is in east, the volume in nova"
 
 
-def test_servers_and_volumes_stay_in_one_zone(tmp_path: Path, places: CloudDatabases) -> None:
-    with start_cloud(tmp_path / "state", places, config="[cinder]\ncross_az_attach = false\n") as here:
+def test_servers_and_volumes_stay_in_one_zone(tmp_path: Path, cloud_databases: CloudDatabases) -> None:
+    with start_cloud(tmp_path / "state", cloud_databases, config="[cinder]\ncross_az_attach = false\n") as here:
         admin, demo = here.admin.at("2.96"), here.demo.at("2.96")
         aggregate = {"aggregate": {"name": "east", "availability_zone": "east"}}
         made = admin.ok("POST", "/os-aggregates", aggregate)["aggregate"]["id"]

@@ -26,8 +26,8 @@ VERSION = "2.96"
 
 
 @pytest.fixture(scope="module")
-def here(tmp_path_factory: pytest.TempPathFactory, places: CloudDatabases) -> Iterator[RunningCloud]:
-    with start_cloud(tmp_path_factory.mktemp("zones") / "state", places, hosts=3) as made:
+def here(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("zones") / "state", cloud_databases, hosts=3) as made:
         yield made
 
 

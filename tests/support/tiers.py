@@ -53,7 +53,7 @@ def tier_of(item, quarantined):
     tiers = ["fast", *(marker.name for marker in item.iter_markers() if marker.name in TIERS)]
     tiers += [tier for folder, tier in FOLDERS.items() if item.nodeid.startswith(folder)][:1]
     if needs_program(item):
-        repeats_sqlite = "places" in item.fixturenames and not item.get_closest_marker("locking")
+        repeats_sqlite = "cloud_databases" in item.fixturenames and not item.get_closest_marker("locking")
         tiers.append("full" if repeats_sqlite else "integration")
     if item.nodeid in quarantined:
         tiers.append("full")

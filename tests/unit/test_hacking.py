@@ -206,11 +206,11 @@ def text_files() -> Iterator[tuple[str, str]]:
 
 
 def test_8_no_file_names_a_place_on_one_machine() -> None:
-    places = re.compile("|".join(("/[r]oot/", "/[w]ork/", r"/home/(?!user\b)\w", "/tmp/[k]n")))
+    cloud_databases = re.compile("|".join(("/[r]oot/", "/[w]ork/", r"/home/(?!user\b)\w", "/tmp/[k]n")))
     violations = [
         f"{name}:{text.count(chr(10), 0, match.start()) + 1}"
         for name, text in text_files()
-        if (match := places.search(text))
+        if (match := cloud_databases.search(text))
     ]
     assert violations == []
 

@@ -75,7 +75,7 @@ def restore(cloud: Cloud, saved: Checkpoint, change: Change | None = None) -> No
         cloud.network.plugged = set(saved.plugged)
     cloud.own_volumes, cloud.failing_spawns = saved.own_volumes, saved.failing_spawns
     cloud.away, cloud.faults, cloud.change = set(), Faults(), change
-    cloud.places.service.api.snapshots._view = None  # what Placement has in memory of its database
+    cloud.cloud_databases.service.api.snapshots._view = None  # what Placement has in memory of its database
     cloud.kill(whole=True)
     if saved.agent:
         cloud.start_agent()

@@ -32,8 +32,8 @@ _MAX_FINDINGS = 5
 class Findings:
     """Collects the errors of a scenario, each with the fault that caused it."""
 
-    def __init__(self, story: Scenario) -> None:
-        self._story = story
+    def __init__(self, scenario: Scenario) -> None:
+        self._story = scenario
         self._found: list[str] = []
 
     @contextmanager
@@ -73,8 +73,8 @@ def _assert_vm_state(vm_state: str | None, told: ScenarioResult, plain: Scenario
     assert told.after == expected, f"{told.after} is not {expected}"
 
 
-def _assert_allowed_failure_state(story: Scenario, told: ScenarioResult) -> None:
-    allowed = (told.before.vm_state, story.ends, *story.fails)
+def _assert_allowed_failure_state(scenario: Scenario, told: ScenarioResult) -> None:
+    allowed = (told.before.vm_state, scenario.ends, *scenario.fails)
     assert told.after.vm_state in allowed, f"{told.after.vm_state} is none of {allowed}"
 
 
@@ -135,9 +135,9 @@ DELETE: Final = Disturbance("deleted", _delete, _assert_deleted)
 """The owner deletes the server, and the deletion goes as far as it can before the scenario resumes."""
 
 
-def overrides_of(story: Scenario) -> list[Disturbance]:
+def overrides_of(scenario: Scenario) -> list[Disturbance]:
     """Return a disturbance for each action that is allowed to override the scenario's running action."""
-    task = ROWS[story.name].task_state if story.name in ROWS else None
+    task = ROWS[scenario.name].task_state if scenario.name in ROWS else None
     return [
         Disturbance(
             f"overridden by {row.name}", partial(_override, row.name), partial(_assert_vm_state, BY_NAME[row.name].ends)
@@ -154,33 +154,35 @@ def spread(items: list[Any], most: int | None) -> list[Any]:
     return [items[(2 * index + 1) * len(items) // (2 * most)] for index in range(most)]
 
 
-def disturb(walk: ScenarioRunner, story: Scenario, how: Disturbance, most: int | None = None) -> int:
+def disturb(walk: ScenarioRunner, scenario: Scenario, how: Disturbance, most: int | None = None) -> int:
     """Run a scenario with the disturbance at each fault point, or at `most` of them. Return the number of runs."""
-    plain, findings = walk.plain(story), Findings(story)
-    places = spread(_select_points(walk, story, plain, how), most)
-    for number in places:
-        with findings.after(f"{how.name} {plain.places[number - 1]}"):
+    plain, findings = walk.plain(scenario), Findings(scenario)
+    cloud_databases = spread(_select_points(walk, scenario, plain, how), most)
+    for number in cloud_databases:
+        with findings.after(f"{how.name} {plain.cloud_databases[number - 1]}"):
             faults = FaultPoints(number, lambda: how.act(walk.cloud, walk.server), repaired=how.before_effects)
-            told = walk.tell(story, faults)
+            told = walk.tell(scenario, faults)
             assert faults.fired, "the fault was not made"
-            assert told.places == plain.places[:number], f"the fault was made {told.places[-1]}"
+            assert told.cloud_databases == plain.cloud_databases[:number], (
+                f"the fault was made {told.cloud_databases[-1]}"
+            )
             how.end(told, plain)
     findings.report()
-    return len(places)
+    return len(cloud_databases)
 
 
-def _select_points(walk: ScenarioRunner, story: Scenario, plain: ScenarioResult, how: Disturbance) -> list[int]:
+def _select_points(walk: ScenarioRunner, scenario: Scenario, plain: ScenarioResult, how: Disturbance) -> list[int]:
     """Return the numbers of the fault points to test: of two with only reads between them, the second."""
-    kinds = [place.startswith("before") for place in plain.places]
+    kinds = [place.startswith("before") for place in plain.cloud_databases]
     if how.before_effects:
         return [number for number, looked in enumerate([*kinds[1:], False], 1) if not looked]
     if how.of_server and not plain.server:
         return []
-    known = 0 if walk.begin(story)[1] else plain.answered or 0  # the user of a new server gets its id by the answer
+    known = 0 if walk.begin(scenario)[1] else plain.answered or 0  # the user of a new server gets its id by the answer
     return [number for number, before in enumerate(kinds, 1) if number > known and not before]
 
 
-def kill(walk: ScenarioRunner, story: Scenario, failure: StepFailure | None = None, most: int | None = None) -> int:
+def kill(walk: ScenarioRunner, scenario: Scenario, failure: StepFailure | None = None, most: int | None = None) -> int:
     """Kill the process at each fault point of a scenario, or at `most` of them. Return the number of points.
 
     failure: a step failure to inject as well.
@@ -191,13 +193,13 @@ def kill(walk: ScenarioRunner, story: Scenario, failure: StepFailure | None = No
         if faults.passed[-1].startswith("after"):
             checkpoints[len(faults.passed)] = save(walk.cloud)
 
-    faults, findings = FaultPoints(each=keep), Findings(story)
-    plain = walk.tell(story, faults, change=failure.change if failure else None, failed=failure is not None)
+    faults, findings = FaultPoints(each=keep), Findings(scenario)
+    plain = walk.tell(scenario, faults, change=failure.change if failure else None, failed=failure is not None)
     for number in spread(list(checkpoints), most):
         checkpoint = checkpoints[number]
-        with findings.after(f"killed {plain.places[number - 1]}{f', {failure}' if failure else ''}"):
-            told = walk.survive(story, plain, number, checkpoint, change=failure.change if failure else None)
-            _assert_allowed_failure_state(story, told) if failure else _assert_carried_out(told, plain)
+        with findings.after(f"killed {plain.cloud_databases[number - 1]}{f', {failure}' if failure else ''}"):
+            told = walk.survive(scenario, plain, number, checkpoint, change=failure.change if failure else None)
+            _assert_allowed_failure_state(scenario, told) if failure else _assert_carried_out(told, plain)
     findings.report()
     return len(checkpoints)
 
@@ -235,11 +237,11 @@ class StepFailure:
         return outcome
 
 
-def failures_of(walk: ScenarioRunner, story: Scenario) -> list[StepFailure]:
+def failures_of(walk: ScenarioRunner, scenario: Scenario) -> list[StepFailure]:
     """Return every possible failure of every step of the workflows that a scenario runs."""
     found = []
     for workflow in WORKFLOWS:
-        if workflow.name in walk.plain(story).runs:
+        if workflow.name in walk.plain(scenario).runs:
             alternates = [step for item in workflow.steps if isinstance(item, Alternates) for step in item.steps]
             for step in _flat(workflow):
                 kinds = (False, True) if step in alternates else (False,)
@@ -247,34 +249,36 @@ def failures_of(walk: ScenarioRunner, story: Scenario) -> list[StepFailure]:
     return found
 
 
-def fail(walk: ScenarioRunner, story: Scenario, most: int | None = None) -> int:
+def fail(walk: ScenarioRunner, scenario: Scenario, most: int | None = None) -> int:
     """Run a scenario with each step failure, or with `most` of them. Return the number of runs."""
-    failures = spread(failures_of(walk, story), most)
-    return _fail(walk, story, [(str(failure), failure, failure.change) for failure in failures])
+    failures = spread(failures_of(walk, scenario), most)
+    return _fail(walk, scenario, [(str(failure), failure, failure.change) for failure in failures])
 
 
-def repeat(walk: ScenarioRunner, story: Scenario, most: int | None = None) -> int:
+def repeat(walk: ScenarioRunner, scenario: Scenario, most: int | None = None) -> int:
     """Run a scenario with every step done twice, then also with failures of the steps that have an undo.
 
     most: the maximum number of failures. Returns the number of runs.
     """
-    findings = Findings(story)
+    findings = Findings(scenario)
     with findings.after("with every step done twice"):
-        _assert_carried_out(walk.tell(story, FaultPoints(), change=repeat_step), walk.plain(story))
+        _assert_carried_out(walk.tell(scenario, FaultPoints(), change=repeat_step), walk.plain(scenario))
     findings.report()
-    failures = [one for one in failures_of(walk, story) if one.late and not one.retriable]
+    failures = [one for one in failures_of(walk, scenario) if one.late and not one.retriable]
     undone = spread([one for one in failures if one.step.undo is not NOTHING], most)
-    return 1 + _fail(walk, story, [(f"with every step done and undone twice, {one}", one, one.twice) for one in undone])
+    return 1 + _fail(
+        walk, scenario, [(f"with every step done and undone twice, {one}", one, one.twice) for one in undone]
+    )
 
 
 def _fail(
-    walk: ScenarioRunner, story: Scenario, failures: list[tuple[str, StepFailure, Callable[[AnyStep], AnyStep]]]
+    walk: ScenarioRunner, scenario: Scenario, failures: list[tuple[str, StepFailure, Callable[[AnyStep], AnyStep]]]
 ) -> int:
-    findings = Findings(story)
+    findings = Findings(scenario)
     for name, failure, change in failures:
         with findings.after(name):
-            told = walk.tell(story, FaultPoints(), change=change, failed=True)
+            told = walk.tell(scenario, FaultPoints(), change=change, failed=True)
             assert failure.made, "the step did not fail"
-            _assert_allowed_failure_state(story, told)
+            _assert_allowed_failure_state(scenario, told)
     findings.report()
     return len(failures)

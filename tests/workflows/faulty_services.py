@@ -41,16 +41,16 @@ class FaultyTransport:
         refusal = self._cloud.refuse.get((self._name, method))
         if refusal is not None and refusal[0] in url:
             return refusal[1], {"content-type": "application/json"}, refusal[2]
-        mishap = self._cloud.faults.mishap("request", f"{method} {url.split('?')[0]}")
-        if mishap.isdigit():
-            return int(mishap), {"content-type": "application/json"}, b'{"error": {"message": "a mishap"}}'
+        transport_fault = self._cloud.faults.transport_fault("request", f"{method} {url.split('?')[0]}")
+        if transport_fault.isdigit():
+            return int(transport_fault), {"content-type": "application/json"}, b'{"error": {"message": "a mishap"}}'
         if method != "GET":
             self._cloud.faults.before_effect(f"{self._name} {method}")
         answer = self._inner.send(method, url, headers, body)
         self._cloud.calls.append(f"{self._name} {method} {url.split('?')[0]}")
         if method != "GET" and answer[0] < 300:
             self._cloud.faults.effect(f"{self._name} {method}")
-        if mishap:
+        if transport_fault:
             raise TransportError("timed out")
         return answer
 
@@ -68,7 +68,7 @@ class LossyBus(LocalBus):
         self._cloud = cloud
 
     def cast(self, row: Call[Any, Any], request: Any, *, to: str = "", ctx: Context | None = None) -> None:
-        for _ in range({"": 1, "lost": 0, "doubled": 2}[self._cloud.faults.mishap("message", row.name)]):
+        for _ in range({"": 1, "lost": 0, "doubled": 2}[self._cloud.faults.transport_fault("message", row.name)]):
             super().cast(row, request, to=to, ctx=ctx)
 
 
@@ -80,7 +80,7 @@ def wrap_with_agent_kill(cloud: Cloud, keep_result: Callable[[CommandReport], No
         cloud.start_agent()
 
     def keep(report: CommandReport) -> None:
-        if cloud.faults.mishap("command", report.ticket.step):
+        if cloud.faults.transport_fault("command", report.ticket.step):
             cloud.process.pool.tasks.appendleft((restart, ()))
             raise RuntimeError("the agent is killed")
         keep_result(report)

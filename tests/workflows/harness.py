@@ -70,7 +70,7 @@ class Faults:
         if self.when == "after" and self.commits == self.at:
             self.fire()
 
-    def mishap(self, _kind: str, _what: str) -> str:
+    def transport_fault(self, _kind: str, _what: str) -> str:
         """Return the transport fault to inject here (see `transport_faults.py`), or an empty string for none."""
         return ""
 
@@ -104,11 +104,11 @@ class FaultyDatabase:
         with self._database.write() as connection:
             yield connection
             faults.committing()
-            mishap = faults.mishap("commit", "")
-            if mishap == "rolled back":
+            transport_fault = faults.transport_fault("commit", "")
+            if transport_fault == "rolled back":
                 raise _connection_lost()
         faults.committed(str(self.url.database))
-        if mishap:
+        if transport_fault:
             raise _connection_lost()
 
 

@@ -105,7 +105,7 @@ class ScenarioResult:
     of completion, those in the API database first. failed: the workflows that did not succeed.
     """
 
-    places: tuple[str, ...]
+    cloud_databases: tuple[str, ...]
     answered: int | None
     before: StateSummary
     after: StateSummary
@@ -126,13 +126,13 @@ class ScenarioRunner:
         self._begins: dict[tuple[Any, ...], tuple[Checkpoint, str]] = {}
         self._plain: dict[str, ScenarioResult] = {}
 
-    def begin(self, story: Scenario) -> tuple[Checkpoint, str]:
+    def begin(self, scenario: Scenario) -> tuple[Checkpoint, str]:
         """Return the starting checkpoint of a scenario and its server ID. Both are cached."""
-        key = (story.prepare, *story.after)
+        key = (scenario.prepare, *scenario.after)
         if key not in self._begins:
-            if story.after:
-                *before, last = story.after
-                checkpoint, server = self.begin(replace(story, after=tuple(before)))
+            if scenario.after:
+                *before, last = scenario.after
+                checkpoint, server = self.begin(replace(scenario, after=tuple(before)))
                 restore(self.cloud, checkpoint)
                 with _seeded(len(self._begins)):
                     server = BY_NAME[last].request(self.cloud, server) or server
@@ -140,73 +140,76 @@ class ScenarioRunner:
             else:
                 restore(self.cloud, self._empty)
                 with _seeded(len(self._begins)):
-                    server = story.prepare(self.cloud)
+                    server = scenario.prepare(self.cloud)
                     self.cloud.run()
             self._begins[key] = save(self.cloud), server
         return self._begins[key]
 
-    def plain(self, story: Scenario) -> ScenarioResult:
+    def plain(self, scenario: Scenario) -> ScenarioResult:
         """Return the cached result of the scenario without any disturbance."""
-        if story.name not in self._plain:
-            self._plain[story.name] = self.tell(story, FaultPoints())
-        return self._plain[story.name]
+        if scenario.name not in self._plain:
+            self._plain[scenario.name] = self.tell(scenario, FaultPoints())
+        return self._plain[scenario.name]
 
     def tell(
-        self, story: Scenario, faults: FaultPoints, *, change: Change | None = None, failed: bool = False
+        self, scenario: Scenario, faults: FaultPoints, *, change: Change | None = None, failed: bool = False
     ) -> ScenarioResult:
         """Run a scenario from its checkpoint to the end, and assert that no resource is leaked or missing.
 
         change: a modification of the steps of all workflows. failed: a workflow is expected to fail.
         """
         cloud = self.cloud
-        checkpoint, self.server = self.begin(story)
+        checkpoint, self.server = self.begin(scenario)
         restore(cloud, checkpoint, change)
         before, known = _summarize_state(cloud, self.server), _workflows(cloud)
         cloud.faults, faults.armed = faults, True
         with _seeded(_SCENARIO_SEED):
-            answered = self._request(story, faults)
+            answered = self._request(scenario, faults)
             cloud.run()
         faults.armed = False
         if faults.lost_wakeups:  # a workflow that polls can end without its event, which conductors prune later
             database, tables = cloud.api.database(cloud.cell1)
             with database.write() as connection:
                 Journal(database, tables, "pruning").prune(connection, 0, limit=0)
-        self._end(story, failed=failed, repaired=faults.repaired)
+        self._end(scenario, failed=failed, repaired=faults.repaired)
         after = _summarize_state(cloud, self.server)
         ran = [found for id_, found in _workflows(cloud).items() if id_ not in known]
         runs, not_done = tuple(name for name, _ in ran), tuple(name for name, state in ran if state != "done")
         return ScenarioResult(tuple(faults.passed), answered, before, after, self.server, runs, not_done)
 
     def survive(
-        self, story: Scenario, told: ScenarioResult, number: int, killed: Checkpoint, change: Change | None = None
+        self, scenario: Scenario, told: ScenarioResult, number: int, killed: Checkpoint, change: Change | None = None
     ) -> ScenarioResult:
         """Run the rest of a scenario whose process was killed at the fault point with this number."""
         restore(self.cloud, killed, change)
         answered = told.answered if told.answered is not None and told.answered < number else None
-        self._end(story, failed=change is not None)
+        self._end(scenario, failed=change is not None)
         return replace(
-            told, places=told.places[:number], answered=answered, after=_summarize_state(self.cloud, told.server)
+            told,
+            cloud_databases=told.cloud_databases[:number],
+            answered=answered,
+            after=_summarize_state(self.cloud, told.server),
         )
 
-    def _request(self, story: Scenario, faults: FaultPoints) -> int | None:
+    def _request(self, scenario: Scenario, faults: FaultPoints) -> int | None:
         """Send the request; return the number of fault points before its response, or None if a fault failed it."""
         try:
-            self.server = story.request(self.cloud, self.server) or self.server
+            self.server = scenario.request(self.cloud, self.server) or self.server
         except (KilonovaError, sa.exc.OperationalError):
             if not faults.fired:
                 raise
             return None
         return len(faults.passed)
 
-    def _end(self, story: Scenario, *, failed: bool, repaired: bool = False) -> None:
+    def _end(self, scenario: Scenario, *, failed: bool, repaired: bool = False) -> None:
         """Assert the cloud's invariants. repaired: run the reconcilers first if the invariants do not hold yet."""
         cloud = self.cloud
-        if failed and story.again:
+        if failed and scenario.again:
             cloud.change = None
             cloud.kill(whole=True)
             cloud.run()
             if self.server in get_live_servers(cloud):
-                story.request(cloud, self.server)
+                scenario.request(cloud, self.server)
                 cloud.run()
         changed = frozenset((self.server,)) if failed else frozenset()
         try:

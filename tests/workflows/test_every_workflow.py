@@ -16,21 +16,21 @@ from tests.workflows.workflow_scenarios import SCENARIOS, list_missing_scenarios
 
 SAMPLE = 2
 """How many faults of each kind the integration tier injects into a scenario."""
-ONE_PER_WORKFLOW = list({story.runs: story for story in reversed(SCENARIOS)}.values())
+ONE_PER_WORKFLOW = list({scenario.runs: scenario for scenario in reversed(SCENARIOS)}.values())
 
 
 def cases(stories, *, fast=(), sampled=None):
     """Parametrize `story` and `most`, the number of faults: one for those in `fast`, a sample, and all."""
     sampled = stories if sampled is None else sampled
     return pytest.mark.parametrize(
-        ("story", "most"),
+        ("scenario", "most"),
         [
-            *(pytest.param(story, 1, id=f"{story.name}-one") for story in fast),
+            *(pytest.param(scenario, 1, id=f"{scenario.name}-one") for scenario in fast),
             *(
-                pytest.param(story, SAMPLE, id=f"{story.name}-sample", marks=pytest.mark.integration)
-                for story in sampled
+                pytest.param(scenario, SAMPLE, id=f"{scenario.name}-sample", marks=pytest.mark.integration)
+                for scenario in sampled
             ),
-            *(pytest.param(story, None, id=f"{story.name}-all", marks=pytest.mark.full) for story in stories),
+            *(pytest.param(scenario, None, id=f"{scenario.name}-all", marks=pytest.mark.full) for scenario in stories),
         ],
     )
 
@@ -45,52 +45,55 @@ def test_workflows_that_override_others_wait_for_them_first() -> None:
     assert without == [], 'the first step must be Step("settle", others_end(), NOTHING, why=…)'
 
 
-@pytest.mark.parametrize("story", SCENARIOS, ids=lambda story: story.name)
-def test_undisturbed(walk, story):
-    told = walk.plain(story)
-    assert told.after.vm_state == story.ends
-    assert set(told.runs) >= set(story.runs)
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)
+def test_undisturbed(walk, scenario):
+    told = walk.plain(scenario)
+    assert told.after.vm_state == scenario.ends
+    assert set(told.runs) >= set(scenario.runs)
     assert told.failed == (), "a workflow failed though nothing disturbed it: see the log"
-    assert bool(told.server) == story.has_server
+    assert bool(told.server) == scenario.has_server
 
 
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW)
-def test_killed_anywhere(walk, story, most):
-    assert fault_injection.kill(walk, story, most=most) > 0
+def test_killed_anywhere(walk, scenario, most):
+    assert fault_injection.kill(walk, scenario, most=most) > 0
 
 
 @cases(ONE_PER_WORKFLOW, sampled=())
-def test_killed_anywhere_while_its_last_step_fails(walk, story, most):
-    own = [one for one in failures_of(walk, story) if one.workflow.name == story.runs[-1]]
-    assert fault_injection.kill(walk, story, [one for one in own if one.late and not one.retriable][-1], most) > 0
+def test_killed_anywhere_while_its_last_step_fails(walk, scenario, most):
+    own = [one for one in failures_of(walk, scenario) if one.workflow.name == scenario.runs[-1]]
+    assert fault_injection.kill(walk, scenario, [one for one in own if one.late and not one.retriable][-1], most) > 0
 
 
 @cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
-def test_taken_over_by_another_conductor_anywhere(walk, story, most):
-    assert disturb(walk, story, TAKE_OVER, most) > 0
+def test_taken_over_by_another_conductor_anywhere(walk, scenario, most):
+    assert disturb(walk, scenario, TAKE_OVER, most) > 0
 
 
-@cases([story for story in SCENARIOS if story.has_server], sampled=[one for one in ONE_PER_WORKFLOW if one.has_server])
-def test_deleted_anywhere(walk, story, most):
-    assert disturb(walk, story, DELETE, most) > 0
+@cases(
+    [scenario for scenario in SCENARIOS if scenario.has_server],
+    sampled=[one for one in ONE_PER_WORKFLOW if one.has_server],
+)
+def test_deleted_anywhere(walk, scenario, most):
+    assert disturb(walk, scenario, DELETE, most) > 0
 
 
-@cases([story for story in SCENARIOS if overrides_of(story)])
-def test_overridden_anywhere(walk, story, most):
-    for other in overrides_of(story):
-        assert disturb(walk, story, other, most) > 0
+@cases([scenario for scenario in SCENARIOS if overrides_of(scenario)])
+def test_overridden_anywhere(walk, scenario, most):
+    for other in overrides_of(scenario):
+        assert disturb(walk, scenario, other, most) > 0
 
 
 @cases(SCENARIOS, fast=ONE_PER_WORKFLOW)
-def test_failing_at_each_step(walk, story, most):
-    assert fault_injection.fail(walk, story, most) >= min(2, most or 2)
+def test_failing_at_each_step(walk, scenario, most):
+    assert fault_injection.fail(walk, scenario, most) >= min(2, most or 2)
 
 
 @cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
-def test_every_do_and_undo_twice(walk, story, most):
-    assert fault_injection.repeat(walk, story, most) >= 1
+def test_every_do_and_undo_twice(walk, scenario, most):
+    assert fault_injection.repeat(walk, scenario, most) >= 1
 
 
 @cases(SCENARIOS, sampled=ONE_PER_WORKFLOW)
-def test_with_a_transport_fault(walk, story, most):
-    assert transport_faults.inject_transport_faults(walk, story, everywhere=most is None) > 0
+def test_with_a_transport_fault(walk, scenario, most):
+    assert transport_faults.inject_transport_faults(walk, scenario, everywhere=most is None) > 0

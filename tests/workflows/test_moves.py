@@ -52,10 +52,10 @@ def configure(cloud: Cloud, **options: int) -> None:
     cloud.kill(whole=True)
 
 
-@pytest.mark.parametrize("story", ["resize", "revertResize", "evacuate"])
-def test_two_guests_of_a_server_never_run(walk: ScenarioRunner, story: str) -> None:
+@pytest.mark.parametrize("scenario", ["resize", "revertResize", "evacuate"])
+def test_two_guests_of_a_server_never_run(walk: ScenarioRunner, scenario: str) -> None:
     twice: list[str] = []
-    walk.tell(BY_NAME[story], FaultPoints(each=lambda: twice.extend(running_twice(walk.cloud))))
+    walk.tell(BY_NAME[scenario], FaultPoints(each=lambda: twice.extend(running_twice(walk.cloud))))
     assert twice == []
 
 
@@ -226,7 +226,7 @@ def test_a_server_in_the_wrong_cell_keeps_its_guest_and_changes_its_cell(cloud: 
 
 @pytest.mark.integration
 def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: ScenarioRunner) -> None:
-    story, refused = BY_NAME["change-cell"], []
+    scenario, refused = BY_NAME["change-cell"], []
 
     def lock() -> None:
         try:
@@ -234,7 +234,7 @@ def test_no_change_of_a_server_is_lost_while_it_changes_its_cell(walk: ScenarioR
         except servers.ChangingCell:
             refused.append(number)
 
-    for number in range(1, len(walk.plain(story).places) + 1):
-        walk.tell(story, FaultPoints(number, lock))
+    for number in range(1, len(walk.plain(scenario).cloud_databases) + 1):
+        walk.tell(scenario, FaultPoints(number, lock))
         assert bool(get_live_servers(walk.cloud)[walk.server][1].locked_by) == (number not in refused)
     assert refused

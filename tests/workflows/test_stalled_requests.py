@@ -42,12 +42,12 @@ def stall_next_request(monkeypatch, cloud, meanwhile):
 
 @pytest.mark.parametrize("name", CLEAN_AT_ONCE + RECONCILED)
 def test_nothing_changes_and_nothing_is_left(walk, name, monkeypatch):
-    story, faults = BY_NAME[name], FaultPoints(repaired=name in RECONCILED)
-    walk.begin(story)
+    scenario, faults = BY_NAME[name], FaultPoints(repaired=name in RECONCILED)
+    walk.begin(scenario)
     stall_next_request(monkeypatch, walk.cloud, lambda: setattr(faults, "fired", True))
-    told = walk.tell(story, faults)
+    told = walk.tell(scenario, faults)
     assert faults.fired
-    assert told.failed[:1] == story.runs[:1]
+    assert told.failed[:1] == scenario.runs[:1]
     assert told.after == told.before
 
 

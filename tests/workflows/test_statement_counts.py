@@ -94,15 +94,15 @@ MAX_COUNTS: Final = {
 """(statements, commits) of each scenario. Write the new numbers here when they have fallen."""
 
 
-@pytest.mark.parametrize("story", [PLAIN, *SCENARIOS], ids=lambda story: story.name)
-def test_a_scenario_costs_no_more_statements_than_before(walk: ScenarioRunner, story: Scenario) -> None:
-    verbs = [verb for text in _statements(walk, story) for verb in text.split()[:1]]
+@pytest.mark.parametrize("scenario", [PLAIN, *SCENARIOS], ids=lambda scenario: scenario.name)
+def test_a_scenario_costs_no_more_statements_than_before(walk: ScenarioRunner, scenario: Scenario) -> None:
+    verbs = [verb for text in _statements(walk, scenario) for verb in text.split()[:1]]
     commits = verbs.count("COMMIT")
-    assert (len(verbs) - commits, commits) == MAX_COUNTS[story.name], "see MOST"
+    assert (len(verbs) - commits, commits) == MAX_COUNTS[scenario.name], "see MOST"
 
 
-def _statements(walk: ScenarioRunner, story: Scenario) -> list[str]:
-    checkpoint, server = walk.begin(story)
+def _statements(walk: ScenarioRunner, scenario: Scenario) -> list[str]:
+    checkpoint, server = walk.begin(scenario)
     cloud = walk.cloud
     restore(cloud, checkpoint)
     texts: list[str] = []
@@ -123,7 +123,7 @@ def _statements(walk: ScenarioRunner, story: Scenario) -> list[str]:
     ids.seed(1000)  # so that each run takes the same way
     try:
         with counted():
-            story.request(cloud, server)
+            scenario.request(cloud, server)
         pool.run = run_counted  # type: ignore[method-assign]
         cloud.run()
     finally:

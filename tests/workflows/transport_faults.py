@@ -40,7 +40,7 @@ class TransportFault(FaultPoints):
         self.lost_wakeups = kind in ("message", "commit")
         self.occasions: dict[str, list[str]] = {one: [] for one in TRANSPORT_FAULTS}
 
-    def mishap(self, kind: str, what: str) -> str:
+    def transport_fault(self, kind: str, what: str) -> str:
         if not self.armed or self.fired:
             return ""
         stack = [caller for caller in callers() if not caller.startswith("clients/")]
@@ -61,22 +61,22 @@ def _select_faults(kind: str, occasions: int, everywhere: bool) -> list[tuple[in
     return [(1 + occasions * index // (len(ways) + 1), how) for index, how in enumerate(ways, 1) if occasions]
 
 
-def inject_transport_faults(walk: ScenarioRunner, story: Scenario, *, everywhere: bool) -> int:
+def inject_transport_faults(walk: ScenarioRunner, scenario: Scenario, *, everywhere: bool) -> int:
     """Run a scenario repeatedly, with one transport fault each time. Returns the number of faults."""
-    walk.plain(story)  # clients ask for some things only the first time
-    counting, findings, made = TransportFault(), Findings(story), 0
-    plain = walk.tell(story, counting)
+    walk.plain(scenario)  # clients ask for some things only the first time
+    counting, findings, made = TransportFault(), Findings(scenario), 0
+    plain = walk.tell(scenario, counting)
     for kind, occasions in counting.occasions.items():
         for number, how in _select_faults(kind, len(occasions), everywhere):
             if how == "403" and occasions[number - 1].startswith("DELETE http://images/"):
                 continue  # the answer for an image that its user has protected, which is to stay
             with findings.after(f"{kind} {number} ({occasions[number - 1]}) {how}"):
                 faults = TransportFault(kind, number, how)
-                told = walk.tell(story, faults, failed=kind == "request")
+                told = walk.tell(scenario, faults, failed=kind == "request")
                 assert faults.fired, "the fault was not made"
                 made += 1
                 if kind == "request":
-                    _assert_allowed_failure_state(story, told)
+                    _assert_allowed_failure_state(scenario, told)
                 elif told.server == plain.server:  # else its user has not learnt the id of the new server
                     _assert_carried_out(told, plain)
     findings.report()

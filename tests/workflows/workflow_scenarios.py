@@ -381,13 +381,13 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("forget_host", None, prepare=_no_server, start=_delete_host),
 )  # fmt: skip
 
-BY_NAME: Final = {story.name: story for story in SCENARIOS}
+BY_NAME: Final = {scenario.name: scenario for scenario in SCENARIOS}
 
 
 def list_missing_scenarios(workflows: Iterable[AnyWorkflow], actions: Iterable[Action]) -> list[str]:
     """Return a hint on what to add, and where, for each workflow and action that no scenario runs."""
     started = [row for row in actions if row.workflow]
-    known = {name for story in SCENARIOS for name in story.runs} | {row.workflow for row in started}
+    known = {name for scenario in SCENARIOS for name in scenario.runs} | {row.workflow for row in started}
     where = "to SCENARIOS in tests/workflows/workflow_scenarios.py, so that the tests run it with every fault."
     return [
         f'No scenario runs the action {row.name}: add Scenario("{row.name}", <the vm_state after it>) {where}'

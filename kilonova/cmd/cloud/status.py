@@ -48,8 +48,8 @@ def _list_port_forwards(path: Path) -> list[dict[str, Any]]:
     """Return the floating IP ports that the control plane forwards on this machine, with their server names."""
     from kilonova.embedded.network.dataplane import port_forwards_file
 
-    with qemu_guests.open_namespace(path) as yard:
-        forwards = [forward._asdict() for forward in port_forwards_file.read(yard.directory)]
+    with qemu_guests.open_namespace(path) as rootless:
+        forwards = [forward._asdict() for forward in port_forwards_file.read(rootless.directory)]
     names = _get_server_names(path) if forwards else {}
     return [forward | {"name": names.get(forward["server"])} for forward in forwards]
 

@@ -39,9 +39,9 @@ class QemuHosts:
     """
 
     def __init__(self, settings: AllInOneSettings, conf: Any, sources: Sources) -> None:
-        self.yard = RootlessNamespace(settings.state_dir / NAMESPACE_DIR).open()
+        self.rootless = RootlessNamespace(settings.state_dir / NAMESPACE_DIR).open()
         options = LibvirtSettings.from_conf(conf)
-        kvm = options.virt_type == "kvm" and machine_probe.has_kvm(self.yard) and machine_probe.is_kvm_usable()
+        kvm = options.virt_type == "kvm" and machine_probe.has_kvm(self.rootless) and machine_probe.is_kvm_usable()
         options = replace(options, virt_type="kvm" if kvm else "qemu")
         self._hosts = [
             self._create_host(number + 1, settings.hosts, options, sources) for number in range(settings.hosts)
@@ -51,18 +51,20 @@ class QemuHosts:
 
     def start_daemons(self) -> None:
         """Start one libvirt daemon for each host, and stop the daemons of other hosts."""
-        libvirtd.stop_others(self.yard, [host.name for host in self._hosts])
+        libvirtd.stop_others(self.rootless, [host.name for host in self._hosts])
         for number, host in enumerate(self._hosts, 1):
             home = host.instances_path.parent
-            libvirtd.start(self.yard, host.name, number, home, kvm=host.settings.virt_type == "kvm")
+            libvirtd.start(self.rootless, host.name, number, home, kvm=host.settings.virt_type == "kvm")
 
     def create_parts(self, embedded: EmbeddedServices, metadata: WsgiApp, secret: str) -> list[Any]:
         """Return the components to start between the embedded services and the agent: data plane, guest resume.
 
         secret: signs metadata requests.
         """
-        proxy = MetadataProxy(self.yard, metadata, partial(sign, secret))
-        data_plane = DataPlane(self.yard, embedded.network, proxy, {host.name: host.tap_prefix for host in self._hosts})
+        proxy = MetadataProxy(self.rootless, metadata, partial(sign, secret))
+        data_plane = DataPlane(
+            self.rootless, embedded.network, proxy, {host.name: host.tap_prefix for host in self._hosts}
+        )
         return [data_plane, Part(self.resume_guests, lambda: None)]
 
     def is_migrating(self) -> bool:
@@ -87,8 +89,8 @@ class QemuHosts:
             all_guests.resume(host, _get_resume_path(host))
 
     def _create_host(self, number: int, count: int, options: LibvirtSettings, sources: Sources) -> Hypervisor:
-        home = _get_host_dir(self.yard.directory.parent, number)
-        daemon = libvirtd.get_daemon(self.yard, number)
+        home = _get_host_dir(self.rootless.directory.parent, number)
+        daemon = libvirtd.get_daemon(self.rootless, number)
         (home / "instances").mkdir(parents=True, exist_ok=True)
         return Hypervisor(
             name=home.name,
@@ -110,7 +112,7 @@ class QemuHosts:
 
     def _run(self, argv: Sequence[str]) -> str:
         try:
-            return self.yard.run(argv)
+            return self.rootless.run(argv)
         except SupervisorUnreachable as error:
             raise HypervisorUnreachable from error
 

@@ -61,7 +61,7 @@ def broken(tmp_path: Path, *faults: str) -> SimulatedDriver:
 
 
 @pytest.fixture
-def bench(driver: SimulatedDriver, tmp_path: Path) -> DriverHarness:
+def harness(driver: SimulatedDriver, tmp_path: Path) -> DriverHarness:
     path = str(tmp_path / "guests.db")
 
     def shut_down(server: str) -> None:
@@ -89,8 +89,8 @@ def bench(driver: SimulatedDriver, tmp_path: Path) -> DriverHarness:
 @pytest.mark.parametrize(
     "rule", [one for one in conformance.RULES if one.protocol != protocols.Health], ids=lambda rule: rule.name
 )
-def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, bench: DriverHarness) -> None:
-    rule.check(bench)
+def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, harness: DriverHarness) -> None:
+    rule.check(harness)
 
 
 @pytest.mark.parametrize(
@@ -105,12 +105,12 @@ def test_the_simulated_driver_keeps_the_rules_of_drivers(rule: Rule, bench: Driv
     ],
 )
 def test_a_driver_that_does_nothing_breaks_the_rules(
-    method: str, rule: str, bench: DriverHarness, monkeypatch: pytest.MonkeyPatch
+    method: str, rule: str, harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = GuestState("", "", states.NOSTATE)
     monkeypatch.setattr(SimulatedDriver, method, lambda *_, **__: state)
     with pytest.raises(AssertionError):
-        next(one for one in conformance.RULES if one.name == rule).check(bench)
+        next(one for one in conformance.RULES if one.name == rule).check(harness)
 
 
 def test_a_protocol_that_a_driver_leaves_out_is_unsupported() -> None:

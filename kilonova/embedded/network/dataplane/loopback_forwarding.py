@@ -56,8 +56,8 @@ def _find_open_ports(port: Port) -> set[int]:
 class LoopbackForwarder:
     """The forwarder that listens on the host's loopback and relays connections to floating IPs."""
 
-    def __init__(self, yard: RootlessNamespace) -> None:
-        self._yard = yard
+    def __init__(self, rootless: RootlessNamespace) -> None:
+        self._rootless = rootless
         self.listeners = Listeners[Forward]("floating-ips", self._relay, lambda to, _: to.address, _MAX_CONNECTIONS)
 
     def update(self, forwards: list[Forward]) -> None:
@@ -73,11 +73,11 @@ class LoopbackForwarder:
                 self.listeners.add(forward, listener)
         ports = {forward: listener.getsockname()[1] for forward, listener in sockets.items()}
         port_forwards_file.write(
-            self._yard.directory, [entry._replace(host_port=ports.get(entry)) for entry in sorted(forwards)]
+            self._rootless.directory, [entry._replace(host_port=ports.get(entry)) for entry in sorted(forwards)]
         )
 
     def _relay(self, forward: Forward, client: socket.socket, _peer: str) -> None:
-        with self._yard.connect((forward.address, forward.port)) as guest:
+        with self._rootless.connect((forward.address, forward.port)) as guest:
             for end in (client, guest):
                 end.settimeout(None)
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

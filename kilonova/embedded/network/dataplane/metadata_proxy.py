@@ -60,9 +60,9 @@ class MetadataProxy:
     """
 
     def __init__(
-        self, yard: RootlessNamespace, app: Callable[..., Iterable[bytes]], sign: Callable[[str], str]
+        self, rootless: RootlessNamespace, app: Callable[..., Iterable[bytes]], sign: Callable[[str], str]
     ) -> None:
-        self._yard, self._app, self._sign = yard, app, sign
+        self._rootless, self._app, self._sign = rootless, app, sign
         self._ports: dict[tuple[str, str], Port] = {}
         self.listeners = Listeners("metadata-proxy", self._serve, self._find_port_id, _MAX_CONNECTIONS)
 
@@ -90,7 +90,9 @@ class MetadataProxy:
             with result.attempt(listener.network):
                 self.listeners.add(
                     listener,
-                    self._yard.listen((listener.address, 80), netns=names.format_network_namespace(listener.network)),
+                    self._rootless.listen(
+                        (listener.address, 80), netns=names.format_network_namespace(listener.network)
+                    ),
                 )
 
     def _find_port_id(self, listener: _Listener, peer: str) -> str | None:

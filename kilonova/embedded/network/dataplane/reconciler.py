@@ -58,9 +58,9 @@ class Reconciler:
     It caches the applied state only to skip work, and discovers existing objects by their names.
     """
 
-    def __init__(self, yard: RootlessNamespace) -> None:
-        self._yard = yard
-        self._outer = Ruleset(yard, None)
+    def __init__(self, rootless: RootlessNamespace) -> None:
+        self._rootless = rootless
+        self._outer = Ruleset(rootless, None)
         self._rulesets: dict[str, Ruleset] = {}
         self._built: dict[str, Namespace] = {}
 
@@ -85,9 +85,9 @@ class Reconciler:
         servers = {
             names.format_dhcp_daemon(net.id): line for net in topology.networks if (line := dhcp.build_command(net))
         }
-        for daemon in self._yard.list_daemons():
+        for daemon in self._rootless.list_daemons():
             if daemon.startswith(names.DHCP_PREFIX) and daemon not in servers:
-                self._yard.stop_daemon(daemon)
+                self._rootless.stop_daemon(daemon)
         seen = self._reconcile_outer_links(topology.networks, list(spaces.values()), result)
         for network in topology.networks:
             with result.attempt(network.id):
@@ -126,7 +126,7 @@ class Reconciler:
     def _find_incomplete(self, namespaces: set[str]) -> set[str]:
         """Return the namespaces that are only an empty file, left by an interrupted `ip netns add`."""
         files = [f"/run/netns/{name}" for name in namespaces]
-        kinds = self._yard.run(["stat", "--file-system", "--format=%T", *files]).splitlines() if files else []
+        kinds = self._rootless.run(["stat", "--file-system", "--format=%T", *files]).splitlines() if files else []
         return {name for name, kind in zip(namespaces, kinds, strict=True) if kind == "tmpfs"}
 
     def _reconcile_network(
@@ -142,7 +142,7 @@ class Reconciler:
         if space is not None:
             self._reconcile_namespace(space)
             if server is not None:
-                self._yard.ensure_daemon(names.format_dhcp_daemon(network.id), server, netns=space.name)
+                self._rootless.ensure_daemon(names.format_dhcp_daemon(network.id), server, netns=space.name)
             result.cables[network.id] = seen[space.cables[0].name]["ifindex"]
         self._outer.write({f"bridge {network.bridge}": bridge_rules.build_table(network, taps)})
         plugged = [Link(tap, master=network.bridge) for own in taps.values() for tap in own]
@@ -152,7 +152,7 @@ class Reconciler:
     def _reconcile_namespace(self, space: Namespace) -> None:
         if self._built.get(space.name) == space:
             return
-        rules = self._rulesets.setdefault(space.name, Ruleset(self._yard, space.name))
+        rules = self._rulesets.setdefault(space.name, Ruleset(self._rootless, space.name))
         before = self._built.pop(space.name, None)
         if before is None:
             rules.refresh()
@@ -165,13 +165,15 @@ class Reconciler:
             deletions, additions = links.build_route_commands(space.routes, routes)
             self._run_ip(space.name, [*deletions, *links.build_link_commands(space.links, seen), *additions])
             for version, marks in space.marks.items():
-                existing_rules = json.loads(self._yard.run(["ip", f"-{version}", "-json", "rule"], netns=space.name))
+                existing_rules = json.loads(
+                    self._rootless.run(["ip", f"-{version}", "-json", "rule"], netns=space.name)
+                )
                 self._run_ip(space.name, fwmark_routing.build_commands(version, marks, existing_rules), f"-{version}")
         self._built[space.name] = space
 
     def _inspect(self, netns: str | None, listing: str) -> tuple[dict[str, IpRecord], list[IpRecord]]:
         """Return a namespace's links by name, and the parsed output of the `ip` command `listing`."""
-        output = self._yard.run(["ip", "-json", "-batch", "-"], netns=netns, input=f"address show\n{listing}\n")
+        output = self._rootless.run(["ip", "-json", "-batch", "-"], netns=netns, input=f"address show\n{listing}\n")
         seen, _, listed = output.strip().partition("\n")
         return {link["ifname"]: link for link in json.loads(seen)}, json.loads(listed or "[]")
 
@@ -179,11 +181,11 @@ class Reconciler:
         """Run a batch of `ip` commands in a namespace, continuing after failures."""
         if commands:
             LOG.debug("In %s: ip %s", netns or "the outer namespace", "; ".join(commands))
-            self._yard.run(["ip", *options, "-force", "-batch", "-"], netns=netns, input="\n".join(commands) + "\n")
+            self._rootless.run(["ip", *options, "-force", "-batch", "-"], netns=netns, input="\n".join(commands) + "\n")
 
     def _set_sysctls(self, netns: str | None, values: Mapping[str, int]) -> None:
         lines = "".join(f"{key} {value}\n" for key, value in values.items())
-        self._yard.run(["sh", "-ec", _SET_SYSCTLS], netns=netns, input=lines)
+        self._rootless.run(["sh", "-ec", _SET_SYSCTLS], netns=netns, input=lines)
 
 
 def _find_taps(network: Network, seen: Mapping[str, IpRecord]) -> dict[str, list[str]]:

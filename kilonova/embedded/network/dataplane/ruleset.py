@@ -25,14 +25,14 @@ class Ruleset:
     All methods raise an OSError if `nft` fails.
     """
 
-    def __init__(self, yard: RootlessNamespace, netns: str | None) -> None:
-        self._yard, self._netns = yard, netns
+    def __init__(self, rootless: RootlessNamespace, netns: str | None) -> None:
+        self._rootless, self._netns = rootless, netns
         self._written: dict[str, Table] = {}
         self._listed: dict[str, str] = {}  # nft's listing differs from the text that was written
 
     def refresh(self) -> None:
         """Reload the tables from the kernel, and invalidate the cached definition of each that has changed."""
-        current = dict(_TABLE.findall(self._yard.run(["nft", "--stateless", "list", "ruleset"], netns=self._netns)))
+        current = dict(_TABLE.findall(self._rootless.run(["nft", "--stateless", "list", "ruleset"], netns=self._netns)))
         for name, _ in current.items() ^ self._listed.items():
             self._written.pop(name.removesuffix(_ALTERNATE_SUFFIX), None)
         self._listed = current
@@ -67,7 +67,7 @@ class Ruleset:
             scripts.append(scripts.pop() + step if fits else step)
         try:
             for script in scripts:
-                self._yard.run(["nft", "-f", "-"], netns=self._netns, input=script)
+                self._rootless.run(["nft", "-f", "-"], netns=self._netns, input=script)
         finally:
             if scripts:
                 self.refresh()

@@ -36,10 +36,10 @@ class DataPlane:
     """
 
     def __init__(
-        self, yard: RootlessNamespace, api: NetworkContext, metadata: MetadataProxy, tap_prefixes: Mapping[str, str]
+        self, rootless: RootlessNamespace, api: NetworkContext, metadata: MetadataProxy, tap_prefixes: Mapping[str, str]
     ) -> None:
-        self._yard, self._api, self._metadata, self._tap_prefixes = yard, api, metadata, tap_prefixes
-        self._loopback, self._reconciler = loopback_forwarding.LoopbackForwarder(yard), Reconciler(yard)
+        self._rootless, self._api, self._metadata, self._tap_prefixes = rootless, api, metadata, tap_prefixes
+        self._loopback, self._reconciler = loopback_forwarding.LoopbackForwarder(rootless), Reconciler(rootless)
         self._identity: object = None
         self._failures: dict[str, str] = {}
         self._next_thorough, self._stopping = 0.0, False
@@ -79,8 +79,8 @@ class DataPlane:
             return failures
 
     def _run_pass(self, thorough: bool) -> ReconcileResult:
-        if (identity := self._yard.get_identity()) != self._identity:
-            self._identity, self._reconciler, thorough = identity, Reconciler(self._yard), True
+        if (identity := self._rootless.get_identity()) != self._identity:
+            self._identity, self._reconciler, thorough = identity, Reconciler(self._rootless), True
             self._metadata.update((), ReconcileResult())
         rows = desired_state.read(self._api.database)
         topology = desired_state.build_topology(rows)
@@ -123,12 +123,12 @@ class DataPlane:
                     selector.select(_WATCH_INTERVAL)
 
     def _follow_links(self, selector: selectors.BaseSelector) -> None:
-        environment = self._yard.get_identity(), external_gateway.read_host_addresses()
-        with self._yard.open_link_events() as events:
+        environment = self._rootless.get_identity(), external_gateway.read_host_addresses()
+        with self._rootless.open_link_events() as events:
             selector.register(events, selectors.EVENT_READ)
             self._api.changed.set()
             while not self._stopping and environment == (
-                self._yard.get_identity(),
+                self._rootless.get_identity(),
                 external_gateway.read_host_addresses(),
             ):
                 if selector.select(_WATCH_INTERVAL):
