@@ -302,7 +302,9 @@ _ERROR = (states.ERROR,)
 
 SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("create", states.ACTIVE, prepare=_no_server, start=_create, fails=_ERROR, workflows=("boot", "build")),
-    Scenario("create without a host", states.ERROR, prepare=_no_server, start=_create_without_host, workflows=("boot",)),
+    Scenario(
+        "create without a host", states.ERROR, prepare=_no_server, start=_create_without_host, workflows=("boot",),
+    ),
     Scenario("build_with_accelerators", states.ACTIVE, prepare=_accelerators, start=_create_accelerated, fails=_ERROR),
     Scenario("delete", None, start=_delete, again=True),
     Scenario("delete without a host", None, prepare=_no_server, after=("create without a host",), start=_delete,
@@ -357,7 +359,8 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("stop with a share", states.STOPPED, after=("os-stop", "attach-share", "start with a share"), start=_stop,
           workflows=("power",)),
     Scenario("shelve", states.SHELVED, start=move_requests.shelve),
-    Scenario("shelve a server on a volume", states.SHELVED_OFFLOADED, prepare=server_on_a_volume, start=move_requests.shelve,
+    Scenario("shelve a server on a volume", states.SHELVED_OFFLOADED, prepare=server_on_a_volume,
+       start=move_requests.shelve,
           fails=(states.SHELVED,), workflows=("shelve", "offload")),
     Scenario("shelveOffload", states.SHELVED_OFFLOADED, after=("shelve",), start=move_requests.offload),
     Scenario("unshelve-on-host", states.ACTIVE, after=("shelve",), start=move_requests.unshelve),
@@ -365,7 +368,8 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("resize", states.RESIZED, prepare=move_requests.server_with_bandwidth, start=move_requests.resize),
     Scenario("confirmResize", states.ACTIVE, prepare=move_requests.server_with_bandwidth, after=("resize",),
           start=move_requests.confirm),
-    Scenario("revertResize", states.ACTIVE, prepare=move_requests.server_with_bandwidth, after=("resize",), start=move_requests.revert,
+    Scenario("revertResize", states.ACTIVE, prepare=move_requests.server_with_bandwidth, after=("resize",),
+       start=move_requests.revert,
           fails=_ERROR),
     Scenario("resize on its host", states.RESIZED, prepare=move_requests.server_bound_to_its_host,
           start=move_requests.resize_on_its_host, workflows=("resize",)),
@@ -374,8 +378,14 @@ SCENARIOS: Final[tuple[Scenario, ...]] = (
     Scenario("migrate", states.RESIZED, after=("os-stop",), start=move_requests.migrate_to_an_alternate),
     Scenario("confirm-after-reset", states.ACTIVE, prepare=move_requests.server_reset_after_a_resize,
           start=move_requests.confirm_after_reset),
-    Scenario("change-cell", states.ACTIVE, prepare=move_requests.server_in_the_wrong_cell, start=move_requests.change_cell, again=True),
-    Scenario("evacuate", states.ACTIVE, prepare=move_requests.server_on_a_dead_host, start=move_requests.evacuate, fails=_ERROR),
+    Scenario(
+        "change-cell", states.ACTIVE, prepare=move_requests.server_in_the_wrong_cell, start=move_requests.change_cell,
+        again=True,
+    ),
+    Scenario(
+        "evacuate", states.ACTIVE, prepare=move_requests.server_on_a_dead_host, start=move_requests.evacuate,
+        fails=_ERROR,
+    ),
     Scenario("delete_volumes", None, prepare=_only_a_volume, start=_delete_unscheduled),
     Scenario("mirror_aggregates", None, prepare=_no_server, start=_join_aggregate),
     Scenario("forget_host", None, prepare=_no_server, start=_delete_host),

@@ -14,7 +14,9 @@ _SNAPSHOT = {"snapshot": {"volume_id": "<lone volume>"}}
 _LABEL = {"metadata": {"colour": "colour"}}
 
 THINGS = {
-    "image": ResourceRecipe("/v2/images?name=cirros-0.6.3-x86_64-disk", None, "images.0.id", method="GET", service="/image"),
+    "image": ResourceRecipe(
+        "/v2/images?name=cirros-0.6.3-x86_64-disk", None, "images.0.id", method="GET", service="/image",
+    ),
     "volume": ResourceRecipe(f"{_MEMBERS}/volumes", _VOLUME, "volume.id"),
     "lone volume": ResourceRecipe(f"{_MEMBERS}/volumes", {"volume": {"size": 1}}, "volume.id", once=True),
     "full volume": ResourceRecipe(f"{_MEMBERS}/volumes", {"volume": {"size": 1, "metadata": labels(256)}}, "volume.id"),
@@ -26,7 +28,8 @@ THINGS = {
     "snapshot label": ResourceRecipe(f"{_MEMBERS}/snapshots/<snapshot>/metadata", _LABEL, "metadata.colour"),
     "attachment": ResourceRecipe(f"{_MEMBERS}/attachments", _ATTACHMENT, "attachment.id"),
     "attaching volume": ResourceRecipe(f"{_MEMBERS}/attachments", _ATTACHMENT, "attachment.volume_id", once=True),
-    "image label": ResourceRecipe(f"{_MEMBERS}/volumes/<volume>/action", {"os-set_image_metadata": _LABEL}, "metadata.colour",
+    "image label": ResourceRecipe(f"{_MEMBERS}/volumes/<volume>/action", {"os-set_image_metadata": _LABEL},
+       "metadata.colour",
                          once=True),
     "type": ResourceRecipe(f"{_OWN}/types", {"volume_type": {"name": "<new>", "extra_specs": {"multiattach": "x"}}},
                   "volume_type.id", by="admin"),

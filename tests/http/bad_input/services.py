@@ -66,16 +66,28 @@ def _get_boundary_versions(versions: Versions) -> tuple[str, ...]:
 
 
 TARGETS = (
-    Target("compute", "/compute/v2.1", "kilonova.api.compute.operations", _get_boundary_versions(compute.VERSIONS), _get_compute_error_message),
-    Target("placement", "/placement", "kilonova.placement.app", _get_boundary_versions(placement.VERSIONS), _get_placement_error_message),
-    Target("scheduler", "/scheduler", "kilonova.api.scheduler.app", _get_boundary_versions(scheduler.VERSIONS), _get_compute_error_message),
+    Target(
+        "compute", "/compute/v2.1", "kilonova.api.compute.operations", _get_boundary_versions(compute.VERSIONS),
+        _get_compute_error_message,
+    ),
+    Target(
+        "placement", "/placement", "kilonova.placement.app", _get_boundary_versions(placement.VERSIONS),
+        _get_placement_error_message,
+    ),
+    Target(
+        "scheduler", "/scheduler", "kilonova.api.scheduler.app", _get_boundary_versions(scheduler.VERSIONS),
+        _get_compute_error_message,
+    ),
     Target("identity", "/identity", "kilonova.embedded.identity.app", (None,), lambda d: str(d["error"]["message"])),
     Target("image", "/image", "kilonova.embedded.images.app", (None,), _get_image_error_message),
     Target(
         "network", "/networking", "kilonova.embedded.network.app", (None,),
         lambda document: str(document["NeutronError"]["message"]),
     ),
-    Target("volume", "/volume", "kilonova.embedded.volumes.app", _get_boundary_versions(volumes.VERSIONS)[-1:], _get_compute_error_message),
+    Target(
+        "volume", "/volume", "kilonova.embedded.volumes.app", _get_boundary_versions(volumes.VERSIONS)[-1:],
+        _get_compute_error_message,
+    ),
 )  # fmt: skip
 BY_NAME = {target.name: target for target in TARGETS}
 
