@@ -12,10 +12,10 @@ from typing import Final
 import sqlalchemy as sa
 
 from kilonova.db import api_schema, cell_schema
+from kilonova.embedded.database_access import open_tables
 from kilonova.embedded.identity import tables as identity
 from kilonova.embedded.images import tables as images
 from kilonova.embedded.network import tables as network
-from kilonova.embedded.store import open_tables
 from kilonova.embedded.volumes import tables as volumes
 from kilonova.placement.store import schema as placement
 from kilonova.sql import migrate

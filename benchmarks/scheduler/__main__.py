@@ -22,10 +22,10 @@ from benchmarks.scheduler.dataset import Region, RequestKind, build_request_kind
 from kilonova.bus.calls import SelectDestinations
 from kilonova.core import ids
 from kilonova.core.context import Context
+from kilonova.scheduler.decision_trace import RecentTraces
 from kilonova.scheduler.host_cache import HostCache
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from kilonova.scheduler.trace import RecentTraces
 
 BATCH = 100
 DOWN_AFTER = 86400

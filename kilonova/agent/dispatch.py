@@ -22,7 +22,7 @@ import msgspec
 
 from kilonova.agent.claims import Claims
 from kilonova.agent.commands import COMMANDS, Command, CommandUnfinished
-from kilonova.agent.state import AgentState
+from kilonova.agent.persistent_state import AgentState
 from kilonova.bus import calls
 from kilonova.bus.calls import CommandReport
 from kilonova.bus.guest_commands import CommandId

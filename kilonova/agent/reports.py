@@ -13,8 +13,8 @@ from datetime import timedelta
 
 from kilonova.agent import inventory
 from kilonova.agent.claims import NO_FREE_RESOURCES, Claims, FreeResources
+from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.state import AgentState
 from kilonova.bus import calls
 from kilonova.bus.calls import AgentHeartbeat, HeartbeatReply, HostReport, HostReports
 from kilonova.bus.interface import Bus

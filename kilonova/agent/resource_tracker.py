@@ -16,9 +16,9 @@ from typing import Any, Final, Protocol
 
 from kilonova.agent import inventory
 from kilonova.agent.inventory import Provider
+from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.state import AgentState
-from kilonova.core import clock, context, seeds
+from kilonova.core import clock, context, seeded_random
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.core.pci.placement import provider_uuid
@@ -97,7 +97,7 @@ class ResourceTracker:
                 if host not in self._queued and self._differs(host):
                     self._queue.append(host)
                     self._queued.add(host)
-            worker_count = min(1 if run_token.is_enabled() or seeds.is_seeded() else _WORKERS, len(self._queue))
+            worker_count = min(1 if run_token.is_enabled() or seeded_random.is_seeded() else _WORKERS, len(self._queue))
             while not self._stopping.is_set() and len(self._threads) < worker_count:
                 self._threads.add(threads.start("agent-tracker", self._work))
 

@@ -30,11 +30,11 @@ from kilonova.agent.dispatch import Dispatcher
 from kilonova.agent.image_caching import ImagePrecacher
 from kilonova.agent.live_migration import LiveMigrations
 from kilonova.agent.periodic import PeriodicTasks, Task
+from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.power_state_sync import PowerStateReporter
 from kilonova.agent.reports import Reporter, ReportResult
 from kilonova.agent.resource_tracker import FIRST_BATCH_SIZE, Providers, ResourceTracker
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.state import AgentState
 from kilonova.bus import calls
 from kilonova.bus.calls import (
     CacheImages,
@@ -55,7 +55,7 @@ from kilonova.bus.consoles import ConsoleAccess, GetConsoleAddress
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import steer_migration
-from kilonova.core import clock, seeds
+from kilonova.core import clock, seeded_random
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, Unavailable
 from kilonova.virt.driver import (
@@ -285,7 +285,7 @@ class Agent:
         a random seed it is always sent at once, so that heartbeat timing cannot affect scheduling.
         """
         self._reporter.mark_changed(host)
-        if self._registered.is_set() and (self._claims.has_dedicated_hardware(host) or seeds.is_seeded()):
+        if self._registered.is_set() and (self._claims.has_dedicated_hardware(host) or seeded_random.is_seeded()):
             try:
                 self._tracker.update([host])  # each guest adds to `HostState.overhead_mb`
                 self._apply_results(self._reporter.report_changed())

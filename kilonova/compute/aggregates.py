@@ -13,7 +13,7 @@ from kilonova.cells.cell_databases import API
 from kilonova.clients.placement import ProviderConflict, ProviderNotFound
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import JournaledCall, hold
+from kilonova.compute.crash_safe_call import JournaledCall, hold
 from kilonova.core import ids
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, Invalid, KilonovaError, NotFound, Unavailable

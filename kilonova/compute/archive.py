@@ -13,7 +13,7 @@ from typing import Final
 
 from kilonova.cells.cell_databases import Cell, Cells
 from kilonova.db.queries import archive as queries
-from kilonova.db.queries import requests
+from kilonova.db.queries import build_requests
 
 SERVER_BATCH_SIZE: Final = 50
 ROW_BATCH_SIZE: Final = 1000
@@ -45,7 +45,7 @@ def _delete_api_records(cells: Cells, cell: Cell, uuids: list[str]) -> None:
     with cells.api.write() as connection:
         mapped_to_cell, still_counted = queries.list_mapped(connection, uuids, cell.uuid)
         for uuid in still_counted:
-            requests.queue_delete(connection, uuid)
+            build_requests.queue_delete(connection, uuid)
         if mapped_to_cell:
             queries.delete_api_rows(connection, mapped_to_cell)
 

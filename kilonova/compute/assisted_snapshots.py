@@ -9,9 +9,9 @@ from __future__ import annotations
 import msgspec
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.lookup import load_from_cells
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid

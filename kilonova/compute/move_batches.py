@@ -15,9 +15,9 @@ from msgspec.structs import replace
 from kilonova.bus.calls import PlanMoves, plan_moves
 from kilonova.compute import hosts, services
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import actions, moves
-from kilonova.compute.servers.moves import Move
-from kilonova.compute.workflow_wakeup import wake
+from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.servers import actions, migration_setup
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid, NotFound
@@ -136,7 +136,7 @@ def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
     host_servers = sorted(servers.list_on_host(cell.database, host), key=lambda server: server.id)
     reasons = {server.uuid: find_obstacle(api, ctx, kind, server) for server in host_servers}
     specs = {
-        server.uuid: moves.build_request_spec(api, server, cell.uuid, Move())
+        server.uuid: migration_setup.build_request_spec(api, server, cell.uuid, Move())
         for server in host_servers
         if reasons[server.uuid] is None
     }

@@ -14,7 +14,7 @@ from kilonova.compute import accelerators, flavors, images
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.flavors import FlavorFilter, FlavorUnusable
 from kilonova.compute.images import ImageUnusable
-from kilonova.compute.servers import destination, flavor_image_validation
+from kilonova.compute.servers import flavor_image_validation, requested_destination
 from kilonova.compute.servers.group_membership import resolve_group_hint
 from kilonova.core import ids
 from kilonova.core.context import Context
@@ -22,7 +22,7 @@ from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.scheduling.capacity import Capacity
 from kilonova.core.scheduling.decision import Decision
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
-from kilonova.db.queries import requests
+from kilonova.db.queries import build_requests
 
 
 class DryRunRequestEmpty(Invalid):
@@ -84,7 +84,7 @@ def build_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> Request
         changes["image"] = find_image(api, ctx, request.image)
     is_new_server = request.spec is None and request.server is None
     if is_new_server or request.availability_zone is not None:
-        target = destination.resolve(api, request.availability_zone, None, None, may_force=True)
+        target = requested_destination.resolve(api, request.availability_zone, None, None, may_force=True)
         changes |= {
             "availability_zone": target.zone,
             "force_hosts": target.force_hosts,
@@ -120,7 +120,7 @@ def _load_base_spec(api: ApiContext, ctx: Context, request: DryRunRequest) -> Re
             raise RequestSpecInvalid(reason=str(error).replace("`", "")) from None
     if request.server is not None:
         server = ids.canonical_uuid(request.server)
-        specs = requests.get_specs(api.cells.api, [server])
+        specs = build_requests.get_specs(api.cells.api, [server])
         if server not in specs:
             raise RequestSpecNotFound(server=server)
         return specs[server]

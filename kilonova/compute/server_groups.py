@@ -13,8 +13,8 @@ from kilonova.compute.cell_fanout import query_cell
 from kilonova.core import ids, json
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, NotFound, OverQuota
+from kilonova.db.queries import build_requests, server_groups, servers
 from kilonova.db.queries import quotas as quota_rows
-from kilonova.db.queries import requests, server_groups, servers
 
 
 class GroupNotFound(NotFound):
@@ -87,7 +87,7 @@ def _exclude_deleted(api: ApiContext, uuids: Sequence[str]) -> set[str]:
     if not uuids:
         return set()
     with api.cells.api.read() as connection:
-        mapped = requests.get_mappings(connection, uuids)
+        mapped = build_requests.get_mappings(connection, uuids)
     in_cell: dict[str, list[str]] = {}
     for mapping in mapped.values():
         if mapping.cell_uuid is not None:

@@ -11,8 +11,8 @@ from kilonova.compute import aggregates, hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import HIDDEN_SERVICES
 from kilonova.compute.cell_fanout import read_each
+from kilonova.compute.crash_safe_call import hold
 from kilonova.compute.hosts import HostNotFound
-from kilonova.compute.journaled_call import hold
 from kilonova.core import clock, ids
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, Invalid, Unavailable

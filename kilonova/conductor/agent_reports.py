@@ -17,7 +17,7 @@ from kilonova.bus import calls
 from kilonova.bus.calls import AgentHeartbeat, GuestChanged, HeartbeatReply, HostReport, HostReports, HostsChanged
 from kilonova.bus.interface import Bus, Handler
 from kilonova.bus.live_migration import ProgressReport, migration_progress
-from kilonova.conductor import guest_states
+from kilonova.conductor import guest_power_events
 from kilonova.core import clock, json, liveness
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
@@ -109,11 +109,11 @@ class AgentReports:
 
     def _handle_guest_changed(self, _ctx: Context, message: GuestChanged) -> None:
         """Handle a guest state change from an agent of the previous release, which reports it only once."""
-        version = guest_states.sync_power_state(self._cell, message).version
-        guest_states.sync_power_state(self._cell, msgspec.structs.replace(message, version=version))
+        version = guest_power_events.sync_power_state(self._cell, message).version
+        guest_power_events.sync_power_state(self._cell, msgspec.structs.replace(message, version=version))
 
     def _handle_follow_guest(self, _ctx: Context, message: GuestChanged) -> calls.GuestChangedReply:
-        return guest_states.sync_power_state(self._cell, message, resume=self._resume_guests)
+        return guest_power_events.sync_power_state(self._cell, message, resume=self._resume_guests)
 
     def _handle_migration_progress(self, _ctx: Context, message: ProgressReport) -> None:
         """Store a live migration's transfer counters and the server's progress.

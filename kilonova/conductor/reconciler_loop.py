@@ -24,12 +24,13 @@ from kilonova.bus.interface import Handler
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor import metrics
 from kilonova.conductor.reconcilers import (
+    action_timeouts,
     allocations,
     archive,
     console_tokens,
     group_hosts,
     guests,
-    mappings,
+    instance_mappings,
     migrations,
     ports,
     quota_usage,
@@ -38,11 +39,15 @@ from kilonova.conductor.reconcilers import (
     soft_deleted_servers,
     stuck_boots,
     stuck_servers,
-    timeouts,
     volumes,
 )
 from kilonova.conductor.reconcilers.findings import Finding, exceeds_limit, get_hold_reasons
-from kilonova.conductor.reconcilers.state import MAX_DELAY_S, ReconcilerState, get_remaining_grace, select_due
+from kilonova.conductor.reconcilers.state_between_runs import (
+    MAX_DELAY_S,
+    ReconcilerState,
+    get_remaining_grace,
+    select_due,
+)
 from kilonova.core import clock, context, ids
 from kilonova.core.concurrency import threads
 from kilonova.core.context import Context
@@ -54,7 +59,14 @@ LOG = logging.getLogger(__name__)
 
 _DELAY_FACTOR = 4  # the delay is at least this many times the last run's duration
 _CORE_SHARE = 0.0025  # of one CPU core, for each reconciler in _FULL_SCANS
-_FULL_SCANS: Final = (mappings.find, quota_usage.find, ports.find, volumes.find, group_hosts.find, allocations.find)
+_FULL_SCANS: Final = (
+    instance_mappings.find,
+    quota_usage.find,
+    ports.find,
+    volumes.find,
+    group_hosts.find,
+    allocations.find,
+)
 """Reconcilers that read the whole cloud in each run, and find nothing in a healthy one."""
 _RECOVERY_S = 300.0  # after a start, which may follow a restore or a power failure
 _MAX_FINDINGS_SHOWN = 1000  # findings in a response
@@ -113,11 +125,11 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
     Reconciler("guests", 60.0, guests.find, "guests without a server, and servers that are not as their guest"),
     Reconciler("stuck_boots", 60.0, stuck_boots.find, "servers whose creation stopped before a cell had them"),
     Reconciler("stuck_servers", 60.0, stuck_servers.find, "servers with a task that nobody does"),
-    Reconciler("timeouts", 60.0, timeouts.find, "builds, reboots and rescues that take too long"),
+    Reconciler("timeouts", 60.0, action_timeouts.find, "builds, reboots and rescues that take too long"),
     Reconciler("deleted_servers", 60.0, soft_deleted_servers.find, "soft-deleted servers whose time is up"),
     Reconciler("shelved_servers", 60.0, shelved_servers.find, "shelved servers that are to leave their host"),
     Reconciler("migrations", 60.0, migrations.find, "unconfirmed resizes, evacuated guests, and stale migrations"),
-    Reconciler("mappings", 60.0, mappings.find, "servers that the API database does not know as they are"),
+    Reconciler("mappings", 60.0, instance_mappings.find, "servers that the API database does not know as they are"),
     Reconciler("quota_usage", 60.0, quota_usage.find, "projects whose usage is not the sum of their servers"),
     Reconciler("ports", 60.0, ports.find, "ports without their server, and interfaces without their port"),
     Reconciler("volumes", 60.0, volumes.find, "volumes without their server, and servers without their volume"),

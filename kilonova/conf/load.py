@@ -35,7 +35,7 @@ from kilonova.conf import (
     middleware,
     notifications,
     pci,
-    periodic,
+    periodic_tasks,
     placement_api,
     prometheus,
     quota,
@@ -60,7 +60,7 @@ _SHARED: Options = {
 
 COMPUTE: Options = {
     **_SHARED,
-    "DEFAULT": (*default.OPTS, *periodic.OPTS, *libvirt.DEFAULT, *live_migration.DEFAULT),
+    "DEFAULT": (*default.OPTS, *periodic_tasks.OPTS, *libvirt.DEFAULT, *live_migration.DEFAULT),
     "api": api.OPTS,
     "api_database": database.OPTS,
     "application_credential": application_credential.OPTS,

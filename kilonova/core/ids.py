@@ -1,7 +1,7 @@
 """Generation of identifiers, passwords and random numbers.
 
 A simulation can seed the generator for itself and the threads that it starts. A running cloud is seeded through
-`core.seeds`.
+`core.seeded_random`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from contextvars import ContextVar
 from typing import TypeVar
 
-from kilonova.core import seeds
+from kilonova.core import seeded_random
 
 T = TypeVar("T")
 
@@ -34,11 +34,11 @@ def seed(value: int | None) -> None:
     _seeded.set(None if value is None else random.Random(value))
 
 
-def _get_generator(purpose: seeds.Purpose) -> random.Random:
-    return seeds.get_generator(purpose) or _seeded.get() or _SYSTEM
+def _get_generator(purpose: seeded_random.Purpose) -> random.Random:
+    return seeded_random.get_generator(purpose) or _seeded.get() or _SYSTEM
 
 
-def _generate_uuid(purpose: seeds.Purpose) -> str:
+def _generate_uuid(purpose: seeded_random.Purpose) -> str:
     return str(uuid.UUID(int=_get_generator(purpose).getrandbits(128), version=4))
 
 
@@ -74,7 +74,7 @@ def new_password(length: int = 12) -> str:
 
 def new_server_password(length: int) -> str:
     """Generate a server's admin password: reproducible if the cloud is seeded, otherwise securely random."""
-    seeded = seeds.get_generator("password")
+    seeded = seeded_random.get_generator("password")
     return "".join(seeded.choices(string.ascii_letters + string.digits, k=length)) if seeded else new_password(length)
 
 

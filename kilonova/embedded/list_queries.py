@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 import sqlalchemy as sa
 
-from kilonova.embedded.store import MarkerNotFound, Row, run
+from kilonova.embedded.database_access import MarkerNotFound, Row, run
 from kilonova.sql import paging
 from kilonova.sql.connection import Connection
 

@@ -14,7 +14,7 @@ from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.masking import mask_url
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.operation import BODY, OPERATION, SERVICE
-from kilonova.sql.trace import StatementTrace
+from kilonova.sql.statement_tracing import StatementTrace
 
 _HEADERS: Final = {
     "HTTP_ACCEPT": "Accept",

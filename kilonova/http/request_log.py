@@ -19,7 +19,7 @@ from kilonova.http.delayed_response import DELAY_KEY
 from kilonova.http.masking import MASK, mask_json
 from kilonova.http.middleware import WsgiApp
 from kilonova.http.operation import OPERATION, SERVICE
-from kilonova.sql.trace import StatementTrace
+from kilonova.sql.statement_tracing import StatementTrace
 
 REQUEST_LOG: Final = "kilonova.request_log"
 """WSGI environ key: the `RequestLog` of the application that serves the request."""

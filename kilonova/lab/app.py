@@ -16,7 +16,7 @@ from kilonova.http.middleware import WsgiApp
 from kilonova.http.operation import AnyRequest, Op
 from kilonova.http.request_checks import BODY_FIRST
 from kilonova.http.versions import Versions
-from kilonova.lab import clouds, snapshots
+from kilonova.lab import snapshots, temporary_clouds_api
 from kilonova.lab.calls import api as calls
 from kilonova.lab.calls import diff_and_replay_api
 from kilonova.lab.faults import api as faults
@@ -26,7 +26,13 @@ VERSIONS: Final = Versions(
     "lab", {"1.0": "Reset, snapshots, clouds, faults and recordings."}, vary=("openstack-api-version",)
 )
 
-OPS: tuple[Op[LabContext, Any], ...] = (*snapshots.OPS, *clouds.OPS, *faults.OPS, *calls.OPS, *diff_and_replay_api.OPS)
+OPS: tuple[Op[LabContext, Any], ...] = (
+    *snapshots.OPS,
+    *temporary_clouds_api.OPS,
+    *faults.OPS,
+    *calls.OPS,
+    *diff_and_replay_api.OPS,
+)
 
 
 class LabForbidden(Forbidden):

@@ -9,8 +9,8 @@ from kilonova.http.operation import Request
 from kilonova.lab.calls.recorder import Recorder
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.replay import Replay
-from kilonova.lab.cloud_controls import CloudControls
 from kilonova.lab.faults.injector import FaultInjector
+from kilonova.lab.reset_and_snapshot_protocols import CloudControls
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """WSGI middleware that makes requests to a cloud started with --seed give repeatable results.
 
-Each request gets its own random number source (`core.seeds`). That is not enough for hosts and addresses, which depend
-on how far earlier builds have progressed. So a write request first waits for the running workflows.
+Each request gets its own random number source (`core.seeded_random`). That is not enough for hosts and addresses, which
+depend on how far earlier builds have progressed. So a write request first waits for the running workflows.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.core import clock, seeds
+from kilonova.core import clock, seeded_random
 from kilonova.core.concurrency import run_token
 from kilonova.db.queries import workflow_progress
 from kilonova.http.middleware import WsgiApp
@@ -24,7 +24,7 @@ _NEVER_WAIT: Final = ("/identity/", "/lab/", "/scheduler/")
 class SeededRequestMiddleware:
     """WSGI middleware that seeds each client request, and makes writes wait for running workflows."""
 
-    def __init__(self, app: WsgiApp, seed: seeds.Seed, api: ApiContext) -> None:
+    def __init__(self, app: WsgiApp, seed: seeded_random.Seed, api: ApiContext) -> None:
         self._app, self._seed, self._api = app, seed, api
         self._stalled: set[tuple[str, int]] = set()
 
@@ -35,7 +35,7 @@ class SeededRequestMiddleware:
         if not reads and not path.startswith(_NEVER_WAIT):
             with run_token.release():
                 self._wait_for_workflows()
-        with seeds.use(source):
+        with seeded_random.use(source):
             return self._app(environ, start_response)
 
     def _wait_for_workflows(self) -> None:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from kilonova.http.fields import BOOL, Arr, Field, Int, Obj, Str, wrap
 from kilonova.http.operation import Op
 from kilonova.lab.lab_context import LabRequest
-from kilonova.lab.state_files import CloudSnapshot
+from kilonova.lab.snapshot_files import CloudSnapshot
 
 
 def reset(req: LabRequest) -> None:

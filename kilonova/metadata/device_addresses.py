@@ -9,7 +9,7 @@ from typing import Final
 from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import host_agent
+from kilonova.compute.servers import agent_rpc
 from kilonova.core.concurrency import threads
 from kilonova.core.context import service_context
 from kilonova.core.server import Server
@@ -31,7 +31,7 @@ def fetch(api: ApiContext, server: Server) -> tuple[DeviceAddress, ...]:
     def call() -> None:
         request, ctx = GetDiagnostics(server.host or "", server.uuid), service_context(overwrite=False)
         try:
-            addresses.extend(host_agent.call_agent(api, ctx, server, guest_diagnostics, request).addresses)
+            addresses.extend(agent_rpc.call_agent(api, ctx, server, guest_diagnostics, request).addresses)
         except Exception as error:
             LOG.warning("Failed to get the device bus addresses for the metadata of server %s: %s", server.uuid, error)
         finally:

@@ -21,12 +21,12 @@ from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.db.queries.host_states import HostRow
 from kilonova.operate.replay_placement import ReplayPlacement
 from kilonova.scheduler import pipeline, pipeline_components
+from kilonova.scheduler.decision_trace import Trace, record_failure
 from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import Aggregates, HostActivity, HostSnapshot, UnreportedClaims
 from kilonova.scheduler.request import Request, group_of
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.topology import requested_hardware
-from kilonova.scheduler.trace import Trace, record_failure
 
 _NAMESPACE: Final = "8f0d3c0e-6b0a-4d9f-9a57-5d1d0c5f7d11"
 

@@ -10,27 +10,27 @@ import msgspec
 
 from kilonova.clients.placement import Candidates as Answer
 from kilonova.core import clock
-from kilonova.scheduler import group_policies, host_list
+from kilonova.scheduler import group_policies, ranked_hosts
 from kilonova.scheduler.candidate_query import query_candidates
 from kilonova.scheduler.candidates import VERSION, Candidates
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.explain.no_candidates import explain_shortage
-from kilonova.scheduler.host_list import HostList
-from kilonova.scheduler.host_list_cache import HostListCache
 from kilonova.scheduler.host_state import HostActivity, HostState, build_states
 from kilonova.scheduler.pipeline_components import Pipeline, get_plugin_names
-from kilonova.scheduler.plugin_errors import as_no_valid_host
-from kilonova.scheduler.plugins import Additions
-from kilonova.scheduler.request import Request
-from kilonova.scheduler.resource_request import UNLIMITED_HINTS, to_query
-from kilonova.scheduler.stages import (
+from kilonova.scheduler.pipeline_stages import (
     build_no_valid_host,
     find_target_nodes,
     get_destination_cell,
     get_requested_host,
     pin_destination,
 )
+from kilonova.scheduler.plugin_errors import as_no_valid_host
+from kilonova.scheduler.plugins import Additions
+from kilonova.scheduler.ranked_hosts import HostList
+from kilonova.scheduler.ranked_hosts_cache import HostListCache
+from kilonova.scheduler.request import Request
+from kilonova.scheduler.resource_request import UNLIMITED_HINTS, to_query
 from kilonova.scheduler.topology import with_devices, with_offers
-from kilonova.scheduler.trace import Trace
 
 LOG = logging.getLogger(__name__)
 
@@ -218,7 +218,7 @@ def _build_host_list(
         states = build_states(request.snapshot, candidates.usages, activity)
     position = None if response is None else response.position
     with trace.timed("filters"):
-        hosts = host_list.build(
+        hosts = ranked_hosts.build(
             pipeline.filters, pipeline.weighers, request, activity, candidates, states, position, trace
         )
     return request, hosts

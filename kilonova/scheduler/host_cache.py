@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from datetime import datetime, timedelta
 
 from kilonova.cells.cell_databases import Databases
-from kilonova.core import clock, seeds
+from kilonova.core import clock, seeded_random
 from kilonova.core.scheduling.host_fit import NO_HARDWARE, HardwareRequest
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.queries import host_states as queries
@@ -107,7 +107,7 @@ class HostCache:
             changed, self._interrupted = self._interrupted, True
             changed = self._refresh_aggregates() or changed
             now = clock.monotonic()
-            if now - self._checked >= CHECK_EVERY or seeds.is_seeded():
+            if now - self._checked >= CHECK_EVERY or seeded_random.is_seeded():
                 self._checked = float("-inf")  # so that an exception does not put off the next check
                 changed = self._refresh_hosts(now) or changed
                 self._checked = now

@@ -10,15 +10,15 @@ from kilonova.core.scheduling.request_spec import Selection
 from kilonova.scheduler import group_policies
 from kilonova.scheduler.candidates import VERSION, Candidates
 from kilonova.scheduler.claim import ClaimAttempt, Claims
+from kilonova.scheduler.decision_trace import MAX_SCORES, Trace
 from kilonova.scheduler.free_capacity import FreeAmounts
-from kilonova.scheduler.host_list import HostList, HostRechecker
 from kilonova.scheduler.host_state import HostState, add_servers, consume, host_names
 from kilonova.scheduler.in_flight_claims import ClaimChange, DecisionClaims
+from kilonova.scheduler.pipeline_stages import order_hosts, restrict_to_named_hosts, run_filters
 from kilonova.scheduler.plugins import Filter, Weigher
+from kilonova.scheduler.ranked_hosts import HostList, HostRechecker
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.stages import order_hosts, restrict_to_named_hosts, run_filters
 from kilonova.scheduler.topology import limits_for, offer_of, requested_hardware
-from kilonova.scheduler.trace import MAX_SCORES, Trace
 from kilonova.scheduler.weighing import Floats, Ranking
 
 LOG = logging.getLogger(__name__)

@@ -16,15 +16,15 @@ from collections.abc import Sequence
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts, get_host_list
 from kilonova.scheduler.claim import Claims
-from kilonova.scheduler.host_list import HostList
-from kilonova.scheduler.host_list_cache import is_cacheable
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.host_selector import HostSelector, Selections
 from kilonova.scheduler.host_state import HostActivity, build_states
 from kilonova.scheduler.in_flight_claims import DecisionClaims, InFlightClaims
 from kilonova.scheduler.pipeline_components import Pipeline
+from kilonova.scheduler.pipeline_stages import build_no_valid_host, find_target_nodes, run_filters
+from kilonova.scheduler.ranked_hosts import HostList
+from kilonova.scheduler.ranked_hosts_cache import is_cacheable
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.stages import build_no_valid_host, find_target_nodes, run_filters
-from kilonova.scheduler.trace import Trace
 
 LOG = logging.getLogger(__name__)
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from kilonova.scheduler import registry
 from kilonova.scheduler.claim import PlacementClient
-from kilonova.scheduler.host_list_cache import HostListCache
 from kilonova.scheduler.host_state import HostSnapshot
 from kilonova.scheduler.plugins import Filter, RequestFilter, Weigher
+from kilonova.scheduler.ranked_hosts_cache import HostListCache
 from kilonova.scheduler.settings import SchedulerSettings
 
 TakeGroupHosts = Callable[[str, Mapping[str, str]], None]

@@ -34,21 +34,21 @@ from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler import pipeline, pipeline_components
 from kilonova.scheduler.claim import release
+from kilonova.scheduler.decision_trace import RecentTraces, Trace, TraceSink, record_failure
 from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, move_plan, simulation
 from kilonova.scheduler.explain.decision_report import build_decision
 from kilonova.scheduler.filters.other_servers_filter import DIFFERENT_HOST_HINT, SAME_HOST_HINT
 from kilonova.scheduler.group_locks import GroupLocks
 from kilonova.scheduler.host_cache import HostCache
-from kilonova.scheduler.host_list_cache import HostListCache, IncrementalPlacementClient
 from kilonova.scheduler.host_selector import Selections
 from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.notifications import DecisionNotifications
+from kilonova.scheduler.plugin_data_loading import ContextLoader, ExternalServices
+from kilonova.scheduler.ranked_hosts_cache import HostListCache, IncrementalPlacementClient
 from kilonova.scheduler.request import GroupState, Request, group_of
-from kilonova.scheduler.request_context import ContextLoader, ExternalServices
 from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.scheduler.topology import requested_hardware
-from kilonova.scheduler.trace import RecentTraces, Trace, TraceSink, record_failure
 
 LOG = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol
 
 import sqlalchemy as sa
 
-from kilonova.sql import trace
+from kilonova.sql import statement_tracing
 from kilonova.sql.prepared_statements import PreparedStatement, StatementCache, get_statement_cache
 from kilonova.sql.upsert import build_increment
 
@@ -154,7 +154,7 @@ class Connection:
 
     def _run(self, prepared: PreparedStatement, text: str, values: list[Any], *, many: bool) -> Result:
         observer, cursor = self.observer, None
-        if (traced := trace.current.trace) is not None:
+        if (traced := statement_tracing.current.trace) is not None:
             traced.add(text)
         if observer is not None:
             observer.before(self, text)

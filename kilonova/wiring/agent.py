@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from kilonova.agent.image_sources import AgentSources
+from kilonova.agent.persistent_state import load_agent_id
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.state import load_agent_id
 from kilonova.clients.images import HttpImages
 from kilonova.clients.placement import HttpPlacement
 from kilonova.wiring.broker import open_bus

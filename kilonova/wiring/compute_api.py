@@ -9,7 +9,7 @@ from typing import Any
 from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.api.scheduler.policy import make_policy
-from kilonova.cells import derived_tables
+from kilonova.cells import denormalized_tables
 from kilonova.conf.http_server import build_server_url
 from kilonova.http import middleware
 from kilonova.http.auth import Auth
@@ -17,7 +17,7 @@ from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.http.request_log import with_request_log
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
-from kilonova.sql import derived_table_checks
+from kilonova.sql import denormalized_table_checks
 from kilonova.wiring.process_components import Cloud, Part, WsgiApp, mount_apps
 from kilonova.wiring.region_connections import RegionConnections, open_region
 from kilonova.wiring.webui import add_web_ui_with_keystone
@@ -45,7 +45,7 @@ def create_api_service(conf: Any, host: str, port: int) -> Cloud:
 def create_api_app(conf: Any, shared: RegionConnections | None = None) -> WsgiApp:
     """Create the WSGI application: the Compute API at `/` and `/compute`, the scheduler's API at `/scheduler`."""
     shared = shared or open_region(conf, for_clients=True)
-    derived_table_checks.correct_at_start(derived_tables.list_all_tables(shared.cells))
+    denormalized_table_checks.correct_at_start(denormalized_tables.list_all_tables(shared.cells))
     policy, scheduler_policy = Policy(load_compute_rules(), conf), make_policy(scheduler_api.OPS, conf)
     auth, api = Auth(conf), shared.create_api_context()
     shared.notifier.start()  # here, because other WSGI servers start no parts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kilonova.cells import derived_tables
+from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import API, CELL0
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, Heartbeat
@@ -21,14 +21,14 @@ from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
-from kilonova.sql import derived_table_checks
+from kilonova.sql import denormalized_table_checks
 from kilonova.wiring.metrics import create_meters
 from kilonova.wiring.process_components import Cloud, Part, create_process, mount_apps
 from kilonova.wiring.region_connections import RegionConnections, find_own_cell, open_region
 from kilonova.wiring.service_roles import RoleCheck
 from kilonova.workflows.action_notifications import ActionNotifications
+from kilonova.workflows.action_recorder import ServerRecorder
 from kilonova.workflows.catalogue import WORKFLOWS
-from kilonova.workflows.recorder import ServerRecorder
 
 
 class CellZeroMissing(Unavailable):
@@ -47,9 +47,9 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     try:
         cell = find_own_cell(conf, shared.cells)
         journals = [*(_list_region_journals(shared) if shared.of_region else []), *([cell] if cell else [])]
-        derived_table_checks.correct_at_start(derived_tables.list_api_tables(shared.cells))
-        derived_table_checks.correct_at_start(
-            derived_tables.list_cell_tables(shared.cells.database(cell)) if cell else []
+        denormalized_table_checks.correct_at_start(denormalized_tables.list_api_tables(shared.cells))
+        denormalized_table_checks.correct_at_start(
+            denormalized_tables.list_cell_tables(shared.cells.database(cell)) if cell else []
         )
     except BaseException:
         shared.close()

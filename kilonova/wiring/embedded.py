@@ -21,7 +21,7 @@ from kilonova.clients.rest import RestClient, Transport
 from kilonova.conf.all_in_one import Secrets
 from kilonova.conf.embedded import SERVICES
 from kilonova.core.metrics import OFF, Meters
-from kilonova.embedded.events import AppWithEvents
+from kilonova.embedded.external_events import AppWithEvents
 from kilonova.embedded.identity import app as identity
 from kilonova.embedded.identity.bootstrap import bootstrap as bootstrap_identity
 from kilonova.embedded.identity.in_process_auth import DirectAuth, DirectTokens

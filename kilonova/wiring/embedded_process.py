@@ -15,8 +15,8 @@ from kilonova.http.policy import Policy, load_compute_rules
 from kilonova.http.server.server import HttpServer
 from kilonova.http.server.settings import load_server_settings
 from kilonova.http.transport import RoutedTransport, WsgiTransport
+from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
-from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import RequiredOptionMissing
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
 from kilonova.wiring.process_components import Cloud, DeferredApp, WsgiApp, mount_apps

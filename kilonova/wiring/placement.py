@@ -16,9 +16,9 @@ from kilonova.placement.placement_context import load_settings as placement_sett
 from kilonova.placement.policy import make_policy
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.db_sync import prepare as prepare_placement
-from kilonova.sql import derived_table_checks
+from kilonova.sql import denormalized_table_checks
+from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
-from kilonova.sql.shared_clock import SharedClock
 from kilonova.wiring.broker import RequiredOptionMissing
 from kilonova.wiring.metrics import create_meters
 from kilonova.wiring.process_components import Cloud, WsgiApp, mount_apps
@@ -62,5 +62,5 @@ def create_placement_service(conf: Any, host: str, port: int) -> Cloud:
 def _open_prepared_database(conf: Any) -> Database:
     database = database_urls.open_database(conf, "placement_database")
     prepare_placement(database)
-    derived_table_checks.correct_at_start(project_usages.derived_tables(database))
+    denormalized_table_checks.correct_at_start(project_usages.derived_tables(database))
     return database

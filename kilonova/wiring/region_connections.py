@@ -25,13 +25,12 @@ from kilonova.conf import database_urls
 from kilonova.conf.load import ConfigError
 from kilonova.core import clock, liveness
 from kilonova.core.errors import Invalid, Unavailable
-from kilonova.db.queries import cell_mappings, hosts
-from kilonova.db.queries import region as stored_region
+from kilonova.db.queries import api_transport_url, cell_mappings, hosts
 from kilonova.db.queries.hosts import AgentDirectory
 from kilonova.db.schema_sync import require_api, require_cell
 from kilonova.scheduler.resource_request import sum_resources
+from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
-from kilonova.sql.shared_clock import SharedClock
 from kilonova.sql.urls import mask_password, parse
 from kilonova.wiring.broker import open_bus
 from kilonova.wiring.process_components import Clients, build_clients
@@ -140,7 +139,7 @@ def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) 
         cells = Cells(api, lambda url: track(open_cell(url)))
         region_url = _find_separate_region_url(conf, api) if of_cell and conf.database.connection else None
         if region_url is None and conf.transport_url:
-            stored_region.publish_transport_url(api, conf.transport_url)
+            api_transport_url.publish_transport_url(api, conf.transport_url)
     except BaseException:
         for database in opened:
             database.dispose()
@@ -193,7 +192,7 @@ def _connect_bus(conf: Any, url: str) -> Bus:
 
 def _find_separate_region_url(conf: Any, api: Database) -> str | None:
     """Return the region's transport URL if this process's cell has a different broker, otherwise None."""
-    stored = stored_region.get_transport_url(api)
+    stored = api_transport_url.get_transport_url(api)
     if stored is None:
         if sum(row.uuid != CELL0 for row in cell_mappings.list_all(api)) > 1:
             raise RegionBrokerUnknown

@@ -11,11 +11,11 @@ from kilonova.conductor.heartbeat import SCHEDULER, Heartbeat
 from kilonova.conf import database_urls
 from kilonova.core import liveness
 from kilonova.db.schema_sync import require_cell
-from kilonova.scheduler.request_context import ExternalServices
+from kilonova.scheduler.plugin_data_loading import ExternalServices
 from kilonova.wiring.placement_preflight import check_placement
 from kilonova.wiring.process_components import Cloud, Part, create_process
 from kilonova.wiring.region_connections import open_region
-from kilonova.wiring.scheduler_core import create_scheduler
+from kilonova.wiring.scheduler_assembly import create_scheduler
 
 
 def create_scheduler_service(conf: Any, instance: int = 1) -> Cloud:

@@ -17,7 +17,7 @@ from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Server
-from kilonova.db.queries import block_devices, requests, servers
+from kilonova.db.queries import block_devices, build_requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
@@ -127,7 +127,7 @@ def release(api: ApiContext, run: DeleteRun) -> Done[DeleteState]:
     """Release the server's ports, volumes, shares, accelerators, allocation and server group reservation."""
     database = api.cells.database(run.database)
     server = servers.get(database, run.subject, deleted=True)
-    spec = requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
+    spec = build_requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
     if server is not None:
         _release_ports(api, server, spec)
         unshelve.delete_image(api, server)
@@ -162,7 +162,7 @@ def _release_ports(api: ApiContext, server: Server, spec: RequestSpec | None) ->
 def on_done(api: ApiContext, run: DeleteRun) -> Write:
     """Mark the server's row as deleted, and delete its block devices."""
     with api.cells.api.write() as connection:
-        requests.queue_delete(connection, run.subject)
+        build_requests.queue_delete(connection, run.subject)
 
     def write(connection: Connection) -> None:
         block_devices.delete_for_server(connection, run.subject)
@@ -174,7 +174,7 @@ def on_done(api: ApiContext, run: DeleteRun) -> Write:
 def on_failed(api: ApiContext, run: DeleteRun, failure: Failure) -> Write:
     """Set the server to ERROR, so that it can be deleted again, and count it against quotas again."""
     with api.cells.api.write() as connection:
-        requests.queue_delete(connection, run.subject, queued=False)
+        build_requests.queue_delete(connection, run.subject, queued=False)
 
     def write(connection: Connection) -> None:
         servers.update(connection, run.subject, {"vm_state": states.ERROR, "task_state": None})

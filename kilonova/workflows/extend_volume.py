@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kilonova.bus.guest_commands import CommandId, GrowDisk, guest_grow_disk
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.event_actions import ExtendVolume
+from kilonova.compute.servers.external_event_actions import ExtendVolume
 from kilonova.core.server import BlockDevice
 from kilonova.db.queries import block_devices
 from kilonova.sql.connection import Connection

@@ -14,7 +14,7 @@ import msgspec
 from kilonova.bus.guest import Vif
 from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_binding, port_claims
+from kilonova.compute.servers import port_allocations, port_binding
 from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY, AttachInterface, DetachInterface
 from kilonova.compute.servers.port_binding import change_vifs, exclude_vif, is_detaching
 from kilonova.core.errors import KilonovaError
@@ -162,7 +162,7 @@ def on_attach_failed(api: ApiContext, run: AttachRun, _failure: Failure) -> Writ
     """Release the port after a failed attach, including a port that the API request created but did not record."""
     vif = run.params.vif
     if vif and not vif["ours"]:
-        port_claims.release(api, api.cells.database(run.database), run.subject, vif)
+        port_allocations.release(api, api.cells.database(run.database), run.subject, vif)
         _unbind(api, run)
     else:
         for port in api.network.list_ports(device_id=run.subject):
@@ -203,7 +203,7 @@ def release(api: ApiContext, run: DetachRun) -> None:
     if run.params.vif["ours"]:
         api.network.delete_port(run.params.vif["id"])
     else:
-        port_claims.release(api, api.cells.database(run.database), run.subject, run.params.vif)
+        port_allocations.release(api, api.cells.database(run.database), run.subject, run.params.vif)
         _unbind(api, run)
 
 

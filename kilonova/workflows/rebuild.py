@@ -18,7 +18,7 @@ from kilonova.bus.guest_commands import CommandId, Power, guest_power, guest_reb
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.rebuild import RebuildParams, get_image_columns
 from kilonova.core import clock, states
-from kilonova.db.queries import block_devices, requests, servers
+from kilonova.db.queries import block_devices, build_requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
@@ -163,7 +163,7 @@ def store_image(api: ApiContext, run: RebuildRun) -> Write:
     """Store the new image in the request spec now, and return the SQL callback that stores it in the server."""
     image = run.params.image
     with api.cells.api.write() as connection:
-        requests.update_spec(connection, run.subject, image=image)
+        build_requests.update_spec(connection, run.subject, image=image)
 
     def write(connection: Connection) -> None:
         servers.lock(connection, run.subject)

@@ -13,7 +13,7 @@ from kilonova.bus.calls import GUEST_NOT_FOUND
 from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.images import GIB
-from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.rebuild import RebuildParams
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError
@@ -162,7 +162,7 @@ def release(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
 
 
 def _list_attachment_ids(api: ApiContext, run: AnyRun, volume: str) -> list[str]:
-    return sorted(candidate["id"] for candidate in device_volumes.list_attachments(api, volume, run.subject))
+    return sorted(candidate["id"] for candidate in block_device_volumes.list_attachments(api, volume, run.subject))
 
 
 def reserve(api: ApiContext, run: RebuildRun) -> Done[NoState]:

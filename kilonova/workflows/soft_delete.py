@@ -9,7 +9,7 @@ from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shares
 from kilonova.core import clock, states
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.commands import command
 from kilonova.workflows.engine.step import (
@@ -158,7 +158,7 @@ def _sync_quota_usage(api: ApiContext, run: AnyRun) -> None:
 def _set_counted(api: ApiContext, run: AnyRun, counted: bool) -> None:
     """Set whether the server counts against quotas. Idempotent."""
     with api.cells.api.write() as connection:
-        requests.queue_delete(connection, run.subject, queued=not counted)
+        build_requests.queue_delete(connection, run.subject, queued=not counted)
 
 
 def _write(api: ApiContext, run: AnyRun, share_status: str | None = None, **values: object) -> Write:

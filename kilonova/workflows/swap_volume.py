@@ -14,7 +14,7 @@ from kilonova.bus.guest import Disk
 from kilonova.bus.guest_commands import CommandId, SwapDisk, guest_swap_disk
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.volume_swap import SwapVolume
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice
@@ -99,7 +99,7 @@ def connect(api: ApiContext, run: SwapRun) -> Done[SwapState]:
 
 def disconnect_new(api: ApiContext, run: SwapRun) -> None:
     """Delete the attachment of the new volume, if it exists."""
-    device_volumes.detach(api, run.ctx, run.subject, _build_new_device(run))
+    block_device_volumes.detach(api, run.ctx, run.subject, _build_new_device(run))
 
 
 def _build_swap_request(_api: ApiContext, run: SwapRun, ticket: CommandId) -> SwapDisk:

@@ -14,7 +14,7 @@ from kilonova.bus.guest import Disk
 from kilonova.bus.guest_commands import CommandId, DeviceChange, guest_device
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.volume_attachments import VolumeParams
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import block_devices, servers
@@ -128,7 +128,7 @@ def connect(api: ApiContext, run: VolumeRun) -> Done[VolumeState]:
 
 def disconnect(api: ApiContext, run: VolumeRun) -> None:
     """Delete the attachment, if it exists."""
-    device_volumes.detach(api, run.ctx, run.subject, run.params.device)
+    block_device_volumes.detach(api, run.ctx, run.subject, run.params.device)
 
 
 def _build_plug_request(_api: ApiContext, run: VolumeRun, ticket: CommandId) -> DeviceChange:

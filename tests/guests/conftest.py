@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kilonova.cmd.support import guest_checks
+from kilonova.cmd.support import qemu_prerequisites
 from tests.guests.cloud import GuestCloud, running
 from tests.guests.namespaces import libvirtd, rootless
 
@@ -17,7 +17,7 @@ __all__ = ["libvirtd", "rootless"]
 
 @pytest.fixture(scope="session", autouse=True)
 def machine_can_run_guests() -> None:
-    if problems := guest_checks.list_problems():
+    if problems := qemu_prerequisites.list_problems():
         pytest.skip("\n".join(problems))
 
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from kilonova.embedded.network.dataplane import names
+from kilonova.embedded.network.dataplane import device_names
 from kilonova.rootless import libvirtd
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.python_binding import libvirt
@@ -60,10 +60,10 @@ def _of_server(server: dict[str, Any], ports: list[dict[str, Any]]) -> tuple[set
 def _in_namespace(cloud: GuestCloud) -> Iterator[tuple[object, ...]]:
     rootless = cloud.rootless
     yield from (("qemu", *re.findall(r"-uuid (\S+)", line)) for _, line in processes(cloud, libvirtd.EMULATOR))
-    daemons = {pid: name.removeprefix(names.DHCP_PREFIX) for name, pid in rootless.list_daemons().items()}
+    daemons = {pid: name.removeprefix(device_names.DHCP_PREFIX) for name, pid in rootless.list_daemons().items()}
     yield from (("dhcp", daemons.get(pid)) for pid, _ in processes(cloud, "dnsmasq"))
     links = json.loads(rootless.run(["ip", "-json", "link"]))
-    yield from (("tap", link["ifname"]) for link in links if names.TAP.fullmatch(link["ifname"]))
+    yield from (("tap", link["ifname"]) for link in links if device_names.TAP.fullmatch(link["ifname"]))
     rules = rootless.run(["sh", "-c", "nft list ruleset; ip -all netns exec nft list ruleset; true"])
     yield from {("rules", mac) for mac in re.findall(r"fa:16:3e(?::\w\w){3}", rules)}
 

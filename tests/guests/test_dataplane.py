@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from kilonova.embedded.network.dataplane import names, port_forwards_file
+from kilonova.embedded.network.dataplane import device_names, port_forwards_file
 from kilonova.rootless import uplink
 from kilonova.rootless.client import RootlessNamespace
 from tests.guests.fake_guests import DROP_TIMEOUT, METADATA, FakeGuest, NetworkHarness
@@ -99,7 +99,7 @@ def test_groups_admit_what_their_rules_say(site: NetworkHarness, peer: FakeGuest
     )
     guest = site.guest(group=group)
     assert [port for port in (102, 103, 200, 201, 300, 301) if peer.seen_by(guest, port)] == [102, 200, 300]
-    assert FakeGuest(site.rootless, names.format_network_namespace(site.private["id"]), {}).seen_by(
+    assert FakeGuest(site.rootless, device_names.format_network_namespace(site.private["id"]), {}).seen_by(
         guest, 22
     )  # as `kilonova ssh`
     broadcast = partial(peer.pings, "10.0.0.255", "-b")
@@ -258,7 +258,7 @@ def test_routers_route_and_translate(site: NetworkHarness) -> None:
     site.change("router", first, routes=[{"destination": "10.4.0.0/16", "nexthop": two.ip}])
     assert one.seen_by(two, at="10.4.0.1") == one.ip
     site.change("router", first, routes=[])
-    assert "10.4." not in site.rootless.run(["ip", "route"], netns=names.format_router_namespace(first["id"]))
+    assert "10.4." not in site.rootless.run(["ip", "route"], netns=device_names.format_router_namespace(first["id"]))
     for noun, resource in (("port", two.port), ("network", {"id": two.port["network_id"]}), ("router", first)):
         site.change(noun, resource, admin_state_up=False)
         assert not site.outer.pings(of_two)
@@ -315,7 +315,7 @@ def test_ipv6_by_slaac_and_dhcp(site: NetworkHarness) -> None:
     assert two.pings(one.ip, "-s 3000")
     assert two.pings("fd00:1::1")
     assert two.metadata(at="fe80::a9fe:a9fe%eth0") == two.port["device_id"]
-    assert FakeGuest(site.rootless, names.format_network_namespace(slaac["network_id"]), {}).seen_by(two, 23)
+    assert FakeGuest(site.rootless, device_names.format_network_namespace(slaac["network_id"]), {}).seen_by(two, 23)
     two.sh("echo 1 | tee /proc/sys/net/ipv6/conf/*/proxy_ndp /proc/sys/net/ipv6/conf/eth0/forwarding")
     two.sh("echo 0 > /proc/sys/net/ipv6/neigh/eth0/proxy_delay; ip neighbour add proxy fd00:1::8 dev eth0")
     two.sh("ip address add fd00:1::9/64 dev eth0")
@@ -339,10 +339,10 @@ def test_a_tap_without_rules_passes_nothing(site: NetworkHarness, peer: FakeGues
 
 def test_drift_is_repaired(site: NetworkHarness, peer: FakeGuest) -> None:
     namespace, bridge = (
-        names.format_network_namespace(site.private["id"]),
+        device_names.format_network_namespace(site.private["id"]),
         peer.port["binding:vif_details"]["bridge_name"],
     )
-    router = names.format_router_namespace(site.api.get("/routers?name=router1")["routers"][0]["id"])
+    router = device_names.format_router_namespace(site.api.get("/routers?name=router1")["routers"][0]["id"])
     address = site.floating(peer)["floating_ip_address"]
     site.outer.sh(f"""nft flush ruleset bridge; umount /run/netns/{namespace}; ip link del {bridge}
         ip netns exec {router} nft flush ruleset; ip -n {router} -4 address flush scope global""")

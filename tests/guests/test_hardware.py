@@ -21,10 +21,10 @@ from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
 from kilonova.virt.libvirt.driver import LibvirtDriver
 from kilonova.virt.libvirt.guest import domains, lifecycle
-from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.settings import LibvirtSettings
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from tests.guests import boot_sector
 from tests.guests.cloud import KILONOVA, output, wait_long
 from tests.guests.harnesses import Hosts

@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from kilonova.core import json
-from kilonova.lab.state_files import StateFiles
+from kilonova.lab.snapshot_files import StateFiles
 from tests.http.compute.cloud import PASSWORD, ComputeClient, login
 from tests.scenario.lab_clouds import lab_cloud, reset, restore, save
 from tests.scenario.lab_helpers import LAB, command, start_listening_cloud

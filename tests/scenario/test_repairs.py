@@ -11,7 +11,7 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.cmd.main import main
 from kilonova.cmd.support import api_clients
 from kilonova.conductor.reconciler_loop import ReconcilerLoop
-from kilonova.conductor.reconcilers import state
+from kilonova.conductor.reconcilers import state_between_runs
 from kilonova.core import clock
 from tests.http.compute.cloud import BASE
 from tests.scenario.running_cloud import (
@@ -46,7 +46,7 @@ def run_twice(loops, monkeypatch, name):
     """Run a reconciler now, and again after the grace period."""
     (loop,) = loops
     loop.run(name)
-    monkeypatch.setattr(state, "clock", SimpleNamespace(monotonic=lambda: clock.monotonic() + 61))
+    monkeypatch.setattr(state_between_runs, "clock", SimpleNamespace(monotonic=lambda: clock.monotonic() + 61))
     loop.run(name)
 
 

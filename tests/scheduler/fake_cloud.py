@@ -25,8 +25,8 @@ from kilonova.core.liveness import SERVICE_VERSION
 from kilonova.core.scheduling.request_spec import FlavorSpec, GroupSpec, RequestSpec
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries import server_groups
+from kilonova.scheduler.decision_trace import RecentTraces
 from kilonova.scheduler.service import Scheduler
-from kilonova.scheduler.trace import RecentTraces
 from kilonova.sql.engine import Database
 
 CELL = "11111111-1111-4111-8111-111111111111"

@@ -12,7 +12,7 @@ import pytest
 from kilonova.bus.calls import SelectDestinations
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RemoteUnavailable, RestClient, TransportError
-from kilonova.compute.servers import destination
+from kilonova.compute.servers import requested_destination
 from kilonova.core import ids, json
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
@@ -144,8 +144,8 @@ def test_hosts_and_cells_that_are_not_there_find_no_host(cloud: Cloud, asked: di
 
 @pytest.mark.parametrize("zone", ["a:b:c:d", "a:::", "::::"])
 def test_a_zone_with_too_many_colons_is_refused_before_anything_else(zone: str) -> None:
-    with pytest.raises(destination.ZoneInvalid, match="Invalid availability_zone format"):
-        destination.resolve(None, zone, None, None, may_force=True)  # type: ignore[arg-type]
+    with pytest.raises(requested_destination.ZoneInvalid, match="Invalid availability_zone format"):
+        requested_destination.resolve(None, zone, None, None, may_force=True)  # type: ignore[arg-type]
 
 
 def test_without_hosts_there_is_no_host(cloud: Cloud) -> None:

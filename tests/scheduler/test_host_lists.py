@@ -22,12 +22,12 @@ from kilonova.core.scheduling.decision import Decision
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.db import api_schema, cell_schema
-from kilonova.scheduler import host_cache, host_list, host_list_cache, registry
-from kilonova.scheduler.host_list import HostRechecker
+from kilonova.scheduler import host_cache, ranked_hosts, ranked_hosts_cache, registry
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.host_state import HostActivity
+from kilonova.scheduler.ranked_hosts import HostRechecker
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
-from kilonova.scheduler.trace import Trace
 from tests.scheduler.fake_cloud import Cloud, build_request_spec, recent_traces
 from tests.scheduler.host_states import request, state
 from tests.scheduler.in_process_placement import add_host, own_placement
@@ -193,7 +193,7 @@ def region(directory: Path, hosts: int, **options: object) -> Iterator[Region]:
     """A region whose scheduler looks for changed rows at every request, and not once a second."""
     with (
         patch.object(host_cache, "CHECK_EVERY", 0.0),
-        patch.object(host_list, "COMPARE_EVERY", 0.0),
+        patch.object(ranked_hosts, "COMPARE_EVERY", 0.0),
         own_placement(directory) as client,
     ):
         made = Region(directory, client, hosts, **options)
@@ -315,8 +315,8 @@ def test_a_cut_answer_of_placement_is_asked_for_again_when_its_hosts_fill_up(tmp
 
 
 def test_lists_are_few_and_have_a_limited_number_of_hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host_list_cache, "MAX_LISTS", 3)
-    monkeypatch.setattr(host_list_cache, "MAX_HOSTS", 8)
+    monkeypatch.setattr(ranked_hosts_cache, "MAX_LISTS", 3)
+    monkeypatch.setattr(ranked_hosts_cache, "MAX_HOSTS", 8)
     with region(tmp_path, 4) as made:
         for size in range(1, 5):
             made.place(build_request_spec(FlavorSpec(size, str(size), str(size), 64 * size, 1, 1)))

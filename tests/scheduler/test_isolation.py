@@ -16,7 +16,7 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
-from kilonova.scheduler.request_context import ExternalServices
+from kilonova.scheduler.plugin_data_loading import ExternalServices
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import DEFAULT_FILTERS, SchedulerSettings
 from tests.scheduler.fake_cloud import Cloud

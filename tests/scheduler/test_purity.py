@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 
 import kilonova.scheduler
 from kilonova.core.scheduling.request_spec import GroupSpec
-from kilonova.scheduler import host_list_cache
+from kilonova.scheduler import ranked_hosts_cache
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.host_state import HostState
+from kilonova.scheduler.pipeline_stages import run_filters
 from kilonova.scheduler.registry import FILTERS, WEIGHERS
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.settings import SchedulerSettings
-from kilonova.scheduler.stages import run_filters
-from kilonova.scheduler.trace import Trace
 from kilonova.scheduler.weighing import Ranking
 from tests.scheduler.host_states import aggregate, request, state
 
@@ -51,9 +51,9 @@ def test_filters_and_weighers_read_nothing_by_which_equal_requests_differ() -> N
         for path in (ROOM / folder).glob("*.py"):
             for name in re.findall(r"spec\.(image\.\w+|\w+)", path.read_text()):
                 readers.setdefault(name, set()).add(path.stem)
-    assert not readers.keys() & host_list_cache.IGNORED_FIELDS.keys()
-    assert readers["project_id"] == {_module(name) for name in host_list_cache.PROJECT_FILTERS}
-    assert readers["image.id"] == {_module(name) for name in host_list_cache.IMAGE_ID_FILTERS}
+    assert not readers.keys() & ranked_hosts_cache.IGNORED_FIELDS.keys()
+    assert readers["project_id"] == {_module(name) for name in ranked_hosts_cache.PROJECT_FILTERS}
+    assert readers["image.id"] == {_module(name) for name in ranked_hosts_cache.IMAGE_ID_FILTERS}
     assert {name for name in readers if name.startswith("image.")} == {"image.id", "image.properties"}
 
 

@@ -14,8 +14,8 @@ from kilonova.core.scheduling.errors import NoValidHost, RequestFilterFailed
 from kilonova.core.scheduling.request_spec import ImageSpec, RequestSpec
 from kilonova.core.server import Server, ServerExtra
 from kilonova.db.queries import servers
-from kilonova.scheduler import request_context
-from kilonova.scheduler.request_context import ContextLoader, ExternalServices
+from kilonova.scheduler import plugin_data_loading
+from kilonova.scheduler.plugin_data_loading import ContextLoader, ExternalServices
 from kilonova.scheduler.service import Scheduler
 from kilonova.scheduler.settings import SchedulerSettings
 from tests.scheduler.fake_cloud import SMALL, Cloud, Provider, build_request_spec
@@ -94,7 +94,7 @@ def test_a_segment_that_placement_does_not_know_or_that_has_no_aggregate_is_no_v
 def test_the_lowest_version_is_asked_for_until_it_is_high_enough(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.add_hosts("a", "b")
     cloud.change_service("b", version=72)
-    monkeypatch.setattr(request_context, "VERSION_CACHE_TTL", 0.0)
+    monkeypatch.setattr(plugin_data_loading, "VERSION_CACHE_TTL", 0.0)
     loader = ContextLoader(cloud, ExternalServices(), SchedulerSettings(), ())
 
     def lowest() -> int | None:

@@ -51,9 +51,9 @@ from kilonova.scheduler.settings import SchedulerSettings
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 from kilonova.virt.driver import GuestState
+from kilonova.workflows.action_recorder import ServerRecorder
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.settings import EngineSettings
-from kilonova.workflows.recorder import ServerRecorder
 from tests.sim.hypervisors import EFFECT, Hypervisors
 from tests.sim.thread_scheduler import Process, SimulatedClock, ThreadScheduler, caller, current
 from tests.workflows.cloud import DATABASES, HOSTS, PROJECT, ROLES, TOKEN, USER, Cloud, template

@@ -9,9 +9,9 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers import action_start, actions, volume_attachments
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice

@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from kilonova.compute.servers.actions import ROWS
 from kilonova.conductor.reconciler_loop import RECONCILERS, reconcile
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
 from kilonova.core.context import preserved, service_context
 from kilonova.core.server import Server

@@ -159,7 +159,7 @@ def test_6_time_and_chance_come_from_core() -> None:
     violations = [
         f"{name}:{node.lineno} {call}"
         for name, tree in product()
-        if name not in ("kilonova/core/clock.py", "kilonova/core/ids.py", "kilonova/core/seeds.py")
+        if name not in ("kilonova/core/clock.py", "kilonova/core/ids.py", "kilonova/core/seeded_random.py")
         for node in ast.walk(tree)
         if isinstance(node, ast.Call) and (call := dotted(node.func))
         if call in CLOCK_AND_RANDOM_CALLS or call.startswith(("random.", "secrets."))

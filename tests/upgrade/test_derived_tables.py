@@ -102,7 +102,7 @@ def test_hosts_of_members_are_kept_if_a_cell_cannot_be_read_or_they_have_changed
 
 
 def test_each_migration_that_fills_a_table_has_a_correction():
-    """A new one needs a `sql.derived_table_checks.DerivedTable`; see docs/contributing/howto/change-a-table.md."""
+    """A new one needs a `sql.denormalized_table_checks.DerivedTable`; see docs/contributing/howto/change-a-table.md."""
     filling = re.compile(r"\b(INSERT INTO|UPDATE \w+ SET)\b|sa\.(insert|update)\(|bulk_insert")
     found = {
         f"{path.relative_to(ROOT / 'kilonova').parent.parent.as_posix()} {path.name[:4]}"

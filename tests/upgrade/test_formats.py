@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from kilonova.agent.state import AgentState
+from kilonova.agent.persistent_state import AgentState
 from kilonova.sql.local_store import FileNewer
 from kilonova.virt.simulated.store import GuestStore
 from tests.upgrade.released_state import unpack
@@ -49,7 +49,7 @@ def test_a_release_still_uses_files_that_state_their_format(release, code_of, tm
     for name, open_file in FILES.items():
         open_file(tmp_path / name).close()
     program = (
-        "from kilonova.agent.state import AgentState; from kilonova.virt.simulated.store import GuestStore;"
+        "from kilonova.agent.persistent_state import AgentState; from kilonova.virt.simulated.store import GuestStore;"
         "AgentState('.').keep_fact('by', 'release'); assert GuestStore('guests.db').on('host') == []"
     )
     environment = os.environ | environment_of(code_of(release))

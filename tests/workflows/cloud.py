@@ -31,7 +31,7 @@ from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.clients.shares import HttpShares
 from kilonova.clients.volumes import HttpVolumes
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
+from kilonova.compute.initial_data import bootstrap_cells, bootstrap_flavors
 from kilonova.compute.servers import external_events
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.compute.settings import ComputeSettings
@@ -43,7 +43,7 @@ from kilonova.core import clock, ids
 from kilonova.core.context import Context, preserved, service_context
 from kilonova.db import api_schema, cell_schema
 from kilonova.db.queries.hosts import AgentDirectory
-from kilonova.embedded.events import Event
+from kilonova.embedded.external_events import Event
 from kilonova.embedded.images import app as images
 from kilonova.embedded.images.bootstrap import bootstrap as bootstrap_images
 from kilonova.embedded.network import app as network
@@ -60,9 +60,9 @@ from kilonova.sql.engine import Database
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import GuestState
 from kilonova.virt.simulated.driver import SimulatedDriver
+from kilonova.workflows.action_recorder import ServerRecorder
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.step import Workflow
-from kilonova.workflows.recorder import ServerRecorder
 from tests.workflows.fake_cyborg import Cyborg
 from tests.workflows.fake_manila import Manila
 from tests.workflows.faulty_services import (

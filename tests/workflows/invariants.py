@@ -11,12 +11,12 @@ import sqlalchemy as sa
 
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.servers import volume_backed_snapshot
-from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.block_device_volumes import DEVICE_METADATA_KEY
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import json, states
 from kilonova.core.server import BlockDevice, Server, boots_from_volume
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries import block_devices, migrations, quota_usage, requests, servers, shares
+from kilonova.db.queries import block_devices, build_requests, migrations, quota_usage, servers, shares
 from kilonova.embedded.images.tables import IMAGES
 from kilonova.embedded.network.tables import INACTIVE_BINDINGS, PORTS
 from kilonova.embedded.volumes.tables import ATTACHMENTS, SNAPSHOTS, VOLUMES
@@ -246,7 +246,7 @@ def _needed(cloud: Cloud, server: Server) -> list[tuple[str, str, str, int]]:
 
 def _assert_images(cloud: Cloud, on_hosts: list[Server]) -> None:
     """A server, its request spec, its root disk on record and its guest have the same image."""
-    specs = requests.get_specs(cloud.files["api"], [server.uuid for server in on_hosts])
+    specs = build_requests.get_specs(cloud.files["api"], [server.uuid for server in on_hosts])
     with cloud.files["images"].read() as connection:
         bootable = {row["id"] for row in IMAGES.find(connection, {}) if not row["name"].endswith("-shelved")}
     for server in on_hosts:

@@ -13,10 +13,10 @@ from kilonova.compute.servers import resize as resizing
 from kilonova.compute.servers import shelve as shelving
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import find
-from kilonova.compute.servers.moves import ChangeCell
+from kilonova.compute.servers.migration_setup import ChangeCell
 from kilonova.core.context import preserved
 from kilonova.db import cell_schema
-from kilonova.db.queries import cross_cell_copy, requests
+from kilonova.db.queries import build_requests, cross_cell_copy
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import get_live_servers
 from tests.workflows.scenarios import _request, booted, from_volume, guaranteed_port, server_group
@@ -97,7 +97,7 @@ def server_reset_after_a_resize(cloud: Cloud) -> str:
 def server_in_the_wrong_cell(cloud: Cloud) -> str:
     """A server whose rows are not in the cell of its host. cell0 stands for a second cell."""
     (server,) = booted(cloud, devices=from_volume(), tags=["red"])
-    mapping = requests.get_mapping(cloud.files["api"], server)
+    mapping = build_requests.get_mapping(cloud.files["api"], server)
     assert mapping is not None
     with cloud.files["cell1"].write() as connection:
         rows = cross_cell_copy.read(connection, server)
@@ -105,7 +105,7 @@ def server_in_the_wrong_cell(cloud: Cloud) -> str:
     with cloud.files["cell0"].write() as connection:
         cross_cell_copy.insert(connection, server, rows)
     with cloud.files["api"].write() as connection:
-        requests.change_cell(connection, mapping, CELL0)
+        build_requests.change_cell(connection, mapping, CELL0)
     return server
 
 

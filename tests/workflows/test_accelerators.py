@@ -18,7 +18,7 @@ from kilonova.compute.scheduling_dry_run import DryRunRequest
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core import ids
 from kilonova.core.context import preserved
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from kilonova.virt.simulated.driver import SimulatedDriver
 from kilonova.workflows.steps.accelerators import ABANDONED_AFTER_S
 from tests.workflows.cloud import QUOTAS, Cloud
@@ -78,7 +78,7 @@ def test_a_server_gets_the_devices_of_its_profile_on_its_host(cloud: Cloud, monk
 
 def test_a_request_has_the_groups_of_the_profile_by_their_numbers(cloud: Cloud) -> None:
     (uuid,) = accelerated(add_accelerators(cloud))
-    first, second = requests.get_specs(cloud.api.cells.api, [uuid])[uuid].requested_resources
+    first, second = build_requests.get_specs(cloud.api.cells.api, [uuid])[uuid].requested_resources
     assert (first.requester, first.resources, first.required) == ("device_profile_0", {"FPGA": 2}, ("CUSTOM_FAST",))
     assert (second.requester, second.resources, second.forbidden) == (
         "device_profile_1",

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers import block_device_volumes
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from kilonova.workflows.create import boot as booting
 from kilonova.workflows.steps import disks, ports
 from tests.workflows.cloud import Cloud
@@ -63,7 +63,7 @@ def test_a_server_that_another_conductor_maps_while_it_is_put_into_cell0_is_in_o
         api: Any,
         run: Any,
         cell: str,
-        waiting: list[requests.BuildRequest],
+        waiting: list[build_requests.BuildRequest],
         selections: dict[str, Any],
         specs: dict[str, RequestSpec],
         fault: dict[str, Any] | None,
@@ -85,7 +85,7 @@ def test_a_server_that_another_conductor_maps_while_it_is_put_into_cell0_is_in_o
 def test_a_server_that_is_deleted_before_its_spec_is_read_takes_no_other_with_it(
     cloud: Cloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    specs = requests.get_specs
+    specs = build_requests.get_specs
     first, second = boot(cloud, 2)
     gone: list[str] = []
 
@@ -95,7 +95,7 @@ def test_a_server_that_is_deleted_before_its_spec_is_read_takes_no_other_with_it
             remove(cloud, first)
         return specs(*args)
 
-    monkeypatch.setattr(requests, "get_specs", late)
+    monkeypatch.setattr(build_requests, "get_specs", late)
     cloud.run()
     assert gone
     alive = assert_stable(cloud)
@@ -176,7 +176,7 @@ def test_a_late_attachment_that_the_rival_could_not_see_is_deleted(
     def lost(volumes: Any, *_: Any, **fields: Any) -> None:
         lose_workflows(cloud, *get_live_servers(cloud), deleted=deleted)
         hide_from_next_listing(monkeypatch, type(volumes), "list_attachments", disks, "list_attachments")
-        hide_from_next_listing(monkeypatch, type(volumes), "list_attachments", device_volumes, "detach", "detach")
+        hide_from_next_listing(monkeypatch, type(volumes), "list_attachments", block_device_volumes, "detach", "detach")
         hide_from_next_listing(monkeypatch, type(volumes), "list_attachments", disks, "detach")
 
     def begin(cloud: Cloud) -> None:

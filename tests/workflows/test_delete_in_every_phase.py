@@ -8,7 +8,7 @@ import pytest
 
 from kilonova.core.context import Context
 from kilonova.core.server import Server
-from kilonova.db.queries import requests
+from kilonova.db.queries import build_requests
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers, guests
 from tests.workflows.scenarios import (
@@ -56,7 +56,7 @@ def test_a_request_cancelled_between_schedule_and_hand_over_releases_its_allocat
         f"placement PUT http://placement/allocations/{uuid}",
         f"placement DELETE http://placement/allocations/{uuid}",
     ]
-    assert requests.get_mapping(cloud.api.cells.api, uuid) is None
+    assert build_requests.get_mapping(cloud.api.cells.api, uuid) is None
     assert cloud.spawns == []
 
 

@@ -8,7 +8,7 @@ import sqlalchemy as sa
 from kilonova.agent.power_state_sync import PowerStateReporter
 from kilonova.bus.calls import CHANGED_WHILE_AGENT_DOWN, GuestChanged
 from kilonova.bus.guest import GuestSpec
-from kilonova.conductor.guest_states import sync_power_state
+from kilonova.conductor.guest_power_events import sync_power_state
 from kilonova.core import states
 from kilonova.core.server import Server
 from kilonova.db.queries import servers

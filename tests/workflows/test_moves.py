@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.bus.calls import ListGuests, RemoveGuests, list_guests, remove_guests
 from kilonova.compute.servers import lock_and_reset
-from kilonova.compute.servers.moves import ResizeUnconfirmed
+from kilonova.compute.servers.migration_setup import ResizeUnconfirmed
 from kilonova.compute.servers.resize import NotResized
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import states

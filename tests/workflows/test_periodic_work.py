@@ -13,7 +13,7 @@ from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import states
 from kilonova.core.context import preserved, service_context
 from kilonova.core.server import Server
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import assert_stable, get_live_servers, guests
 from tests.workflows.scenarios import boot, booted, remove, request_action, rescue, soft_delete
@@ -71,7 +71,7 @@ def test_a_server_that_is_counted_although_it_is_soft_deleted_is_not_counted_any
     soft_delete(cloud, uuid)
     cloud.run()
     with cloud.files["api"].write() as connection:
-        requests.queue_delete(connection, uuid, queued=False)
+        build_requests.queue_delete(connection, uuid, queued=False)
     assert twice(cloud, cloud.rounds, "mappings") == 1
     assert_stable(cloud)
 
@@ -87,7 +87,7 @@ def test_a_server_that_an_administrator_has_brought_back_is_counted_and_never_de
     cloud.run()
     assert_stable(cloud)
     with cloud.files["api"].write() as connection:  # a process that stood still since the deletion goes on
-        requests.queue_delete(connection, uuid)
+        build_requests.queue_delete(connection, uuid)
     assert twice(cloud, cloud.rounds, "mappings") == 1
     assert set(assert_stable(cloud)) == {uuid}
 

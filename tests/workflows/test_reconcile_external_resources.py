@@ -8,13 +8,13 @@ import msgspec
 import pytest
 import sqlalchemy as sa
 
-from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
+from kilonova.compute.servers.block_device_volumes import DEVICE_METADATA_KEY
 from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
 from kilonova.conductor.reconciler_loop import RECONCILERS
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids, states
 from kilonova.db import cell_schema
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from tests.workflows.cloud import Cloud
 from tests.workflows.invariants import allocations, assert_stable, attachments, get_live_servers, guests, ports, volumes
 from tests.workflows.repairs import apply_findings, pending, reconcile_manually
@@ -176,10 +176,10 @@ def test_a_server_that_no_mapping_knows_can_be_reached_again(cloud: Cloud) -> No
     (made,) = from_volume()
     (uuid,) = booted(cloud, devices=[made | {"boot_index": 0}])
     with cloud.files["api"].write() as c:
-        requests.delete_unscheduled(c, uuid)
+        build_requests.delete_unscheduled(c, uuid)
     assert repaired(cloud, "mappings") == 1
     assert set(assert_stable(cloud)) == {uuid}
-    spec = requests.get_specs(cloud.files["api"], [uuid])[uuid]
+    spec = build_requests.get_specs(cloud.files["api"], [uuid])[uuid]
     assert (spec.flavor.memory_mb, spec.is_bfv) == (get_live_servers(cloud)[uuid][1].memory_mb, True)
     delete_all_servers(cloud)
 
@@ -188,7 +188,7 @@ def test_a_mapping_without_a_server_counts_no_more(cloud: Cloud) -> None:
     (uuid,) = booted(cloud)
     lost = msgspec.structs.replace(get_live_servers(cloud)[uuid][1], uuid=UNKNOWN_ID)
     with cloud.files["api"].write() as c:
-        requests.restore_mapping(c, lost, [], cloud.cell1)
+        build_requests.restore_mapping(c, lost, [], cloud.cell1)
     assert apply_findings(cloud, "mappings") == 1
     assert_stable(cloud)
 

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from kilonova.bus.calls import Reconcile
 from kilonova.compute import archive
-from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY
 from kilonova.compute.settings import ComputeSettings
 from kilonova.conductor import reconciler_loop
@@ -152,11 +152,11 @@ def test_a_volume_that_was_just_created_is_found_with_one_request(cloud, monkeyp
     for _ in range(3):
         volume(cloud)
     (uuid,) = booted(cloud, devices=from_volume())
-    (device,) = device_volumes.select_volume_devices(block_devices.list_for_server(cloud.files["cell1"], uuid))
+    (device,) = block_device_volumes.select_volume_devices(block_devices.list_for_server(cloud.files["cell1"], uuid))
     monkeypatch.setattr(lists, "MAX_PAGE", 2)
     cloud.calls.clear()
     unrecorded = msgspec.structs.replace(device, volume_id=None)
-    found = device_volumes.find_created_volume(cloud.api, cloud.context, unrecorded)
+    found = block_device_volumes.find_created_volume(cloud.api, cloud.context, unrecorded)
     assert (found["id"], len(cloud.calls)) == (device.volume_id, 1)
 
 

@@ -17,7 +17,7 @@ from kilonova.conductor.reconcilers import stuck_boots, stuck_servers
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core import ids
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries import journal, requests, servers
+from kilonova.db.queries import build_requests, journal, servers
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.virt.driver import GuestState
 from tests.workflows.cloud import Cloud
@@ -265,7 +265,7 @@ def test_a_held_workflow_of_a_server_that_was_never_handed_over_is_discarded_wit
     (uuid,) = booted(cloud)
     insert_held(cloud, uuid)
     with cloud.files["api"].write() as c:
-        requests.delete_unscheduled(c, uuid)
+        build_requests.delete_unscheduled(c, uuid)
     wait(cloud, stuck_boots.GRACE_S + 1)
     assert cloud.rounds.run("stuck_boots") == 1
     assert get_live_servers(cloud) == {}

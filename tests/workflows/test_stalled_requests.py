@@ -2,8 +2,8 @@
 
 import pytest
 
-from kilonova.compute import journaled_call
-from kilonova.compute.journaled_call import JournaledCall, RequestHoldTimeout
+from kilonova.compute import crash_safe_call
+from kilonova.compute.crash_safe_call import JournaledCall, RequestHoldTimeout
 from tests.workflows.invariants import assert_stable
 from tests.workflows.scenario_runner import FaultPoints
 from tests.workflows.scenarios import attach_interface, booted, port
@@ -32,7 +32,7 @@ def stall_next_request(monkeypatch, cloud, meanwhile):
 
     def stall(call):
         monkeypatch.setattr(JournaledCall, "keep_hold", renewed)
-        journaled_call.release_all(call.api)
+        crash_safe_call.release_all(call.api)
         cloud.run()
         meanwhile()
         return renewed(call)

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from kilonova.clients.rest import RemoteUnavailable
-from kilonova.compute import journaled_call
-from kilonova.compute.journaled_call import RequestHoldTimeout
+from kilonova.compute import crash_safe_call
+from kilonova.compute.crash_safe_call import RequestHoldTimeout
 from kilonova.compute.servers.volume_attachments import AttachInvalid, DetachInvalid
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S
 from kilonova.core.errors import KilonovaError
@@ -75,8 +75,8 @@ def test_a_request_keeps_its_workflow_as_long_as_it_renews_its_hold(
     cloud: Cloud, disk: str, stalls: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (server,) = booted(cloud)
-    monkeypatch.setattr(journaled_call, "HOLD_S", 2)
-    monkeypatch.setattr(journaled_call, "_RENEW_S", 60 if stalls else 0.02)
+    monkeypatch.setattr(crash_safe_call, "HOLD_S", 2)
+    monkeypatch.setattr(crash_safe_call, "_RENEW_S", 60 if stalls else 0.02)
     create, taken = type(cloud.volumes).create_attachment, []
 
     def slow(volumes: Any, *args: Any, **more: Any) -> Any:

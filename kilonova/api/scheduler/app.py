@@ -7,13 +7,13 @@ from functools import cache
 from typing import Any
 
 from kilonova.api.scheduler import (
+    cloud_overview,
     decisions,
     dry_runs,
     eligibility,
     host_drain,
-    host_map,
+    recent_api_calls,
     reconcilers,
-    request_log,
     servers,
 )
 from kilonova.api.scheduler.versions import VERSIONS
@@ -32,9 +32,9 @@ OPS: tuple[Op[ApiContext, Any], ...] = (
     *dry_runs.OPS,
     *eligibility.OPS,
     *reconcilers.OPS,
-    *request_log.OPS,
+    *recent_api_calls.OPS,
     *host_drain.OPS,
-    *host_map.OPS,
+    *cloud_overview.OPS,
     *servers.OPS,
 )
 

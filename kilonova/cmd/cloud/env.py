@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from kilonova.cmd.support import client_files, credentials, state_dir
-from kilonova.cmd.support.shells import SHELLS, format_eval
+from kilonova.cmd.support.shell_syntax import SHELLS, format_eval
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 

@@ -168,7 +168,7 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
         raise ImmutableOptionChanged(path=str(path), option="--guests", known=guests)
     if guests != QEMU:
         return
-    from kilonova.cmd.support import guest_checks
+    from kilonova.cmd.support import qemu_prerequisites
     from kilonova.rootless import uplink
 
     if (arguments.hosts or 1) > MAX_REAL_HOSTS:
@@ -183,7 +183,7 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
         raise RealGuestOptionInvalid(
             reason=f"the state directory cannot be moved or copied: it belongs in {stored['path']}"
         )
-    guest_checks.require(path)
+    qemu_prerequisites.require(path)
 
 
 def _serve(settings: AllInOneSettings, directory: StateDir, become_ready: Callable[[], None], detached: bool) -> int:

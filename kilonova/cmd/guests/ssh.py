@@ -24,7 +24,7 @@ from kilonova.cmd.support import api_clients, qemu_guests, server_names, state_d
 from kilonova.conf.all_in_one import KEY_PAIR, SSH_KEY
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
-from kilonova.embedded.network.dataplane.names import format_network_namespace
+from kilonova.embedded.network.dataplane.device_names import format_network_namespace
 from kilonova.rootless.client import NamespaceError, RootlessNamespace
 
 _USERS: Final = ("ubuntu", "debian", "cirros", "fedora", "rocky", "almalinux", "alpine", "freebsd", "arch")

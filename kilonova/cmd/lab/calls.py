@@ -16,7 +16,7 @@ from kilonova.cmd.support.api_clients import FileUnusable
 from kilonova.cmd.support.subcommands import Subcommands
 from kilonova.core.humanize import format_count
 from kilonova.lab.calls.recording import Recording
-from kilonova.lab.calls.steps import build_steps, diff
+from kilonova.lab.calls.recording_diff import build_steps, diff
 
 
 def configure(parser: argparse.ArgumentParser) -> None:

@@ -6,7 +6,7 @@ import argparse
 import json
 from typing import Final
 
-from kilonova.cmd.support import api_clients, lab_api, tables
+from kilonova.cmd.support import api_clients, lab_api, table_output
 from kilonova.cmd.support.subcommands import Subcommands
 from kilonova.lab.faults.kinds import KINDS, FaultKind
 
@@ -69,7 +69,7 @@ def _list(arguments: argparse.Namespace) -> None:
         print(json.dumps(faults, indent=2))
     elif faults:
         rows = [(fault["id"], fault["description"], fault["hits"], fault["remaining"]) for fault in faults]
-        tables.show(("ID", "Fault", "Hits", "Left"), rows)
+        table_output.show(("ID", "Fault", "Hits", "Left"), rows)
     else:
         print("No fault is set. `kilonova fault add --help` lists the kinds.")
 

@@ -6,7 +6,7 @@ import argparse
 from typing import Any
 from urllib.parse import quote
 
-from kilonova.cmd.support import api_clients, lab_api, tables
+from kilonova.cmd.support import api_clients, lab_api, table_output
 from kilonova.cmd.support.subcommands import Subcommands
 
 
@@ -45,7 +45,7 @@ def _list(arguments: argparse.Namespace) -> None:
     snapshots = lab_api.call(arguments, "GET", "/snapshots")["snapshots"]
     if snapshots or arguments.format == "json":
         rows = [(snapshot["name"], snapshot["created_at"], _get_size_mib(snapshot)) for snapshot in snapshots]
-        tables.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
+        table_output.show(("Name", "Created At", "Size MiB"), rows, arguments.format)
     else:
         print(
             "There are no snapshots. `kilonova snapshot save "

@@ -13,26 +13,26 @@ import argparse
 import sys
 from typing import Any
 
-from kilonova.cmd.support import configuration, state_dir, tables
+from kilonova.cmd.support import config_options, state_dir, table_output
 
 _KINDS = ("dead-property", "host-in-no-aggregate", "wrong-key", "one-way-lock")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the actions."""
-    configuration.add_options(parser)
+    config_options.add_options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     audit = _add_action(actions, "audit", "check the metadata of host aggregates for mistakes")
     sync = _add_action(actions, "sync", "add the hosts of each host aggregate to its aggregate in Placement")
     sync.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
     add = audit.add_argument
     add("--ignore", choices=_KINDS, action="append", default=[], help="omit findings of this kind; repeatable")
-    tables.add_format_option(audit)
+    table_output.add_format_option(audit)
 
 
 def _add_action(actions: Any, name: str, text: str) -> argparse.ArgumentParser:
     parser: argparse.ArgumentParser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-    configuration.add_options(parser, inner=True)
+    config_options.add_options(parser, inner=True)
     state_dir.configure(parser)
     parser.add_argument(
         "--os-cloud", metavar="NAME", help="an entry of clouds.yaml with an administrator's credentials"
@@ -52,14 +52,14 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _audit(arguments: argparse.Namespace) -> int:
     """Audit the host aggregates, print the findings and return the exit code."""
-    from kilonova.cmd.support.cloud_access import open_cloud
+    from kilonova.cmd.support.operator_clients import open_cloud
     from kilonova.core.errors import KilonovaError
     from kilonova.operate import aggregate_audit
 
     try:
-        conf = configuration.load(arguments)
+        conf = config_options.load(arguments)
         # Use Placement's configuration, which lacks compute's options for other services.
-        cloud = open_cloud(arguments, configuration.load(arguments, "placement"))
+        cloud = open_cloud(arguments, config_options.load(arguments, "placement"))
         if isinstance(cloud, str):
             return _report_failure(cloud)
         findings = aggregate_audit.audit(_read_cloud_state(cloud, conf))
@@ -68,7 +68,7 @@ def _audit(arguments: argparse.Namespace) -> int:
     shown = [row for row in findings if row.kind not in arguments.ignore]
     if shown or arguments.format == "json":
         rows = [(row.kind, row.subject, row.text) for row in shown]
-        tables.show(("Kind", "Subject", "Found"), rows, arguments.format)
+        table_output.show(("Kind", "Subject", "Found"), rows, arguments.format)
     else:
         print("Nothing is wrong with the aggregates.")
     return 1 if shown else 0

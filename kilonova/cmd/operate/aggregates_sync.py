@@ -17,8 +17,8 @@ from typing import Final
 from kilonova.clients.aggregates import HttpAggregates
 from kilonova.clients.placement import Placement, ProviderConflict, ProviderNotFound
 from kilonova.clients.rest import Doc
-from kilonova.cmd.support import configuration
-from kilonova.cmd.support.cloud_access import open_cloud
+from kilonova.cmd.support import config_options
+from kilonova.cmd.support.operator_clients import open_cloud
 from kilonova.core.errors import KilonovaError
 
 DONE, SEVERAL_NODES, READ_FAILED, NOT_CHANGED, NO_NODE, NO_PROVIDER = 0, 1, 2, 3, 5, 6
@@ -36,7 +36,7 @@ class SyncResult:
 def run(arguments: argparse.Namespace) -> int:
     """Add all missing hosts to Placement's aggregates. Return the exit code of the first failure, or 0."""
     try:
-        cloud = open_cloud(arguments, configuration.load(arguments, "placement"))
+        cloud = open_cloud(arguments, config_options.load(arguments, "placement"))
         if isinstance(cloud, str):
             return _report_failure(cloud)
         compute = HttpAggregates(cloud.compute)

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from kilonova.cmd.support import configuration, credentials
+from kilonova.cmd.support import config_options, credentials
 from kilonova.core import clock
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="TEXT",
         help=f"password of the users nova and placement; visible in `ps`, so prefer the variable {PASSWORD_VARIABLE}",
     )
-    configuration.add_wait_option(parser, "an identity service")
+    config_options.add_wait_option(parser, "an identity service")
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -72,7 +72,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _wait_for_identity(
-    accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None] = configuration.print_notice
+    accounts: KeystoneBootstrap, seconds: float, say: Callable[[str], None] = config_options.print_notice
 ) -> None:
     """Wait until the identity service responds. Raises IdentityUnreachable after `seconds`."""
     from kilonova.clients.keystone_bootstrap import IdentityUnreachable

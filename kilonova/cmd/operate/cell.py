@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.cmd.support import configuration, tables
+from kilonova.cmd.support import config_options, table_output
 from kilonova.core.errors import KilonovaError
 from kilonova.core.url_masking import mask_database_url, mask_transport_url
 
@@ -61,15 +61,15 @@ class Action:
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options and actions."""
-    configuration.add_options(parser)
+    config_options.add_options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, action in ACTIONS.items():
         child = actions.add_parser(name, help=action.text, description=action.text[0].upper() + action.text[1:] + ".")
-        configuration.add_options(child, inner=True)
+        config_options.add_options(child, inner=True)
         for names, options in action.options:
             child.add_argument(*names, **options)
         if action.table:
-            tables.add_format_option(child)
+            table_output.add_format_option(child)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -79,10 +79,10 @@ def run(arguments: argparse.Namespace) -> int:
     from kilonova.sql import connectivity
 
     action = ACTIONS[arguments.action]
-    conf = configuration.load(arguments)
+    conf = config_options.load(arguments)
     api = database_urls.open_database(conf, "api_database")
     try:
-        connectivity.wait(api, arguments.wait, report=configuration.print_notice)
+        connectivity.wait(api, arguments.wait, report=config_options.print_notice)
         with connectivity.translate_errors(api):
             require_api(api)
             return action.run(arguments, conf, api)
@@ -134,7 +134,7 @@ def _list(arguments: argparse.Namespace, _conf: Any, api: Database) -> int:
         )
         for row in registry.list_cells(api)
     ]
-    tables.show(("Name", "UUID", "Transport URL", "Database Connection", "Disabled"), rows, arguments.format)
+    table_output.show(("Name", "UUID", "Transport URL", "Database Connection", "Disabled"), rows, arguments.format)
     return 0
 
 
@@ -186,7 +186,7 @@ def _list_hosts(arguments: argparse.Namespace, _conf: Any, api: Database) -> int
     from kilonova.cells import registry
 
     rows = registry.list_hosts(api, arguments.cell_uuid)
-    tables.show(("Cell Name", "Cell UUID", "Hostname"), rows, arguments.format)
+    table_output.show(("Cell Name", "Cell UUID", "Hostname"), rows, arguments.format)
     return 0
 
 

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.cmd.operate import db_archive
-from kilonova.cmd.support import configuration, tables
+from kilonova.cmd.support import config_options, table_output
 from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.core.errors import KilonovaError
 
 if TYPE_CHECKING:
-    from kilonova.sql.derived_table_checks import TableCheck
+    from kilonova.sql.denormalized_table_checks import TableCheck
     from kilonova.sql.engine import Database
 
 GROUPS: Final = {"api": "api_database", "cell": "database", "placement": "placement_database"}
@@ -53,11 +53,11 @@ class DatabaseTarget:
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options and actions."""
-    configuration.add_options(parser)
+    config_options.add_options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, text in ACTIONS.items():
         child = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-        configuration.add_options(child, inner=True)
+        config_options.add_options(child, inner=True)
         for kind, group in GROUPS.items():
             where = "every cell's database" if kind == "cell" else f"the database of [{group}]"
             child.add_argument(
@@ -66,7 +66,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         names, text = ("--local_cell", "--local-cell"), "act only on the cell database in [database]"
         child.add_argument(*names, dest="kinds", action="append_const", const=LOCAL, help=text)
         if name == "version":
-            tables.add_format_option(child)
+            table_output.add_format_option(child)
     db_archive.configure(actions)
 
 
@@ -96,7 +96,7 @@ def show_versions(arguments: argparse.Namespace) -> int:
     from kilonova.sql import connectivity, migrate
     from kilonova.sql.urls import mask_password
 
-    if not configuration.list_files(arguments) and not Path(configuration.load(arguments).state_path).exists():
+    if not config_options.list_files(arguments) and not Path(config_options.load(arguments).state_path).exists():
         raise BadConfiguration(
             "No database is configured: name the deployment's file with --config-file."
             " A cloud of `kilonova up` does not need this command, because each start upgrades its databases."
@@ -105,7 +105,7 @@ def show_versions(arguments: argparse.Namespace) -> int:
     for target in list_targets(arguments):
         known = migrate.list_revisions(target.revisions)
         try:
-            connectivity.wait(target.database, arguments.wait, report=configuration.print_notice)
+            connectivity.wait(target.database, arguments.wait, report=config_options.print_notice)
             with connectivity.translate_errors(target.database):
                 revision = migrate.get_revision(target.database)
             state = _describe_revision(revision, known)
@@ -115,7 +115,7 @@ def show_versions(arguments: argparse.Namespace) -> int:
             revision, state = None, error.text
         rows.append((target.name, mask_password(target.database.url), revision, known[-1], state))
         target.database.dispose()
-    tables.show(("Database", "Address", "Revision", "Newest", "State"), rows, arguments.format)
+    table_output.show(("Database", "Address", "Revision", "Newest", "State"), rows, arguments.format)
     return 0
 
 
@@ -125,8 +125,8 @@ def list_targets(arguments: argparse.Namespace) -> Iterator[DatabaseTarget]:
     from kilonova.db import schema_sync
     from kilonova.placement.store import db_sync
 
-    conf = configuration.load(arguments)
-    placement_conf = configuration.load(arguments, "placement")
+    conf = config_options.load(arguments)
+    placement_conf = config_options.load(arguments, "placement")
     conf_by_kind = {kind: placement_conf if kind == "placement" else conf for kind in GROUPS}
     configured = {kind for kind, group in GROUPS.items() if database_urls.is_configured(conf_by_kind[kind], group)}
     chosen = set(arguments.kinds or configured or GROUPS)
@@ -170,7 +170,7 @@ def _read_cell_registry(conf: Any, timeout: float) -> dict[str, str]:
 
     api = database_urls.open_database(conf, "api_database")
     try:
-        connectivity.wait(api, timeout, report=configuration.print_notice)
+        connectivity.wait(api, timeout, report=config_options.print_notice)
         with connectivity.translate_errors(api):
             if migrate.get_revision(api) is None:
                 return {}
@@ -184,7 +184,7 @@ def _upgrade(target: DatabaseTarget, timeout: float) -> str:
     from kilonova.sql import connectivity, migrate
     from kilonova.sql.urls import mask_password
 
-    connectivity.wait(target.database, timeout, report=configuration.print_notice)
+    connectivity.wait(target.database, timeout, report=config_options.print_notice)
     with connectivity.translate_errors(target.database):
         before = migrate.get_revision(target.database)
         target.prepare(target.database)
@@ -217,32 +217,32 @@ def _describe_derived_tables(target: DatabaseTarget) -> str:
 
 
 def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
-    from kilonova.cells import derived_tables
+    from kilonova.cells import denormalized_tables
     from kilonova.cells.cell_databases import Cells
     from kilonova.conf import database_urls
-    from kilonova.sql import connectivity, derived_table_checks
+    from kilonova.sql import connectivity, denormalized_table_checks
 
     with connectivity.translate_errors(api):
         cells = Cells(api, database_urls.build_opener(conf))
     try:
-        return derived_table_checks.check(derived_tables.list_api_tables(cells), repair=repair)
+        return denormalized_table_checks.check(denormalized_tables.list_api_tables(cells), repair=repair)
     finally:
         for cell in cells.list_all():
             cell.database.dispose()
 
 
 def _check_cell(database: Database, repair: bool) -> list[TableCheck]:
-    from kilonova.cells import derived_tables
-    from kilonova.sql import derived_table_checks as derived
+    from kilonova.cells import denormalized_tables as cells_denormalized_tables
+    from kilonova.sql import denormalized_table_checks as derived
 
-    return derived.check(derived_tables.list_cell_tables(database), repair=repair)
+    return derived.check(cells_denormalized_tables.list_cell_tables(database), repair=repair)
 
 
 def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
     from kilonova.placement.store import project_usages
-    from kilonova.sql import derived_table_checks
+    from kilonova.sql import denormalized_table_checks as sql_denormalized_table_checks
 
-    return derived_table_checks.check(project_usages.derived_tables(database), repair=repair)
+    return sql_denormalized_table_checks.check(project_usages.derived_tables(database), repair=repair)
 
 
 def _describe_revision(revision: str | None, known: list[str]) -> str:

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.cmd.support import configuration
+from kilonova.cmd.support import config_options
 
 if TYPE_CHECKING:
     from kilonova.cells.cell_databases import Cells
@@ -29,7 +29,7 @@ def configure(actions: Any) -> None:
     """Add the `archive_deleted_rows` and `purge` actions to `kilonova db`."""
     for name, text in _TEXTS.items():
         parser = actions.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-        configuration.add_options(parser, inner=True)
+        config_options.add_options(parser, inner=True)
         add = parser.add_argument
         add("--before", type=_parse_datetime, metavar="DATE", help="act only on servers deleted before this time (UTC)")
         add(
@@ -47,7 +47,7 @@ def configure(actions: Any) -> None:
         add("--max_rows", "--max-rows", type=_parse_positive_int, default=1000, metavar="N", help=text)
         add("--until-complete", action="store_true", help="repeat until all deleted servers are archived")
         text = "seconds between the batches of --until-complete (default %(default)g)"
-        add("--sleep", type=configuration.parse_seconds, default=0.0, metavar="SECONDS", help=text)
+        add("--sleep", type=config_options.parse_seconds, default=0.0, metavar="SECONDS", help=text)
         add("--purge", action="store_true", help="purge the archive tables after archiving")
 
 
@@ -81,7 +81,7 @@ def _purge(arguments: argparse.Namespace, cells: Cells) -> int:
     from kilonova.core import clock
 
     if arguments.before is None and not arguments.all:
-        configuration.print_notice("kilonova: Choose the archived servers to delete with --before DATE or --all.")
+        config_options.print_notice("kilonova: Choose the archived servers to delete with --before DATE or --all.")
         return 1
     rows = archive.purge(cells, arguments.before or clock.utcnow())
     if arguments.verbose:
@@ -97,10 +97,10 @@ def _open_cells(arguments: argparse.Namespace) -> Iterator[Cells]:
     from kilonova.db.schema_sync import require_api, require_cell
     from kilonova.sql import connectivity
 
-    conf = configuration.load(arguments)
+    conf = config_options.load(arguments)
     api = database_urls.open_database(conf, "api_database")
     try:
-        connectivity.wait(api, arguments.wait, report=configuration.print_notice)
+        connectivity.wait(api, arguments.wait, report=config_options.print_notice)
         with connectivity.translate_errors(api):
             require_api(api)
             cells = Cells(api, database_urls.build_opener(conf))
@@ -109,7 +109,7 @@ def _open_cells(arguments: argparse.Namespace) -> Iterator[Cells]:
         raise
     try:
         for cell in cells.list_all():
-            connectivity.wait(cell.database, arguments.wait, report=configuration.print_notice)
+            connectivity.wait(cell.database, arguments.wait, report=config_options.print_notice)
             with connectivity.translate_errors(cell.database):
                 require_cell(cell.database)
         yield cells

@@ -14,7 +14,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from kilonova.cmd.support import configuration
+from kilonova.cmd.support import config_options
 
 if TYPE_CHECKING:
     from kilonova.operate.doctor.report import Finding, Report
@@ -26,10 +26,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the options."""
     add = parser.add_argument
     file: dict[str, Any] = {"type": Path, "action": "append", "default": [], "metavar": "FILE"}
-    seconds: dict[str, Any] = {"type": configuration.parse_seconds, "metavar": "SECONDS"}
+    seconds: dict[str, Any] = {"type": config_options.parse_seconds, "metavar": "SECONDS"}
     add(
         "--config-file",
-        help=f"controller's or agent's configuration file; repeatable (default {configuration.DEFAULT_FILE})",
+        help=f"controller's or agent's configuration file; repeatable (default {config_options.DEFAULT_FILE})",
         **file,
     )
     add(
@@ -82,7 +82,7 @@ def _run_checks(report: Report, arguments: argparse.Namespace) -> None:
     from kilonova.operate.doctor.report import Finding
     from kilonova.operate.placement.status import Result
 
-    files = arguments.config_file or [configuration.DEFAULT_FILE]
+    files = arguments.config_file or [config_options.DEFAULT_FILE]
     try:
         conf = load(files, warn=False)
         placement = load(arguments.placement_config_file or files, application="placement", warn=False)

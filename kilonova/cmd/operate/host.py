@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
-from kilonova.cmd.support import api_clients, tables
+from kilonova.cmd.support import api_clients, table_output
 from kilonova.core import clock
 from kilonova.core.errors import Conflict, Invalid, NotFound
 
@@ -111,7 +111,7 @@ def _format_summary(batch: Document) -> str:
 
 
 def _show_table(members: list[Document], columns: tuple[str, ...], form: str = "table") -> None:
-    tables.show(columns, ([member[column.lower()] for column in columns] for member in members), form)
+    table_output.show(columns, ([member[column.lower()] for column in columns] for member in members), form)
 
 
 def _show_plan(members: list[Document], form: str) -> int:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
-from kilonova.cmd.support import configuration, tables
+from kilonova.cmd.support import config_options, table_output
 from kilonova.core import clock
 from kilonova.core.errors import KilonovaError
 
@@ -52,9 +52,9 @@ def configure(parser: argparse.ArgumentParser, *, fix: bool) -> None:
     add("--os-cloud", metavar="NAME", help="an administrator's entry of clouds.yaml, to list servers")
     add("--region", metavar="NAME", help="region of the endpoints (default: from credentials, or any)")
     text = "skip consumers and servers younger than this many seconds (default %(default)g)"
-    add("--age", type=configuration.parse_seconds, default=_AGE, metavar="SECONDS", help=text)
+    add("--age", type=config_options.parse_seconds, default=_AGE, metavar="SECONDS", help=text)
     text = "seconds before a suspected problem is checked again (default %(default)g)"
-    add("--pause", type=configuration.parse_seconds, default=_PAUSE, metavar="SECONDS", help=text)
+    add("--pause", type=config_options.parse_seconds, default=_PAUSE, metavar="SECONDS", help=text)
 
 
 def run(arguments: argparse.Namespace, conf: Any) -> int:
@@ -67,7 +67,7 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     report = AuditReport(arguments.fix, arguments.dry_run, limit=arguments.max_count, codes=arguments.exit_codes)
     report.wants = lambda finding: not arguments.check or finding.check in arguments.check
     try:
-        connectivity.wait(database, arguments.wait, report=configuration.print_notice)
+        connectivity.wait(database, arguments.wait, report=config_options.print_notice)
         with connectivity.translate_errors(database):
             migrate.require(database, REVISIONS)
             if not (arguments.consumer or arguments.provider):
@@ -122,13 +122,13 @@ class AuditReport:
     def show(self, form: str) -> int:
         """Print the findings and return the exit code."""
         if self.rows or form == "json":
-            tables.show(COLUMNS, self.rows, form)
+            table_output.show(COLUMNS, self.rows, form)
         for note in self.notes:
-            configuration.print_notice(note)
+            config_options.print_notice(note)
         if self.failure:
             print(f"kilonova: {self.failure}", file=sys.stderr)
         else:
-            configuration.print_notice(self._format_summary())
+            config_options.print_notice(self._format_summary())
         return EXIT_CODES[self.codes](self)
 
     def _repair(self, mend: Callable[[], str]) -> str:
@@ -202,11 +202,11 @@ def _check_servers(arguments: argparse.Namespace, conf: Any, database: Database,
 
     Surplus allocations are deleted first, which makes room for missing ones.
     """
-    from kilonova.cmd.support import cloud_access
+    from kilonova.cmd.support import operator_clients
     from kilonova.operate import allocation_audit
     from kilonova.operate.placement import allocations_by_host
 
-    services = cloud_access.open_cloud(arguments, conf)
+    services = operator_clients.open_cloud(arguments, conf)
     if isinstance(services, str):
         text = f"Servers were not compared: {services}"
         if report.codes == "kilonova":

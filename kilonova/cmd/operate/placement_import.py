@@ -10,7 +10,7 @@ import argparse
 from pathlib import Path
 from typing import Any, Final
 
-from kilonova.cmd.support import configuration, tables
+from kilonova.cmd.support import config_options, table_output
 from kilonova.cmd.support.service_process import BadConfiguration
 from kilonova.core import clock
 
@@ -47,28 +47,28 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     )
     database = database_urls.open_database(conf, "placement_database")
     try:
-        connectivity.wait(database, arguments.wait, report=configuration.print_notice)
+        connectivity.wait(database, arguments.wait, report=config_options.print_notice)
         outcome = importer.run(database, _get_source_url(arguments), how, _ProgressPrinter())
     finally:
         database.dispose()
     rows = [(row.what, row.source, row.here, row.here - row.source) for row in outcome.compared]
-    tables.show(("What", "Source", "Here", "Difference"), rows, arguments.format)
+    table_output.show(("What", "Source", "Here", "Difference"), rows, arguments.format)
     _print_outcome(outcome, dry_run=how.dry_run)
     return 0 if outcome.equal else 1
 
 
 def _print_outcome(outcome: Any, *, dry_run: bool) -> None:
     for note in outcome.notes:
-        configuration.print_notice(f"At the source: {note}.")
+        config_options.print_notice(f"At the source: {note}.")
     done = ", ".join(f"{count} {what} {how}" for (what, how), count in sorted(outcome.done.items())) or "nothing to do"
     if not outcome.equal:
-        configuration.print_notice(
+        config_options.print_notice(
             "The copy would differ from the source, so nothing was written. Please report this bug with the table."
         )
     elif dry_run:
-        configuration.print_notice(f"Would be done: {done}. Nothing was written.")
+        config_options.print_notice(f"Would be done: {done}. Nothing was written.")
     else:
-        configuration.print_notice(f"Done: {done}. Both sides are equal.")
+        config_options.print_notice(f"Done: {done}. Both sides are equal.")
 
 
 def _get_source_url(arguments: argparse.Namespace) -> str:
@@ -97,4 +97,4 @@ class _ProgressPrinter:
         now = clock.monotonic()
         if now - self._said >= _PROGRESS_INTERVAL or done >= of:
             self._said = now
-            configuration.print_notice(f"{what}: {done} of {of}")
+            config_options.print_notice(f"{what}: {done} of {of}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from kilonova.cmd.support import tables
+from kilonova.cmd.support import table_output
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -26,5 +26,5 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
     finally:
         database.dispose()
     rows = [(check.name, check.result.name.capitalize(), check.details) for check in checks]
-    tables.show(("Check", "Result", "Details"), rows, arguments.format)
+    table_output.show(("Check", "Result", "Details"), rows, arguments.format)
     return max(int(check.result) for check in checks)

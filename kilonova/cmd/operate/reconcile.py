@@ -12,7 +12,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from kilonova.cmd.support import api_clients, tables
+from kilonova.cmd.support import api_clients, table_output
 from kilonova.core.errors import Invalid, KilonovaError
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def run(arguments: argparse.Namespace) -> int:
         return _show_pending(client, arguments.name, arguments.format)
     if arguments.name is None:
         shown = [(row["name"], f"{row['interval']:g}", row["purpose"]) for row in _list_reconcilers(client)]
-        tables.show(("Name", "Seconds", "Looks for"), shown, arguments.format)
+        table_output.show(("Name", "Seconds", "Looks for"), shown, arguments.format)
         return 0
     choices = {name: value for name in ("apply", "apply_all", "no_limit") if (value := getattr(arguments, name))}
     result = _reconcile(client, arguments.name, dry_run=arguments.dry_run, **choices)
@@ -102,7 +102,7 @@ def _show_pending(client: RestClient, name: str | None, form: str) -> int:
             continue
         rows += [(reconciler, row["id"], row["reason"], row["text"]) for row in unrepaired if row.get("reason")]
     if rows or not failed:
-        tables.show(("Reconciler", "ID", "Reason", "Finding"), rows, form)
+        table_output.show(("Reconciler", "ID", "Reason", "Finding"), rows, form)
     return int(failed)
 
 

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from kilonova.cmd.operate import db
-from kilonova.cmd.support import configuration, service_process, state_dir, tables
+from kilonova.cmd.support import config_options, service_process, state_dir, table_output
 from kilonova.core.errors import KilonovaError, NotFound
 
-FILES: Final = (configuration.DEFAULT_FILE, configuration.DEFAULT_FILE.with_name("placement.conf"))
+FILES: Final = (config_options.DEFAULT_FILE, config_options.DEFAULT_FILE.with_name("placement.conf"))
 EXIT_FAILED: Final = 2
 """Exit code of an action that could not finish."""
 
@@ -40,8 +40,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
         if name == "db":
             _configure_db(child)
             continue
-        configuration.add_options(child, inner=True)
-        tables.add_format_option(child)
+        config_options.add_options(child, inner=True)
+        table_output.add_format_option(child)
         text = "use the database and clouds.yaml in this state directory of `kilonova up`"
         child.add_argument("--state-dir", type=Path, metavar="DIR", help=text)
         _import_action(name).configure(child, **({"fix": name == "heal"} if name in ("audit", "heal") else {}))
@@ -74,9 +74,9 @@ def _configure_db(parser: argparse.ArgumentParser) -> None:
     inner = parser.add_subparsers(dest="db_action", metavar="ACTION", required=True)
     for name, text in db.ACTIONS.items():
         child = inner.add_parser(name, help=text, description=text[0].upper() + text[1:] + ".")
-        configuration.add_options(child, inner=True)
+        config_options.add_options(child, inner=True)
         if name == "version":
-            tables.add_format_option(child)
+            table_output.add_format_option(child)
 
 
 def _load_conf(arguments: argparse.Namespace) -> Any:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin
 
-from kilonova.cmd.support import credentials, state_dir, tables
+from kilonova.cmd.support import credentials, state_dir, table_output
 from kilonova.core.errors import Forbidden, Invalid
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class AdminRequired(Forbidden):
 def add_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that select the cloud and the output format."""
     add_cloud_options(parser)
-    tables.add_format_option(parser)
+    table_output.add_format_option(parser)
 
 
 def add_cloud_options(parser: argparse.ArgumentParser) -> None:

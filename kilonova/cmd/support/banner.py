@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from kilonova import __version__
-from kilonova.cmd.support import qemu_guests, shells
+from kilonova.cmd.support import qemu_guests, shell_syntax
 from kilonova.cmd.support.client_files import FIRST_SERVER
 from kilonova.cmd.support.state_dir import CLIENT, format_option
 from kilonova.conf.all_in_one import KEY_PAIR, AllInOneSettings
@@ -122,10 +122,10 @@ def _build_shell_commands(state_dir: Path, env_command: str) -> list[str]:
     If the cloud runs in a container, that shell cannot see its files, so they are read with `docker exec`.
     """
     if os.environ.get("KILONOVA_CONTAINER"):
-        return [shells.format_eval(f"docker exec CONTAINER cat {shlex.quote(str(state_dir / 'openrc'))}")]
+        return [shell_syntax.format_eval(f"docker exec CONTAINER cat {shlex.quote(str(state_dir / 'openrc'))}")]
     return [
         *([] if shutil.which("openstack") else [_build_client_install_command(state_dir)]),
-        shells.format_eval(env_command),
+        shell_syntax.format_eval(env_command),
     ]
 
 

@@ -14,10 +14,10 @@ from collections.abc import Callable, Collection
 import msgspec
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers import actions
 from kilonova.compute.servers.actions import ROWS, Action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.server import Server
@@ -66,8 +66,8 @@ def accept_action(
 ) -> NewWorkflow:
     """Claim the server, record the instance action and journal the workflow, in the caller's transaction.
 
-    held_s: keep the workflow on hold for this many seconds or until the request releases it (`compute.journaled_call`).
-    Raises WrongState if the server has changed meanwhile.
+    held_s: keep the workflow on hold for this many seconds or until the request releases it
+    (`compute.crash_safe_call`). Raises WrongState if the server has changed meanwhile.
     """
     if not actions.claim(connection, row, server):
         raise _build_state_error(row, servers.read(connection, server.uuid), server)

@@ -16,17 +16,18 @@ import msgspec
 from kilonova.cells.cell_databases import API
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import JournaledCall
-from kilonova.compute.servers import device_volumes
+from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.crash_safe_call import JournaledCall
+from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.block_device_mapping import DeviceInvalid
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.core.server import BlockDevice, Server
-from kilonova.db.queries import journal, requests
+from kilonova.db.queries import build_requests as queries_build_requests
+from kilonova.db.queries import journal
+from kilonova.db.queries.build_requests import BuildRequest
 from kilonova.db.queries.new_workflow import NewWorkflow
-from kilonova.db.queries.requests import BuildRequest
 from kilonova.sql.connection import Connection
 
 LOG = logging.getLogger(__name__)
@@ -44,7 +45,7 @@ class DeleteVolumes(msgspec.Struct, frozen=True):
 
 def needs_cinder_calls(devices: Iterable[BlockDevice], *, creates: bool) -> bool:
     """Return whether a create request with these devices must reserve or create volumes in Cinder."""
-    return any(device.volume_id or creates for device in device_volumes.select_volume_devices(devices))
+    return any(device.volume_id or creates for device in block_device_volumes.select_volume_devices(devices))
 
 
 def prepare(call: JournaledCall, build_requests: Sequence[BuildRequest], *, creates: bool) -> None:
@@ -55,15 +56,15 @@ def prepare(call: JournaledCall, build_requests: Sequence[BuildRequest], *, crea
     api, ctx = call.api, call.ctx
 
     def release_for_deleted(connection: Connection) -> None:
-        existing = requests.get_mappings(connection, [request.server.uuid for request in build_requests])
+        existing = queries_build_requests.get_mappings(connection, [request.server.uuid for request in build_requests])
         for request in build_requests:
             if request.server.uuid not in existing:
                 release_volumes_later(connection, api, ctx, request.server, request.devices, deleted=True)
 
     def remove(connection: Connection) -> None:
         for request in build_requests:
-            if requests.delete_request(connection, request.server.uuid):
-                requests.delete_unscheduled(connection, request.server.uuid)
+            if queries_build_requests.delete_request(connection, request.server.uuid):
+                queries_build_requests.delete_unscheduled(connection, request.server.uuid)
             release_volumes_later(connection, api, ctx, request.server, request.devices)
 
     try:
@@ -73,7 +74,7 @@ def prepare(call: JournaledCall, build_requests: Sequence[BuildRequest], *, crea
     except KilonovaError as error:
         if not isinstance(error, Unavailable):  # release now, so the volumes are available when we respond
             with suppress(KilonovaError):
-                device_volumes.release_volumes(
+                block_device_volumes.release_volumes(
                     api,
                     _build_owner_context(build_requests[0].server, ctx),
                     build_requests[0].server.uuid,
@@ -90,15 +91,15 @@ def _reserve_and_create(
 
     Cinder reserves a multiattach volume for one server at a time, so the other servers reserve it during their builds.
     """
-    for device in device_volumes.select_volume_devices(build_requests[0].devices):
+    for device in block_device_volumes.select_volume_devices(build_requests[0].devices):
         if device.volume_id:
             try:
                 api.volumes.create_attachment(ctx, device.volume_id, build_requests[0].server.uuid)
             except (VolumeNotFound, VolumeUnusable) as error:
                 raise DeviceInvalid(why=error.text) from None
     for request in build_requests if creates else ():
-        for device in device_volumes.select_new_volume_devices(request.devices):
-            device_volumes.create(api, ctx, request.server, device)
+        for device in block_device_volumes.select_new_volume_devices(request.devices):
+            block_device_volumes.create(api, ctx, request.server, device)
 
 
 def _build_owner_context(server: Server, ctx: Context) -> Context:
@@ -108,7 +109,7 @@ def _build_owner_context(server: Server, ctx: Context) -> Context:
 def release_volumes(api: ApiContext, ctx: Context, server: Server, devices: Sequence[BlockDevice]) -> None:
     """Release the volumes of a server that will not be built, deferring to a workflow if that cannot finish now."""
     try:
-        if device_volumes.release_volumes(api, _build_owner_context(server, ctx), server.uuid, devices):
+        if block_device_volumes.release_volumes(api, _build_owner_context(server, ctx), server.uuid, devices):
             return
     except KilonovaError as error:
         LOG.warning("Failed to release the volumes of server %s; will retry: %s", server.uuid, error.text)
@@ -129,7 +130,7 @@ def release_volumes_later(
 
     deleted: the user deleted the server, so delete_on_termination applies.
     """
-    volume_devices = tuple(device_volumes.select_volume_devices(devices))
+    volume_devices = tuple(block_device_volumes.select_volume_devices(devices))
     if volume_devices:
         to_delete = tuple(
             device.volume_id

@@ -9,8 +9,8 @@ import msgspec
 
 from kilonova.bus.calls import SetAdminPassword, guest_password
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import host_agent
+from kilonova.compute.crash_safe_call import begin_call
+from kilonova.compute.servers import agent_rpc
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, KilonovaError, Unavailable, Unsupported
@@ -38,7 +38,7 @@ def change(api: ApiContext, ctx: Context, found: FoundServer, password: str) -> 
     refusal: KilonovaError | None = None
     with call.guard():
         try:
-            host_agent.call_agent(
+            agent_rpc.call_agent(
                 api, ctx, server, guest_password, SetAdminPassword(server.host or "", server.uuid, password)
             )
         except Unavailable:

@@ -13,30 +13,31 @@ from typing import Any
 import msgspec
 
 from kilonova.cells.cell_databases import API
-from kilonova.compute import accelerators, images, journaled_call, quotas
+from kilonova.compute import accelerators, crash_safe_call, images, quotas
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.flavors import get_for_boot as flavor_for_boot
 from kilonova.compute.keypairs import get_for_boot as key_for_boot
 from kilonova.compute.servers import (
+    block_device_volumes,
     boot_devices,
     boot_networks,
     boot_volumes,
-    destination,
-    device_volumes,
     flavor_image_validation,
+    requested_destination,
     unique_names,
 )
 from kilonova.compute.servers.boot_devices import BootDevices
 from kilonova.compute.servers.group_membership import join, resolve_group_hint
 from kilonova.compute.servers.names import derive_hostname, format_numbered_name
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
 from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import BlockDevice, Server, ServerExtra
-from kilonova.db.queries import journal, requests
+from kilonova.db.queries import build_requests as queries_build_requests
+from kilonova.db.queries import journal
 from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 
 _MAX_SERVERS_PER_REQUEST = 1000
@@ -151,7 +152,7 @@ def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResul
     if request.min_count > request.max_count:
         raise CountsInvalid
     flavor = flavor_for_boot(api, ctx, request.flavor_ref)
-    target = destination.resolve(
+    target = requested_destination.resolve(
         api, request.availability_zone, request.host, request.node, may_force=request.may_force_host, ctx=ctx
     )
     image = images.get_for_boot(api, ctx, request.image_ref) if request.image_ref else None
@@ -330,7 +331,7 @@ def _store(
     database, tables = api.database(API)
     workflow, password = ids.new_uuid(), _choose_password(api, request)
     sealed = None if password is None else api.passwords.seal(password)
-    as_user = device_volumes.select_new_volume_devices(devices.devices) or any(
+    as_user = block_device_volumes.select_new_volume_devices(devices.devices) or any(
         item.get("dns_domain") for item in spec.requested_networks
     )
     token = api.passwords.seal_token(ctx.auth_token) if as_user else None
@@ -348,13 +349,14 @@ def _store(
         if spec.group is not None and read_limits is not None:
             join(connection, read_limits, spec.group.uuid, [build_requests.uuid for build_requests in servers])
         build_requests = [
-            requests.BuildRequest(item, extra, _copy_devices(devices.devices), list(request.tags)) for item in servers
+            queries_build_requests.BuildRequest(item, extra, _copy_devices(devices.devices), list(request.tags))
+            for item in servers
         ]
-        requests.insert(connection, build_requests, msgspec.structs.replace(spec, num_instances=count))
+        queries_build_requests.insert(connection, build_requests, msgspec.structs.replace(spec, num_instances=count))
         params = BootParams(tuple(item.uuid for item in servers), sealed_password=sealed)
         row = NewWorkflow(workflow, "boot", servers[0].uuid, params, ctx.to_message(), order)
         if calls_cinder:
-            call = journaled_call.hold(connection, api, ctx, API, row)
+            call = crash_safe_call.hold(connection, api, ctx, API, row)
         else:
             journal.insert(connection, tables, row)
     if calls_cinder:

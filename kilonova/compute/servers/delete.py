@@ -18,7 +18,7 @@ from kilonova.compute.servers.lookup import FoundServer, ServerNotFound, find, r
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.server import BlockDevice, Server
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from kilonova.sql import deadlocks
 
 _DELETE: Final = actions.ROWS["delete"]
@@ -39,7 +39,7 @@ def delete(api: ApiContext, ctx: Context, found: FoundServer, *, forced: bool = 
         actions.check(api, _DELETE, found.server, ctx)
         if _cancel_build(api, ctx, found.server, found.request.devices if found.request else ()):
             return
-        mapping = requests.get_mapping(api.cells.api, found.server.uuid)
+        mapping = build_requests.get_mapping(api.cells.api, found.server.uuid)
         if mapping is None or mapping.cell_uuid is None:
             raise ServerNotFound(server=found.server.uuid)
         cell = mapping.cell_uuid
@@ -52,9 +52,9 @@ def _cancel_build(api: ApiContext, ctx: Context, server: Server, devices: Iterab
     A workflow releases the server's volumes and deletes those with delete_on_termination.
     """
     with api.cells.api.write() as connection:
-        if not requests.delete_request(connection, server.uuid):
+        if not build_requests.delete_request(connection, server.uuid):
             return False
-        requests.delete_unscheduled(connection, server.uuid)
+        build_requests.delete_unscheduled(connection, server.uuid)
         boot_volumes.release_volumes_later(connection, api, ctx, server, devices, deleted=True)
     return True
 
@@ -104,7 +104,7 @@ def _release_quota(api: ApiContext, uuid: str) -> None:
 
     def write() -> None:
         with api.cells.api.write() as connection:
-            requests.queue_delete(connection, uuid)
+            build_requests.queue_delete(connection, uuid)
 
     deadlocks.retry(write)
 

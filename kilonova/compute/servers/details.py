@@ -15,7 +15,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Fault, Server, ServerExtra
-from kilonova.db.queries import requests, server_groups, servers, services
+from kilonova.db.queries import build_requests, server_groups, servers, services
 from kilonova.db.queries.services import Service
 
 NO_EXTRA = ServerExtra()
@@ -107,7 +107,7 @@ def load_details(
             tags |= servers.get_tags(database, uuids)
         if expected.extra:
             extras |= servers.get_extras(database, uuids)
-    specs = requests.get_specs(api.cells.api, [item.server.uuid for item in found]) if expected.spec else {}
+    specs = build_requests.get_specs(api.cells.api, [item.server.uuid for item in found]) if expected.spec else {}
     statuses = _load_host_statuses(api, found) if expected.host_status else {}
     groups = _load_security_groups(api, ctx, [item.server for item in found]) if expected.security_groups else {}
     return [

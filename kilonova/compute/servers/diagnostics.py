@@ -5,7 +5,7 @@ from __future__ import annotations
 from kilonova.bus.calls import GetDiagnostics, guest_diagnostics
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import actions, host_agent
+from kilonova.compute.servers import actions, agent_rpc
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import states
 from kilonova.core.context import Context
@@ -23,4 +23,4 @@ def get_diagnostics(api: ApiContext, ctx: Context, found: FoundServer) -> Diagno
         power_state = states.POWER_NAMES[server.power_state]
         raise actions.WrongState(action=row.action, server=server.uuid, what="power_state", value=power_state)
     request = GetDiagnostics(server.host or "", server.uuid)
-    return host_agent.call_agent(api, ctx, server, guest_diagnostics, request)
+    return agent_rpc.call_agent(api, ctx, server, guest_diagnostics, request)

@@ -16,8 +16,8 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.core.server import Server
-from kilonova.db.queries import requests
-from kilonova.db.queries.requests import Mapping
+from kilonova.db.queries import build_requests
+from kilonova.db.queries.build_requests import Mapping
 from kilonova.sql.connectivity import format_error
 
 LOG = logging.getLogger(__name__)
@@ -38,7 +38,7 @@ def find(api: ApiContext, ctx: Context, uuid: str) -> FoundServer:
         if not is_down(error):
             raise
         LOG.warning("The cell of server %s cannot be read: %s", uuid, format_error(error))
-    mapping = requests.get_mapping(api.cells.api, uuid)
+    mapping = build_requests.get_mapping(api.cells.api, uuid)
     may_see = mapping is not None and (ctx.is_admin or mapping.project_id == ctx.project_id)
     if mapping is None or mapping.queued_for_delete or not may_see:
         raise ServerNotFound(server=uuid)
@@ -48,13 +48,15 @@ def find(api: ApiContext, ctx: Context, uuid: str) -> FoundServer:
 def list_partial_servers(api: ApiContext, cells: Sequence[Cell], project: str | None, limit: int) -> list[FoundServer]:
     """Return up to `limit` partial server records from these cells, newest first. project: None for all."""
     mappings = [
-        mapping for cell in cells for mapping in requests.list_cell_mappings(api.cells.api, cell.uuid, project, limit)
+        mapping
+        for cell in cells
+        for mapping in build_requests.list_cell_mappings(api.cells.api, cell.uuid, project, limit)
     ]
     return _to_partial_servers(api, sorted(mappings, key=lambda mapping: mapping.created_at, reverse=True)[:limit])
 
 
 def _to_partial_servers(api: ApiContext, mappings: Sequence[Mapping]) -> list[FoundServer]:
-    specs = requests.get_specs(api.cells.api, [mapping.uuid for mapping in mappings]) if mappings else {}
+    specs = build_requests.get_specs(api.cells.api, [mapping.uuid for mapping in mappings]) if mappings else {}
     return [
         FoundServer(_build_partial_server(mapping, specs.get(mapping.uuid)), mapping.cell_uuid, partial=True)
         for mapping in mappings

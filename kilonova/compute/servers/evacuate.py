@@ -8,10 +8,10 @@ from typing import Any
 from kilonova.clients.images import ImageNotFound
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import actions, moves
+from kilonova.compute.servers import actions, migration_setup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.compute.servers.shelve import SHELVED_IMAGE
 from kilonova.core import ids, states
 from kilonova.core.context import Context
@@ -40,7 +40,7 @@ def evacuate(
         raise EvacuationInvalid(server=server.uuid, why="force needs a host")
     if shared_storage and password is not None:
         raise EvacuationInvalid(server=server.uuid, why="the password cannot be changed on a disk that is kept")
-    moves.check_destination(api, server, host)
+    migration_setup.check_destination(api, server, host)
     actions.check(api, actions.ROWS["evacuate"], server, ctx)
     if server.task_state in ("deleting", "soft-deleting"):  # a deletion must not be cancelled
         raise actions.WrongState(action="evacuate", server=server.uuid, what="task_state", value=server.task_state)
@@ -61,7 +61,11 @@ def evacuate(
         root_image=_find_shelved_image(api, server),
     )
     start_action(
-        api, ctx, found, "evacuate", lambda c: moves.add_record(c, ctx, server, move, "evacuation", "accepted")
+        api,
+        ctx,
+        found,
+        "evacuate",
+        lambda c: migration_setup.add_record(c, ctx, server, move, "evacuation", "accepted"),
     )
     return password
 

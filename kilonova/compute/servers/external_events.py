@@ -12,10 +12,10 @@ from functools import partial
 from kilonova.bus.calls import Event, Events, deliver_events
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import query_cell
-from kilonova.compute.servers import event_actions
+from kilonova.compute.servers import external_event_actions
 from kilonova.core.context import Context
 from kilonova.core.states import SHELVED_OFFLOADED
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 
 TAG_REQUIRED = frozenset(("volume-extended", "power-update", "accelerator-request-bound"))
 """Events that need a tag."""
@@ -41,7 +41,7 @@ def deliver(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str,
     """Deliver external events, each (name, server, status, tag), and return the result of each."""
     uuids = sorted({server for _, server, _, _ in events})
     with api.cells.api.read() as connection:
-        mappings = requests.get_mappings(connection, uuids)
+        mappings = build_requests.get_mappings(connection, uuids)
     hosts = _get_server_hosts(api, {uuid: mapping.cell_uuid for uuid, mapping in mappings.items() if mapping.cell_uuid})
     results: list[EventResult] = []
     accepted: list[Event] = []
@@ -56,11 +56,11 @@ def deliver(api: ApiContext, ctx: Context, events: Sequence[tuple[str, str, str,
         else:
             accepted.append(Event(mappings[server].cell_uuid or "", server, name, tag or "", status))
         results.append(EventResult(name, server, status if code == 200 else "failed", tag, code))
-    awaited = tuple(event for event in accepted if event.name not in event_actions.EVENTS)
+    awaited = tuple(event for event in accepted if event.name not in external_event_actions.EVENTS)
     if awaited:
         api.bus.cast(deliver_events, Events(awaited), ctx=ctx)
     for event in accepted:
-        event_actions.start(api, ctx, event.database, event.server, event.name, event.key)
+        external_event_actions.start(api, ctx, event.database, event.server, event.name, event.key)
     return results
 
 

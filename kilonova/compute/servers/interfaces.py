@@ -13,8 +13,8 @@ import msgspec
 
 from kilonova.clients.placement import AllocationRefused
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import actions, boot_networks, port_claims, port_dns
+from kilonova.compute.crash_safe_call import begin_call
+from kilonova.compute.servers import actions, boot_networks, port_allocations, port_dns
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.boot_networks import PortTaken
 from kilonova.compute.servers.lookup import FoundServer, require_cell
@@ -138,7 +138,7 @@ def attach(
     actions.check(api, actions.ROWS["attach-interface"], server, ctx)
     entry = _resolve_interface(api, ctx, request, may_attach_external=may_attach_external)
     if "resource_request" in entry:
-        entry = port_claims.select_providers(api, server, entry)
+        entry = port_allocations.select_providers(api, server, entry)
     user_port_id, key = entry["port"], ids.new_uuid()
     vif = to_vif(api.network.show_port(user_port_id), entry) if user_port_id else {}
 
@@ -201,13 +201,13 @@ def _bind(api: ApiContext, database: Database, server: Server, entry: boot_netwo
     """
     try:
         if vif["resources"]:
-            port_claims.sync_allocations(api, database, server.uuid, vif["resources"])
+            port_allocations.sync_allocations(api, database, server.uuid, vif["resources"])
         return bind(api, server, vif["id"], entry)
     except KilonovaError as error:
         if error.status < 500:
-            port_claims.release(api, database, server.uuid, vif)
+            port_allocations.release(api, database, server.uuid, vif)
         if isinstance(error, AllocationRefused):
-            raise port_claims.build_shortage_error(server, entry) from error
+            raise port_allocations.build_shortage_error(server, entry) from error
         raise
 
 

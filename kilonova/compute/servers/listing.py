@@ -20,7 +20,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.regex import is_regex, sql_regexp
 from kilonova.core.server import Server
-from kilonova.db.queries import flavors, requests, server_lists, servers
+from kilonova.db.queries import build_requests, flavors, server_lists, servers
 from kilonova.db.queries.server_filters import ServerFilter
 from kilonova.db.queries.server_lists import Order
 
@@ -163,12 +163,12 @@ def _query_cells(
 def _find_marker(api: ApiContext, marker: str | None) -> tuple[Server | None, bool]:
     if marker is None:
         return None, False
-    mapping = requests.get_mapping(api.cells.api, marker)
+    mapping = build_requests.get_mapping(api.cells.api, marker)
     if mapping is not None and mapping.cell_uuid is not None:
         server = servers.get(api.cells.database(mapping.cell_uuid), marker, deleted=True)
         if server is not None:
             return server, False
-    request = requests.get(api.cells.api, marker) if mapping is not None else None
+    request = build_requests.get(api.cells.api, marker) if mapping is not None else None
     if request is None:
         raise MarkerNotFound(marker=marker)
     return request.server, True
@@ -182,7 +182,7 @@ def _list_build_requests(
     project = None if query.all_tenants else ctx.project_id
     results = [
         FoundServer(request.server, None, request)
-        for request in requests.list_pending(api.cells.api, project)
+        for request in build_requests.list_pending(api.cells.api, project)
         if _matches(request.server, request.tags, server_filter)
     ]
     if marker is not None:

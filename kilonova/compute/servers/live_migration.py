@@ -8,12 +8,12 @@ from typing import Final
 from kilonova.bus.live_migration import Steering
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.migrations import MigrationNotFound
-from kilonova.compute.servers import actions, moves
+from kilonova.compute.servers import actions, migration_setup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.servers.moves import Move
-from kilonova.compute.workflow_wakeup import wake
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import clock, ids
 from kilonova.core.concurrency import run_token
 from kilonova.core.context import Context
@@ -67,7 +67,7 @@ def start(
         ctx,
         found,
         "os-migrateLive",
-        lambda c: moves.add_record(c, ctx, server, move, "live-migration", "accepted"),
+        lambda c: migration_setup.add_record(c, ctx, server, move, "live-migration", "accepted"),
     )
     return move.migration
 

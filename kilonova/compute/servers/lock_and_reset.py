@@ -5,16 +5,16 @@ from __future__ import annotations
 import msgspec
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers import actions, notifications
 from kilonova.compute.servers.action_start import cancel_workflows
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden
 from kilonova.core.server import Server
 from kilonova.db.queries import actions as records
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 
 
 class UnlockForbidden(Forbidden):
@@ -69,7 +69,7 @@ def reset(api: ApiContext, ctx: Context, found: FoundServer, state: str) -> None
         records.record_finished(connection, server.uuid, "resetState", ctx)
     if server.vm_state == states.SOFT_DELETED or server.task_state == actions.ROWS["soft-delete"].task_state:
         with api.cells.api.write() as connection:
-            requests.queue_delete(connection, server.uuid, queued=False)
+            build_requests.queue_delete(connection, server.uuid, queued=False)
     for workflow in ended:
         wake(api, cell, workflow, ctx)
 

@@ -14,7 +14,7 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, NotFound
 from kilonova.core.server import BlockDevice, Server, ServerExtra
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 
 
 class ServerNotFound(NotFound):
@@ -38,7 +38,7 @@ class FoundServer:
 
     server: Server
     cell: str | None
-    request: requests.BuildRequest | None = None
+    request: build_requests.BuildRequest | None = None
     partial: bool = False
 
     @property
@@ -70,7 +70,7 @@ def find(api: ApiContext, ctx: Context, uuid: str, *, deleted: bool = False) -> 
 
 def _find(api: ApiContext, uuid: str, *, deleted: bool) -> FoundServer | None:
     for _ in range(2):  # the server may get its cell, or another one, between the two reads
-        mapping = requests.get_mapping(api.cells.api, uuid)
+        mapping = build_requests.get_mapping(api.cells.api, uuid)
         if mapping is None:
             return None
         if mapping.cell_uuid is not None:
@@ -78,7 +78,7 @@ def _find(api: ApiContext, uuid: str, *, deleted: bool) -> FoundServer | None:
             if server is None and not mapping.queued_for_delete:
                 continue
             return None if server is None else FoundServer(server, mapping.cell_uuid)
-        request = requests.get(api.cells.api, uuid)
+        request = build_requests.get(api.cells.api, uuid)
         if request is not None:
             return FoundServer(request.server, None, request)
     return None
@@ -87,7 +87,7 @@ def _find(api: ApiContext, uuid: str, *, deleted: bool) -> FoundServer | None:
 def load_from_cells(api: ApiContext, uuids: Collection[str]) -> list[Server]:
     """Load the servers with these UUIDs, omitting those that are deleted or have no cell yet."""
     with api.cells.api.read() as connection:
-        mapped = requests.get_mappings(connection, sorted(uuids))
+        mapped = build_requests.get_mappings(connection, sorted(uuids))
     by_cell: dict[str, list[str]] = {}
     for uuid, mapping in mapped.items():
         if mapping.cell_uuid is not None:

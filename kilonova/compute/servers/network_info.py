@@ -10,15 +10,15 @@ from collections.abc import Collection
 from typing import Any, Final
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import port_claims
+from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.servers import port_allocations
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.actions import ROWS
 from kilonova.compute.servers.interfaces import DetachInterface
 from kilonova.compute.servers.port_binding import Vif, is_detaching, is_ready
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core.context import service_context
 from kilonova.core.server import Server
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 
 _MAX_ATTEMPTS = 5  # on concurrent changes of the row
 _DETACH: Final = ROWS["detach-interface"]
@@ -26,7 +26,7 @@ _DETACH: Final = ROWS["detach-interface"]
 
 def refresh_server(api: ApiContext, uuid: str) -> None:
     """Refresh the network information of a server in any cell. An unknown id is ignored."""
-    mapping = requests.get_mapping(api.cells.api, uuid)
+    mapping = build_requests.get_mapping(api.cells.api, uuid)
     if mapping is not None and mapping.cell_uuid is not None:
         refresh(api, mapping.cell_uuid, uuid)
 
@@ -66,7 +66,7 @@ def remove_interfaces(api: ApiContext, cell: str, uuid: str, ports: Collection[s
         wake(api, cell, workflow.id, ctx)
     if not detaching:
         for vif in to_detach:
-            port_claims.release(api, database, uuid, vif)
+            port_allocations.release(api, database, uuid, vif)
     return True
 
 

@@ -16,7 +16,7 @@ from kilonova.bus.consoles import CONSOLE_TYPES, ConsoleAddress, GetConsoleAddre
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
-from kilonova.compute.servers import actions, host_agent
+from kilonova.compute.servers import actions, agent_rpc
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context, service_context
@@ -58,7 +58,7 @@ def open_console(api: ApiContext, ctx: Context, found: FoundServer, protocol: st
     actions.check(api, row, server, ctx)
     request = GetConsoleAddress(server.host or "", server.uuid, console_type)
     try:
-        console = host_agent.call_agent(api, ctx, server, console_address, request)
+        console = agent_rpc.call_agent(api, ctx, server, console_address, request)
     except NotFound:
         if server.vm_state != states.BUILDING:
             raise
@@ -115,7 +115,7 @@ def find_console(api: ApiContext, token: str) -> FoundConsole:
     request = GetConsoleAddress(server.host or "", server.uuid, record.console_type)
     ctx = service_context(overwrite=False)
     return FoundConsole(
-        record, server.project_id, host_agent.call_agent(api, ctx, server, console_address, request).address
+        record, server.project_id, agent_rpc.call_agent(api, ctx, server, console_address, request).address
     )
 
 

@@ -10,18 +10,18 @@ import msgspec
 from kilonova.compute import flavors, hosts, images, quotas
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import actions, flavor_image_validation, moves
+from kilonova.compute.crash_safe_call import begin_call
+from kilonova.compute.servers import actions, flavor_image_validation, migration_setup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.guest_features import SHARES
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict, Invalid
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import Server
-from kilonova.db.queries import migrations, requests, servers
+from kilonova.db.queries import build_requests, migrations, servers
 from kilonova.db.queries.migrations import Migration
 from kilonova.db.queries.new_workflow import NO_PARAMS, NoParams
 from kilonova.sql.connection import Connection
@@ -61,7 +61,7 @@ def resize(
     """
     server, _ = require_cell(found)
     actions.check(api, actions.ROWS["resize"], server, ctx)
-    flavor, spec = flavors.get_for_boot(api, ctx, flavor_ref), moves.load_request_spec(api, server)
+    flavor, spec = flavors.get_for_boot(api, ctx, flavor_ref), migration_setup.load_request_spec(api, server)
     _check_flavor(server, spec, flavor)
     images.check_use(spec.image, is_bfv=spec.is_bfv, resized=disk_config == "AUTO")
     images.check_fits(spec.image, flavor, root_gb=None)
@@ -75,7 +75,7 @@ def resize(
         cross_cell=cross_cell and not SHARES.used_by(api, server),
     )
     call = begin_call(
-        api, ctx, found, "resize", lambda c: moves.add_record(c, ctx, server, move, "resize", "pre-migrating")
+        api, ctx, found, "resize", lambda c: migration_setup.add_record(c, ctx, server, move, "resize", "pre-migrating")
     )
     with call.guard(refused=lambda connection: migrations.delete(connection, move.migration)):
         _charge_quota(api, server, flavor)
@@ -97,14 +97,14 @@ def _charge_quota(api: ApiContext, server: Server, flavor: FlavorSpec) -> None:
 
     Raises ServersOverQuota and LimitExceeded.
     """
-    old = moves.load_request_spec(api, server)
+    old = migration_setup.load_request_spec(api, server)
     owner = Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)
     fit = quotas.build_quota_check(api, owner, msgspec.structs.replace(old, flavor=flavor), replaced=old)
     with api.cells.api.write() as connection:
-        requests.lock_mapping(connection, server.uuid)  # before the project's usage: same order as delete
+        build_requests.lock_mapping(connection, server.uuid)  # before the project's usage: same order as delete
         fit(connection, 1, 1)
         size = (max(server.vcpus, flavor.vcpus), max(server.memory_mb, flavor.memory_mb))
-        requests.set_size(connection, server.uuid, *size)
+        build_requests.set_size(connection, server.uuid, *size)
 
 
 def migrate(api: ApiContext, ctx: Context, found: FoundServer, host: str | None) -> str:
@@ -114,10 +114,14 @@ def migrate(api: ApiContext, ctx: Context, found: FoundServer, host: str | None)
     """
     server, _ = require_cell(found)
     actions.check(api, actions.ROWS["migrate"], server, ctx)
-    moves.check_destination(api, server, host)
+    migration_setup.check_destination(api, server, host)
     move = Move(ids.new_uuid(), to_host=host, stopped=server.vm_state == states.STOPPED)
     start_action(
-        api, ctx, found, "migrate", lambda c: moves.add_record(c, ctx, server, move, "migration", "pre-migrating")
+        api,
+        ctx,
+        found,
+        "migrate",
+        lambda c: migration_setup.add_record(c, ctx, server, move, "migration", "pre-migrating"),
     )
     return move.migration
 

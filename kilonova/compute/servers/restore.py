@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from kilonova.compute import quotas
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import begin_call
+from kilonova.compute.crash_safe_call import begin_call
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.core.context import Context
 from kilonova.core.server import Server
-from kilonova.db.queries import requests
+from kilonova.db.queries import build_requests
 from kilonova.db.queries.new_workflow import NO_PARAMS
 
 
@@ -27,8 +27,8 @@ def restore(api: ApiContext, ctx: Context, found: FoundServer) -> None:
 def _charge_quota(api: ApiContext, server: Server) -> None:
     """Charge the server to its project's and user's quotas again, if it fits."""
     owner = Context(user_id=server.user_id, project_id=server.project_id, overwrite=False)
-    spec = requests.get_specs(api.cells.api, [server.uuid])[server.uuid]
+    spec = build_requests.get_specs(api.cells.api, [server.uuid])[server.uuid]
     fit = quotas.build_quota_check(api, owner, spec)
     with api.cells.api.write() as connection:
         fit(connection, 1, 1)
-        requests.queue_delete(connection, server.uuid, queued=False)
+        build_requests.queue_delete(connection, server.uuid, queued=False)

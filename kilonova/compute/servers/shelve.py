@@ -10,10 +10,17 @@ import msgspec
 from kilonova.compute import hosts, quotas
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
-from kilonova.compute.servers import actions, destination, lookup, moves, volume_attachments, volume_zones
+from kilonova.compute.servers import (
+    actions,
+    lookup,
+    migration_setup,
+    requested_destination,
+    volume_attachments,
+    volume_zones,
+)
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
@@ -44,7 +51,7 @@ def shelve(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     image = None if boots_from_volume(lookup.list_block_devices(api, found)) else ids.new_uuid()
 
     def params(connection: Connection) -> ShelveParams:
-        moves.check_confirmed(connection, found.server)
+        migration_setup.check_confirmed(connection, found.server)
         return ShelveParams(image)
 
     start_action(api, ctx, found, "shelve", params)
@@ -73,7 +80,7 @@ def unshelve(api: ApiContext, ctx: Context, found: FoundServer, body: Mapping[st
         if body:
             raise UnshelveConflict(server=server.uuid, why="a zone or a host needs the status SHELVED_OFFLOADED")
         return start_action(api, ctx, found, action)
-    spec = moves.load_request_spec(api, server)
+    spec = migration_setup.load_request_spec(api, server)
     zone, host = body.get("availability_zone", spec.availability_zone), body.get("host")
     if zone is not None and "availability_zone" in body:
         _check_zone(api, ctx, found, zone)
@@ -87,6 +94,6 @@ def unshelve(api: ApiContext, ctx: Context, found: FoundServer, body: Mapping[st
 
 
 def _check_zone(api: ApiContext, ctx: Context, found: FoundServer, zone: str) -> None:
-    destination.check_zone(api, ctx, zone)
+    requested_destination.check_zone(api, ctx, zone)
     for device in () if api.settings.cross_az_attach else volume_attachments.list_attachments(api, found):
         volume_zones.check(zone, api.volumes.show(None, device.volume_id or "")["availability_zone"])

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import begin_call
+from kilonova.compute.crash_safe_call import begin_call
 from kilonova.compute.servers import actions, lookup
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.snapshot_properties import build_image_record

@@ -12,7 +12,7 @@ from kilonova.compute.servers import unique_names
 from kilonova.compute.servers.lookup import FoundServer, ServerNotFound, find
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 
 _COLUMNS = {
     "name": "display_name",
@@ -57,9 +57,9 @@ def _store(api: ApiContext, found: FoundServer, values: dict[str, Any]) -> bool:
             if name is not None:
                 unique_names.lock(api, connection, project)
                 unique_names.check(api, connection, project, [name], uuid)
-            if requests.replace(connection, changed):
+            if build_requests.replace(connection, changed):
                 return True
-    mapping = requests.get_mapping(api.cells.api, uuid)
+    mapping = build_requests.get_mapping(api.cells.api, uuid)
     if mapping is None or mapping.cell_uuid is None:
         return False
     database = api.cells.database(mapping.cell_uuid)
@@ -69,7 +69,7 @@ def _store(api: ApiContext, found: FoundServer, values: dict[str, Any]) -> bool:
 
 def _pin(api: ApiContext, found: FoundServer, zone: str | None) -> None:
     uuid = found.server.uuid
-    spec = requests.get_specs(api.cells.api, [uuid]).get(uuid)
+    spec = build_requests.get_specs(api.cells.api, [uuid]).get(uuid)
     if spec is None:
         return
     if zone is not None and zone != spec.availability_zone:
@@ -78,4 +78,4 @@ def _pin(api: ApiContext, found: FoundServer, zone: str | None) -> None:
         if zone != found.server.availability_zone:
             raise ZonePinConflict(server=uuid, zone=zone, why=f"it is in {found.server.availability_zone}")
     with api.cells.api.write() as connection:
-        requests.set_spec(connection, uuid, msgspec.structs.replace(spec, availability_zone=zone))
+        build_requests.set_spec(connection, uuid, msgspec.structs.replace(spec, availability_zone=zone))

@@ -9,8 +9,8 @@ import msgspec
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
-from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import actions, device_names, lookup, moves, volume_zones
+from kilonova.compute.crash_safe_call import begin_call
+from kilonova.compute.servers import actions, device_names, lookup, migration_setup, volume_zones
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids, states
 from kilonova.core.context import Context
@@ -98,7 +98,7 @@ def attach(
     if server.vm_state == states.SHELVED_OFFLOADED and (tag or volume.get("multiattach")):
         raise AttachInvalid(volume=volume_id, why="an offloaded server takes no volume with a tag or with multiattach")
     if not api.settings.cross_az_attach:
-        zone = get_host_zone(api, server.host) or moves.load_request_spec(api, server).availability_zone
+        zone = get_host_zone(api, server.host) or migration_setup.load_request_spec(api, server).availability_zone
         volume_zones.check(zone or api.settings.default_availability_zone, volume["availability_zone"])
     new_device = BlockDevice(
         uuid=ids.new_uuid(),

@@ -16,8 +16,8 @@ import msgspec
 
 from kilonova.bus.calls import Quiesce, guest_quiesce
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.journaled_call import begin_call
-from kilonova.compute.servers import device_names, host_agent, lookup
+from kilonova.compute.crash_safe_call import begin_call
+from kilonova.compute.servers import agent_rpc, device_names, lookup
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.snapshot_properties import build_image_record, parse_minimums
 from kilonova.core import clock, ids, json, states
@@ -106,7 +106,7 @@ def _wait_until_taken(api: ApiContext, ctx: Context, snapshots: Sequence[str]) -
 def _freeze(api: ApiContext, ctx: Context, server: Server) -> bool:
     """Ask the guest to freeze its file systems, and return whether it did."""
     try:
-        host_agent.call_agent(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=True))
+        agent_rpc.call_agent(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=True))
     except Unavailable:
         raise  # the guest may be frozen
     except KilonovaError as error:
@@ -120,7 +120,7 @@ def _freeze(api: ApiContext, ctx: Context, server: Server) -> bool:
 def thaw(api: ApiContext, ctx: Context, server: Server) -> None:
     """Thaw the guest's file systems if they are frozen. Raises HostUnreachable and Unavailable."""
     with suppress(NotFound, Unsupported):
-        host_agent.call_agent(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=False))
+        agent_rpc.call_agent(api, ctx, server, guest_quiesce, Quiesce(server.host or "", server.uuid, on=False))
 
 
 def _build_mapping_properties(devices: Sequence[BlockDevice], snapshots: Mapping[str, Any]) -> dict[str, str]:

@@ -13,7 +13,7 @@ import msgspec
 from kilonova.clients.volumes import VolumeNotFound, VolumeUnusable
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
-from kilonova.compute.journaled_call import begin_call
+from kilonova.compute.crash_safe_call import begin_call
 from kilonova.compute.servers import volume_attachments, volume_zones
 from kilonova.compute.servers.lookup import FoundServer, require_cell
 from kilonova.core import ids

@@ -22,12 +22,13 @@ from kilonova.bus.calls import SelectDestinations, select_destinations
 from kilonova.clients.placement import ProviderNotFound
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
-from kilonova.conductor.reconcilers import evidence
+from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core.errors import KilonovaError
-from kilonova.db.queries import reconciliation, repair_evidence, requests
+from kilonova.db.queries import build_requests, reconciliation
+from kilonova.db.queries import leak_evidence as queries_leak_evidence
 
 LOG = logging.getLogger(__name__)
 
@@ -105,12 +106,12 @@ def _find_unknown(api: ApiContext, consumers: list[str]) -> set[str]:
     unknown = {uuid for uuid, row in find_idle_servers(api, consumers).items() if row is None}
     for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            unknown -= repair_evidence.find_migrations(connection, sorted(unknown))
+            unknown -= queries_leak_evidence.find_migrations(connection, sorted(unknown))
     if not unknown:
         return unknown
     with api.cells.api.read() as connection:
-        requested = repair_evidence.find_in_failed_boots(connection, unknown)
-    return unknown - (requested - evidence.filter_mapped(api, requested))
+        requested = queries_leak_evidence.find_in_failed_boots(connection, unknown)
+    return unknown - (requested - leak_evidence.filter_mapped(api, requested))
 
 
 def _filter_orphaned(api: ApiContext, consumers: set[str]) -> list[str]:
@@ -130,7 +131,7 @@ def _release(api: ApiContext, consumer: str) -> bool:
 
 def _claim(api: ApiContext, uuid: str) -> bool:
     """Have the scheduler claim a server's resources on the host that it is already on."""
-    spec = requests.get_specs(api.cells.api, [uuid]).get(uuid)
+    spec = build_requests.get_specs(api.cells.api, [uuid]).get(uuid)
     placed = [server for server in lookup.load_from_cells(api, [uuid]) if server.host and server.node]
     if spec is None or not placed or uuid not in find_idle_servers(api, [uuid]):
         return False

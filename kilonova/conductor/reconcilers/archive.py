@@ -9,7 +9,7 @@ from typing import Final
 from kilonova.compute import archive
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock
 
 _DAY_S: Final = 86400

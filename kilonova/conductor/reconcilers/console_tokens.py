@@ -8,7 +8,7 @@ from functools import partial
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import remote_consoles
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:

@@ -14,7 +14,7 @@ from functools import partial
 from kilonova.cells import group_hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:

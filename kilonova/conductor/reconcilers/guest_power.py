@@ -16,7 +16,7 @@ from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.conductor.guest_states import VM_STATES
+from kilonova.conductor.guest_power_events import VM_STATES
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.core import states
 from kilonova.core.context import Context

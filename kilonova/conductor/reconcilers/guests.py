@@ -33,11 +33,11 @@ from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import lookup
 from kilonova.compute.servers.action_start import start_action
-from kilonova.compute.servers.moves import ChangeCell
+from kilonova.compute.servers.migration_setup import ChangeCell
 from kilonova.conductor.reconcilers import guest_power, stray_guests
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import GRACE_S, find_idle_servers
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock, liveness, states
 from kilonova.core.context import service_context
 from kilonova.core.errors import Conflict, KilonovaError, NotFound

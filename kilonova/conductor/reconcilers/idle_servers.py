@@ -11,7 +11,7 @@ from typing import Final
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.core import states
-from kilonova.db.queries import reconciliation, repair_evidence
+from kilonova.db.queries import leak_evidence, reconciliation
 from kilonova.db.queries.reconciliation import ServerStateRow
 
 GRACE_S: Final = 60.0
@@ -46,10 +46,10 @@ def _find_deleted(api: ApiContext, uuids: list[str]) -> set[str]:
     if not uuids:
         return set()
     with api.cells.api.read() as connection:
-        deleted = repair_evidence.find_queued_for_delete(connection, uuids)
+        deleted = leak_evidence.find_queued_for_delete(connection, uuids)
     for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            deleted |= repair_evidence.find_archived(connection, uuids)
+            deleted |= leak_evidence.find_archived(connection, uuids)
     return deleted
 
 

@@ -19,10 +19,10 @@ from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import resize
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.conductor.reconcilers.action_timeouts import get_owner_context
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_gone
-from kilonova.conductor.reconcilers.state import ReconcilerState
-from kilonova.conductor.reconcilers.timeouts import get_owner_context
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.db.queries import migrations, servers

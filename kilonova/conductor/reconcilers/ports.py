@@ -21,10 +21,10 @@ from kilonova.compute.servers import network_info
 from kilonova.compute.servers.interfaces import ATTACHMENT_PROFILE_KEY
 from kilonova.compute.servers.port_binding import MIGRATING_TO, sync_bindings, unbind
 from kilonova.compute.servers.port_ownership import SERVER_PROFILE_KEY, Port
-from kilonova.conductor.reconcilers import evidence
+from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import ids
 from kilonova.db.queries import reconciliation, servers
 from kilonova.db.queries.reconciliation import IdleServerRow, ServerStateRow
@@ -83,7 +83,7 @@ def _find_missing_ports(api: ApiContext, cell: Cell, server: IdleServerRow, miss
             repair = partial(_remove_interface, api, cell, server.uuid, port)
             yield Finding(f"interface {server.uuid} {port}", text, repair, unproven=True, affects=server.uuid)
         elif (host := listed[port]["binding:host_id"]) != server.host:
-            proven = not host or evidence.was_in_last_migration(api, server.uuid, host)
+            proven = not host or leak_evidence.was_in_last_migration(api, server.uuid, host)
             text = (
                 f"Port {port} of server {server.uuid} is bound to {host or 'no host'}. Repair: bind it to {server.host}"
             )
@@ -129,7 +129,7 @@ def _find_unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Findi
     rows = [server for cell in api.cells for server in servers.get_many(cell.database, sorted(idle))]
     used = {vif["id"] for server in rows if not server.deleted for vif in server.network_info}
     created = {vif["id"] for server in rows for vif in server.network_info if vif["ours"]}  # release 0.1.0 set no mark
-    mapped = evidence.filter_mapped(api, [uuid for uuid, row in idle.items() if row is None])
+    mapped = leak_evidence.filter_mapped(api, [uuid for uuid, row in idle.items() if row is None])
     for port in ports:
         if (uuid := _get_server_uuid(port)) in idle and port["id"] not in used:
             ours = SERVER_PROFILE_KEY in _get_profile(port) or port["id"] in created
@@ -153,11 +153,11 @@ def _build_removal(api: ApiContext, port: Port, server: ServerStateRow | None, *
 def _is_leaked(api: ApiContext, port: Port, server: str) -> bool:
     """Return whether the port was leaked by a workflow of a server that still exists."""
     profile = _get_profile(port)
-    if evidence.is_unreleased(api, server, port["id"]):
+    if leak_evidence.is_unreleased(api, server, port["id"]):
         return True
     if ATTACHMENT_PROFILE_KEY in profile:  # created by a request to attach an interface
         attaching = [
-            workflow for workflow in evidence.list_workflows(api, server) if workflow.name == "attach_interface"
+            workflow for workflow in leak_evidence.list_workflows(api, server) if workflow.name == "attach_interface"
         ]
         return bool(attaching) and attaching[-1].state != "done"
     return SERVER_PROFILE_KEY in profile  # created by the server's build, whose ports are all in the server's row
@@ -171,5 +171,5 @@ def _remove(api: ApiContext, port: Port, *, ours: bool) -> bool:
         api.network.delete_port(port["id"])
     else:
         unbind(api, port)
-    evidence.forget_unreleased(api, _get_server_uuid(port), port["id"])
+    leak_evidence.forget_unreleased(api, _get_server_uuid(port), port["id"])
     return True

@@ -7,7 +7,7 @@ from functools import partial
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core.server import ServerShare
 from kilonova.db.queries import shares as rows
 from kilonova.sql.engine import Database

@@ -9,9 +9,9 @@ from functools import partial
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import shelve
 from kilonova.compute.servers.lookup import FoundServer
+from kilonova.conductor.reconcilers.action_timeouts import get_owner_context
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState
-from kilonova.conductor.reconcilers.timeouts import get_owner_context
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import reconciliation, servers

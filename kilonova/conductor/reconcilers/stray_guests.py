@@ -6,7 +6,7 @@ from kilonova.bus.calls import Guest, ListGuests, list_guests
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.shelve import SHELVED_IMAGE
-from kilonova.conductor.reconcilers import evidence
+from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.core import states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import Server
@@ -26,8 +26,8 @@ def is_safe_to_remove(api: ApiContext, guest: Guest) -> bool:
         return True
     explained = (
         guest.power_state != states.RUNNING
-        or evidence.was_in_last_migration(api, guest.server, guest.host)
-        or evidence.is_in_journal(api, guest.server, guest.host)
+        or leak_evidence.was_in_last_migration(api, guest.server, guest.host)
+        or leak_evidence.is_in_journal(api, guest.server, guest.host)
     )
     try:
         return explained and _has_data_elsewhere(api, server)

@@ -19,13 +19,13 @@ from functools import partial
 from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers.create import BootParams
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock, ids
 from kilonova.core.context import Context
-from kilonova.db.queries import block_devices, journal, reconciliation, requests, servers
+from kilonova.db.queries import block_devices, build_requests, journal, reconciliation, servers
 from kilonova.db.queries.new_workflow import NewWorkflow
 
 GRACE_S = 60.0
@@ -57,7 +57,7 @@ def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
 
 
 def _end_hold(api: ApiContext, cell: str, workflow: str, server: str) -> bool:
-    mapping = requests.get_mapping(api.cells.api, server)
+    mapping = build_requests.get_mapping(api.cells.api, server)
     database, tables = api.database(cell)
     if mapping is not None and mapping.cell_uuid == cell:
         with database.write() as connection:
@@ -73,7 +73,7 @@ def _end_hold(api: ApiContext, cell: str, workflow: str, server: str) -> bool:
 
 
 def _put_into_cell0(api: ApiContext, server: str) -> bool:
-    request = requests.get(api.cells.api, server)
+    request = build_requests.get(api.cells.api, server)
     if request is None:
         return False
     ctx = Context(user_id=request.server.user_id, project_id=request.server.project_id, overwrite=False)

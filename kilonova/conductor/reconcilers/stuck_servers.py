@@ -13,7 +13,7 @@ from functools import partial
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock, states
 from kilonova.core.server import Server
 from kilonova.db.queries import reconciliation, servers

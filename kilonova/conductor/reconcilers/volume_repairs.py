@@ -12,7 +12,7 @@ from kilonova.compute.servers import lookup
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
 from kilonova.compute.servers.volume_attachments import VolumeParams
-from kilonova.conductor.reconcilers import evidence
+from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_gone
 from kilonova.core import states
 from kilonova.core.context import Context, service_context
@@ -39,7 +39,7 @@ def delete_attachment(api: ApiContext, attachment: Doc) -> bool:
         ):
             return False
     deleted = api.volumes.delete_attachment(None, attachment["id"])
-    evidence.forget_unreleased(api, uuid, attachment["id"])
+    leak_evidence.forget_unreleased(api, uuid, attachment["id"])
     return deleted
 
 

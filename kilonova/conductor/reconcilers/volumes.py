@@ -17,14 +17,15 @@ from kilonova.cells.cell_databases import Cell
 from kilonova.clients.rest import Doc, EndpointNotFound, RemoteForbidden
 from kilonova.clients.volumes import VolumeNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.device_volumes import DEVICE_METADATA_KEY
-from kilonova.conductor.reconcilers import evidence
+from kilonova.compute.servers.block_device_volumes import DEVICE_METADATA_KEY
+from kilonova.conductor.reconcilers import leak_evidence
 from kilonova.conductor.reconcilers import volume_repairs as repairs
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_deleted_or_failed, is_gone
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
-from kilonova.db.queries import block_devices, hosts, reconciliation, repair_evidence
+from kilonova.db.queries import block_devices, hosts, reconciliation
+from kilonova.db.queries import leak_evidence as queries_leak_evidence
 from kilonova.db.queries.reconciliation import ServerStateRow, VolumeAttachmentRow
 
 _INCOMPLETE_STATUSES = ("reserved", "attaching")
@@ -58,7 +59,7 @@ def _check_attachments(api: ApiContext, state: ReconcilerState, page: list[Doc])
     """Yield findings for one page of the volume service's attachments."""
     with_server = [row for row in page if row.get("instance")]
     idle = find_idle_servers(api, {row["instance"] for row in with_server})
-    mapped = evidence.filter_mapped(api, [uuid for uuid, row in idle.items() if row is None])
+    mapped = leak_evidence.filter_mapped(api, [uuid for uuid, row in idle.items() if row is None])
     known: set[tuple[str, str]] = set()
     for cell in api.cells:
         with cell.database.read() as connection:
@@ -69,7 +70,7 @@ def _check_attachments(api: ApiContext, state: ReconcilerState, page: list[Doc])
         if row["instance"] not in idle:
             continue
         server = idle[row["instance"]]
-        if server is None and row["status"] == "reserved" and evidence.was_never_built(api, row["instance"]):
+        if server is None and row["status"] == "reserved" and leak_evidence.was_never_built(api, row["instance"]):
             server = ServerStateRow(row["instance"], None, True, states.DELETED, False)
         if server is None and row["instance"] not in mapped and not api.settings.only_compute_service:
             yield from _check_unknown_server(api, state, row)
@@ -114,11 +115,11 @@ def _is_leaked(api: ApiContext, attachment: Doc) -> bool:
     """
     server = attachment["instance"]
     if attachment["status"] in _INCOMPLETE_STATUSES and any(
-        entry.state != "done" for entry in evidence.list_workflows(api, server)
+        entry.state != "done" for entry in leak_evidence.list_workflows(api, server)
     ):
         return True
     named = attachment["volume_id"] if attachment["status"] in _INCOMPLETE_STATUSES else attachment["id"]
-    return evidence.is_unreleased(api, server, attachment["id"]) or evidence.is_in_journal(api, server, named)
+    return leak_evidence.is_unreleased(api, server, attachment["id"]) or leak_evidence.is_in_journal(api, server, named)
 
 
 def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
@@ -129,7 +130,7 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
     server, own = attachment["instance"], set[tuple[str, str]]()
     for cell in api.cells:
         with cell.database.read() as connection:
-            if repair_evidence.get_last_migration_hosts(connection, server):
+            if queries_leak_evidence.get_last_migration_hosts(connection, server):
                 own |= reconciliation.get_attachments(connection, [server])
     listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=attachment["volume_id"]) if own else []
     return any((server, entry["id"]) in own and entry["status"] == "attached" for entry in listed)

@@ -17,7 +17,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from typing import Final, TypeVar
 
-from kilonova.core import clock, seeds
+from kilonova.core import clock, seeded_random
 from kilonova.core.errors import Unavailable
 
 LOG = logging.getLogger(__name__)
@@ -53,7 +53,7 @@ def start(name: str, run: Callable[[], object]) -> threading.Thread:
 
     The thread inherits the caller's clock and seed. Raises RuntimeError if the system cannot create a thread.
     """
-    with seeds.use(seeds.derive_source("thread", name)):
+    with seeded_random.use(seeded_random.derive_source("thread", name)):
         context = copy_context()
     thread = threading.Thread(target=context.run, args=(_supervise, name, run), name=name, daemon=True)
     thread.start()

@@ -106,7 +106,8 @@ class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
     when Placement had no candidates. explanation: short reason of a failure. listed_at: when all hosts were filtered
     and weighed, if that was for an earlier, equal request; then only `looked_at` hosts, which have changed, were
     filtered and weighed again. all_hosts: number of hosts in the cloud. released: the first hosts that were chosen for
-    a request which then failed as a whole. cause, owner_cause: why no host was found (`scheduler.explain.causes`).
+    a request which then failed as a whole. cause, owner_cause: why no host was found
+    (`scheduler.explain.failure_summary`).
     """
 
     at: datetime

@@ -18,7 +18,7 @@ class ActionRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     row: the action's name in the table of server actions. action, event: names of the instance action and its event.
     host: the server's host when the action began. overrides: ids of the workflows that this one cancelled; None in
     journals of release 0.1.0. answered: False until the API request has the response of the external service that it
-    calls (`compute.journaled_call`). sealed_token: the user's encrypted token (`workflows.steps.user_token`).
+    calls (`compute.crash_safe_call`). sealed_token: the user's encrypted token (`workflows.steps.user_token`).
     """
 
     row: str = ""

@@ -10,6 +10,7 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
+from kilonova.embedded.database_access import Row, Rows
 from kilonova.embedded.identity.model import Op, Request
 from kilonova.embedded.list_queries import Conditions, Term, condition, match_columns
 from kilonova.embedded.resource import handlers
@@ -23,7 +24,6 @@ from kilonova.embedded.resource.definition import (
     Search,
     When,
 )
-from kilonova.embedded.store import Row, Rows
 from kilonova.http.fields import Bool, Query, Str
 from kilonova.http.views import Getter
 from kilonova.sql.json_search import array_contains

@@ -7,6 +7,7 @@ from typing import Any
 
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
+from kilonova.embedded.database_access import open_tables
 from kilonova.embedded.error_formats import IDENTITY
 from kilonova.embedded.identity import auth, catalogue, credentials, domains, limits, projects, roles, tokens, users
 from kilonova.embedded.identity.api_conventions import render_list
@@ -15,7 +16,6 @@ from kilonova.embedded.identity.model import Identity, IdentitySettings, Op, Req
 from kilonova.embedded.identity.policy import ENVIRON_TOKEN, Policy, get_user_target
 from kilonova.embedded.identity.tables import metadata
 from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
-from kilonova.embedded.store import open_tables
 from kilonova.http.app import App, HttpService
 from kilonova.http.operation import Response
 from kilonova.sql.engine import Database

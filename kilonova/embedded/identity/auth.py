@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from kilonova.core.errors import Forbidden
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants, tokens
 from kilonova.embedded.identity.api_conventions import ANY_QUERY, render_list
 from kilonova.embedded.identity.catalogue import build_catalogue
@@ -15,7 +16,6 @@ from kilonova.embedded.identity.model import Op, Request, Token
 from kilonova.embedded.identity.policy import get_caller_token
 from kilonova.embedded.identity.projects import list_accessible_domains, list_user_projects
 from kilonova.embedded.resource import handlers
-from kilonova.embedded.store import Row
 from kilonova.http.client_address import get_client_address
 from kilonova.http.fields import Any_, Arr, Field, Obj, Str, wrap
 from kilonova.http.operation import Response

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kilonova.core import ids
+from kilonova.embedded.database_access import Row, Rows
 from kilonova.embedded.identity import grants
 from kilonova.embedded.identity.model import Identity, Revocation
 from kilonova.embedded.identity.tables import (
@@ -23,7 +24,6 @@ from kilonova.embedded.identity.tables import (
     USERS,
 )
 from kilonova.embedded.identity.tokens import revoke_all
-from kilonova.embedded.store import Row, Rows
 from kilonova.sql.connection import Connection
 
 DOMAIN = "default"

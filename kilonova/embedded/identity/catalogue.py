@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from kilonova.embedded.database_access import paginate
 from kilonova.embedded.identity.api_conventions import ANY_QUERY, declare
 from kilonova.embedded.identity.model import Op, Token
 from kilonova.embedded.identity.tables import ENDPOINTS, REGIONS, SERVICES
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import Attribute
-from kilonova.embedded.store import paginate
 from kilonova.sql.connection import Connection
 
 

@@ -10,6 +10,7 @@ import sqlalchemy as sa
 
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, Forbidden, Invalid, Unsupported
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, declare
 from kilonova.embedded.identity.model import Op, Request, Revocation, Token
 from kilonova.embedded.identity.policy import get_caller_token, get_user_target
@@ -18,7 +19,6 @@ from kilonova.embedded.identity.tokens import revoke_all
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, Search
-from kilonova.embedded.store import Row
 from kilonova.http.fields import Any_, Arr, Bool, Field, Obj, Str, wrap
 from kilonova.sql.connection import Connection
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kilonova.core.errors import Forbidden
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity.api_conventions import ENABLED, build_crud_ops, common_attributes, declare
 from kilonova.embedded.identity.model import Request, Revocation
 from kilonova.embedded.identity.projects import remove_project
@@ -10,7 +11,6 @@ from kilonova.embedded.identity.tables import DOMAINS, GRANTS, PROJECTS, USERS
 from kilonova.embedded.identity.tokens import revoke_all
 from kilonova.embedded.identity.users import remove_user
 from kilonova.embedded.resource.definition import Attribute, Caller
-from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 
 

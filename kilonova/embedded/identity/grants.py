@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity.tables import GRANTS, ROLES
-from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 
 KINDS = ("project", "domain", "system")

@@ -6,13 +6,13 @@ from dataclasses import replace
 from typing import Any
 
 from kilonova.core.errors import Conflict, Forbidden, Invalid
+from kilonova.embedded.database_access import Duplicate, Row
 from kilonova.embedded.identity.api_conventions import ANY_QUERY, CONVENTIONS, build_search, declare, render_list
 from kilonova.embedded.identity.model import Op, Request
 from kilonova.embedded.identity.tables import LIMITS, PROJECTS, REGIONS, REGISTERED_LIMITS, SERVICES
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
-from kilonova.embedded.store import Duplicate, Row
 from kilonova.http.fields import Arr, Int, Str, wrap
 from kilonova.sql.connection import Connection
 

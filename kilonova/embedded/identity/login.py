@@ -12,12 +12,12 @@ from typing import Any
 
 from kilonova.core import clock
 from kilonova.core.errors import Invalid
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants, tokens
 from kilonova.embedded.identity.login_throttle import Account, user_account
 from kilonova.embedded.identity.model import Identity, Scope, Token
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, PROJECTS, USERS
 from kilonova.embedded.identity.tokens import BadCredentials
-from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 
 

@@ -11,9 +11,9 @@ from typing import Any
 
 from kilonova.conf.settings import option
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity.login_throttle import LoginThrottle
 from kilonova.embedded.identity.passwords import Verifier
-from kilonova.embedded.store import Row
 from kilonova.http import operation
 from kilonova.sql.engine import Database
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants
 from kilonova.embedded.identity.api_conventions import (
     ANY_QUERY,
@@ -19,7 +20,6 @@ from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, GRANTS, LIMI
 from kilonova.embedded.identity.tokens import revoke_all
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import Attribute, Caller
-from kilonova.embedded.store import Row
 from kilonova.http.fields import Arr, Str
 from kilonova.sql.connection import Connection
 

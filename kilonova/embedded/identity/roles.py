@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from kilonova.core.errors import NotFound
+from kilonova.embedded.database_access import Row, paginate
 from kilonova.embedded.identity import grants, tokens
 from kilonova.embedded.identity.api_conventions import (
     ANY_QUERY,
@@ -19,7 +20,6 @@ from kilonova.embedded.identity.model import Op, Request, Revocation
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, GRANTS, PROJECTS, ROLES, USERS
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.definition import Attribute, Caller
-from kilonova.embedded.store import Row, paginate
 from kilonova.sql.connection import Connection
 
 _MANAGER_ASSIGNABLE_ROLES = ("manager", "member", "reader")

@@ -6,8 +6,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Rows
 from kilonova.embedded.list_queries import index_for_lists
-from kilonova.embedded.store import Rows
 from kilonova.sql.types import Json, Timestamp
 
 metadata = sa.MetaData()

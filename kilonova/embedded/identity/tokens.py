@@ -15,10 +15,10 @@ import sqlalchemy as sa
 
 from kilonova.core import clock, ids
 from kilonova.core.errors import NotFound, Unauthenticated
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import grants
 from kilonova.embedded.identity.model import Identity, Revocation, Scope, Token
 from kilonova.embedded.identity.tables import CREDENTIALS, DOMAINS, PROJECTS, TOKENS, USERS
-from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity.api_conventions import ENABLED, build_crud_ops, common_attributes, declare
 from kilonova.embedded.identity.login_throttle import user_account
 from kilonova.embedded.identity.model import Op, Request, Revocation
@@ -13,7 +14,6 @@ from kilonova.embedded.identity.tables import CREDENTIALS, GRANTS, USERS
 from kilonova.embedded.identity.tokens import BadCredentials, revoke_all
 from kilonova.embedded.resource import crud
 from kilonova.embedded.resource.definition import Attribute, Caller, get_caller
-from kilonova.embedded.store import Row
 from kilonova.http.client_address import get_client_address
 from kilonova.http.fields import Field, Obj, Str, wrap
 from kilonova.http.views import ABSENT

@@ -8,6 +8,7 @@ from typing import Any
 
 from kilonova.core import clock, ids
 from kilonova.core.errors import Conflict, NotFound
+from kilonova.embedded.database_access import Duplicate, Row, open_tables, transact
 from kilonova.embedded.error_formats import IMAGES as ERROR_FORMAT
 from kilonova.embedded.images import image_data, members, metadefs, quotas, schemas
 from kilonova.embedded.images.file_store import ImageFiles
@@ -36,7 +37,6 @@ from kilonova.embedded.images.records import (
 )
 from kilonova.embedded.images.tables import DELETED_IMAGES, IMAGES, MEMBERS, metadata
 from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
-from kilonova.embedded.store import Duplicate, Row, open_tables, transact
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Query
 from kilonova.http.operation import Response

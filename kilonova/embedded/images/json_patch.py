@@ -6,8 +6,8 @@ import re
 from typing import Any
 
 from kilonova.core.errors import Conflict, Forbidden, Invalid, KilonovaError
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.images.records import READ_ONLY, SETTABLE, ReadOnly, check_property
-from kilonova.embedded.store import Row
 from kilonova.http.validate import BodyReader
 
 V20, V21 = "application/openstack-images-v2.0-json-patch", "application/openstack-images-v2.1-json-patch"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import urlencode
 
+from kilonova.embedded.database_access import MarkerNotFound, Row
 from kilonova.embedded.images.filters import BadQuery, Query, parse_conditions, parse_uint
 from kilonova.embedded.images.policy import is_admin
 from kilonova.embedded.images.records import VISIBILITIES, ImageNotFound, Request, find, render_image
 from kilonova.embedded.images.search import OwnerFilter, Search, Source, fetch_page
-from kilonova.embedded.store import MarkerNotFound, Row
 from kilonova.sql.connection import Connection
 
 _DEFAULT_LIMIT, _MAX_LIMIT = 25, 1000

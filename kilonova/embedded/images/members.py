@@ -6,6 +6,7 @@ from typing import Any
 
 from kilonova.core import clock
 from kilonova.core.errors import Forbidden, NotFound
+from kilonova.embedded.database_access import Row, paginate
 from kilonova.embedded.images.records import (
     MAX_MEMBERS,
     LimitExceeded,
@@ -16,7 +17,6 @@ from kilonova.embedded.images.records import (
     owns,
 )
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
-from kilonova.embedded.store import Row, paginate
 from kilonova.http.fields import Enum, Field, Obj, Str
 
 

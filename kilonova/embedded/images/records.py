@@ -9,11 +9,11 @@ from typing import Any
 from kilonova.core import clock
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, KilonovaError, NotFound
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.images.file_store import ImageFiles
 from kilonova.embedded.images.policy import is_admin, is_allowed
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
 from kilonova.embedded.resource.definition import Attribute
-from kilonova.embedded.store import Row
 from kilonova.http import operation
 from kilonova.http.fields import Arr, Bool, Enum, Field, Int, Obj, Str
 from kilonova.http.views import Getter, View

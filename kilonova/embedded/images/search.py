@@ -16,8 +16,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.images.tables import IMAGES, MEMBERS
-from kilonova.embedded.store import Row
 from kilonova.sql import paging
 from kilonova.sql.connection import Connection
 from kilonova.sql.json_search import array_contains, object_contains

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from kilonova.embedded.store import Rows
+from kilonova.embedded.database_access import Rows
 from kilonova.sql.types import Json, Timestamp
 
 metadata = sa.MetaData()

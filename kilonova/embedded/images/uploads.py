@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from kilonova.core.errors import Conflict, Gone, Invalid, KilonovaError
 from kilonova.disk_images import checks
+from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.images import quotas
 from kilonova.embedded.images.file_store import ReceivedFile, Source
 from kilonova.embedded.images.quotas import Quota
 from kilonova.embedded.images.records import ImageContext, ImageNotFound, add_updated_at
 from kilonova.embedded.images.tables import IMAGES
-from kilonova.embedded.store import Row, transact
 from kilonova.sql.connection import Connection
 
 _CLAIM = 4 * 1024 * 1024

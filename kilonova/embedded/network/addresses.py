@@ -13,9 +13,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import errors
 from kilonova.embedded.network.tables import ALLOCATIONS, SUBNETS, allocations, subnets
-from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address

@@ -10,7 +10,8 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.embedded.events import Event
+from kilonova.embedded.database_access import Row
+from kilonova.embedded.external_events import Event
 from kilonova.embedded.list_queries import Conditions, match_columns
 from kilonova.embedded.network import errors, quotas
 from kilonova.embedded.network.field_types import PROJECT, TEXT
@@ -28,7 +29,6 @@ from kilonova.embedded.resource.definition import (
 )
 from kilonova.embedded.resource.handlers import parse_fields
 from kilonova.embedded.resource.policy import RolePolicy
-from kilonova.embedded.store import Row
 from kilonova.http import operation
 from kilonova.http.validate import BodyInvalid
 from kilonova.http.views import Getter

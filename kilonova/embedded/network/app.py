@@ -8,7 +8,8 @@ from functools import partial
 from typing import Any
 
 from kilonova.embedded import error_formats
-from kilonova.embedded.events import AppWithEvents, Notifier, Outbox
+from kilonova.embedded.database_access import Row, open_tables
+from kilonova.embedded.external_events import AppWithEvents, Notifier, Outbox
 from kilonova.embedded.network import bindings, errors, qos, quotas, routers, security_groups, tags, topology
 from kilonova.embedded.network.api_conventions import POLICY, NetworkContext, Op, Request
 from kilonova.embedded.network.floating_ips import FLOATING_IP
@@ -23,7 +24,6 @@ from kilonova.embedded.network.tables import METADATA
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.definition import Handler, Resource, get_caller
 from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_rejected_create_ops
-from kilonova.embedded.store import Row, open_tables
 from kilonova.http.app import App, HttpService
 from kilonova.http.fields import Any_, Field, Obj, Query
 from kilonova.sql.engine import Database

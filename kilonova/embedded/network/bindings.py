@@ -10,12 +10,12 @@ from collections.abc import Callable
 from typing import Any
 
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import errors, ports, tables
 from kilonova.embedded.network.api_conventions import POLICY, SERVICES, SERVICES_ONLY, Op, Request
 from kilonova.embedded.network.tables import inactive_bindings
 from kilonova.embedded.resource.crud import commit, fetch
 from kilonova.embedded.resource.definition import Caller, Handler, get_caller
-from kilonova.embedded.store import Row
 from kilonova.http.fields import Enum, Field, Obj, Query, Str
 from kilonova.sql.connection import Connection
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from kilonova.embedded.store import Row
+from kilonova.embedded.database_access import Row
 from kilonova.http import string_formats
 from kilonova.http.fields import Converted, Str
 

@@ -6,6 +6,7 @@ import ipaddress
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import dns, errors, qos
 from kilonova.embedded.network import ports as port_rules
 from kilonova.embedded.network.api_conventions import ADMINS, CONVENTIONS, MANAGERS, STANDARD, TAGS
@@ -15,7 +16,6 @@ from kilonova.embedded.network.ports import DISASSOCIATED, FLOATING, PORT, ROUTE
 from kilonova.embedded.network.tables import ALLOCATIONS, PORTS, ROUTERS, SUBNETS, floating_ips, ports
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
-from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 
 # Anyone may connect a router to a shared network; an untrusted router could divert a floating IP's traffic.

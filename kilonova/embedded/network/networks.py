@@ -6,6 +6,7 @@ import ipaddress
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.list_queries import CALLER_PROJECT
 from kilonova.embedded.network import addresses, dns, errors, field_types, qos
 from kilonova.embedded.network.api_conventions import ADMINS, CONVENTIONS, NAMED
@@ -21,7 +22,6 @@ from kilonova.embedded.network.tables import (
 )
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
-from kilonova.embedded.store import Row
 from kilonova.http.fields import Enum, Field, Int, Null, Obj
 from kilonova.sql.connection import Connection
 

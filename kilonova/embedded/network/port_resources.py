@@ -12,9 +12,9 @@ from typing import Final
 import sqlalchemy as sa
 
 from kilonova.core import ids
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.network.qos import MINIMUM_BANDWIDTH, MINIMUM_PACKET_RATE, load_rules
 from kilonova.embedded.network.tables import NETWORKS
-from kilonova.embedded.store import Row
 from kilonova.sql.connection import Connection
 
 CLASSES: Final = {

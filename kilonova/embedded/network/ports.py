@@ -11,7 +11,8 @@ from typing import Any
 import sqlalchemy as sa
 
 from kilonova.core import ids
-from kilonova.embedded.events import Event
+from kilonova.embedded.database_access import Row
+from kilonova.embedded.external_events import Event
 from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
 from kilonova.embedded.network import addresses, dns, errors, field_types, port_resources, qos, security_groups
 from kilonova.embedded.network.api_conventions import (
@@ -36,7 +37,6 @@ from kilonova.embedded.network.tables import (
 )
 from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
-from kilonova.embedded.store import Row
 from kilonova.http.fields import Converted, Enum, Field, Obj
 from kilonova.http.views import Getter
 from kilonova.sql.connection import Connection

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.list_queries import Conditions, match_columns
 from kilonova.embedded.network import errors
 from kilonova.embedded.network.api_conventions import CONVENTIONS, MANAGERS, NAMED, POLICY, Op, Request, require_owner
@@ -28,7 +29,6 @@ from kilonova.embedded.network.tables import (
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, When, get_caller
-from kilonova.embedded.store import Row
 from kilonova.http.fields import Any_, Enum, Field, Int, Obj, Query
 from kilonova.sql.connection import Connection
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.network import errors
 from kilonova.embedded.network.tables import USAGE, quotas
 from kilonova.embedded.resource.definition import Caller, Resource
 from kilonova.embedded.resource.project_limits import UNLIMITED, ProjectLimits
-from kilonova.embedded.store import Row, transact
 from kilonova.http.fields import Field, Int, Obj
 from kilonova.http.validate import BodyInvalid, BodyReader
 from kilonova.sql.connection import Connection

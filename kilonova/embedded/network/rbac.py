@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import errors
 from kilonova.embedded.network.api_conventions import CONVENTIONS
 from kilonova.embedded.network.field_types import PROJECT, UUID
@@ -11,7 +12,6 @@ from kilonova.embedded.network.security_groups import ALL_PROJECTS, GROUP
 from kilonova.embedded.network.tables import PORT_GROUPS, PORTS, groups, rbac_policies
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
-from kilonova.embedded.store import Row
 from kilonova.http.fields import Enum
 from kilonova.sql.connection import Connection
 

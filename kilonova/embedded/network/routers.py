@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 from typing import Any
 
+from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.network import errors, quotas
 from kilonova.embedded.network import ports as port_rules
 from kilonova.embedded.network.api_conventions import CONVENTIONS, NAMED, require_owner
@@ -14,7 +15,6 @@ from kilonova.embedded.network.ports import PORT, ROUTER_GATEWAY, ROUTER_INTERFA
 from kilonova.embedded.network.tables import floating_ips, ports, routers, subnets
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource
-from kilonova.embedded.store import Row, transact
 from kilonova.http.fields import AnyOf, Enum, Field, Obj
 from kilonova.http.validate import BodyInvalid, BodyReader
 from kilonova.sql.connection import Connection

@@ -8,6 +8,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.list_queries import CALLER_PROJECT, Conditions, condition
 from kilonova.embedded.network import errors
 from kilonova.embedded.network.api_conventions import CONVENTIONS, NAMED, STANDARD, Request, require_owner
@@ -25,7 +26,6 @@ from kilonova.embedded.network.tables import (
 )
 from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource
-from kilonova.embedded.store import Row, transact
 from kilonova.http import string_formats
 from kilonova.http.fields import Converted, Enum, Int, Null, Raw
 from kilonova.sql.connection import Connection

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from functools import partial
 
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import errors
 from kilonova.embedded.network.api_conventions import Op, Request
 from kilonova.embedded.network.tag_filters import MAX_TAGS
 from kilonova.embedded.resource.crud import commit, fetch, show
 from kilonova.embedded.resource.definition import Resource, get_caller
-from kilonova.embedded.store import Row
 from kilonova.http.fields import Arr, Field, Obj, Str
 from kilonova.sql.connection import Connection
 

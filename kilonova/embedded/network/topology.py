@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from kilonova.embedded.database_access import Row, open_tables, transact
 from kilonova.embedded.network import errors
 from kilonova.embedded.network import routers as router_rules
 from kilonova.embedded.network.api_conventions import INTERNAL_ROLES, NetworkContext, require_writer
@@ -13,7 +14,6 @@ from kilonova.embedded.network.security_groups import get_or_create_default
 from kilonova.embedded.network.tables import METADATA, milestones, networks, ports, routers, topologies
 from kilonova.embedded.resource.crud import create_internal
 from kilonova.embedded.resource.definition import Caller
-from kilonova.embedded.store import Row, open_tables, transact
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 

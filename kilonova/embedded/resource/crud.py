@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 from kilonova.core import clock
 from kilonova.embedded import list_queries
+from kilonova.embedded.database_access import Duplicate, Row, transact
 from kilonova.embedded.resource.definition import Caller, Resource
-from kilonova.embedded.store import Duplicate, Row, transact
 from kilonova.sql.connection import Connection
 
 T = TypeVar("T")

@@ -15,8 +15,8 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
+from kilonova.embedded.database_access import Row, Rows
 from kilonova.embedded.list_queries import CALLER_PROJECT, EVERYTHING, Conditions, condition
-from kilonova.embedded.store import Row, Rows
 from kilonova.http.fields import Field, Obj, Type
 from kilonova.http.operation import AnyRequest
 from kilonova.http.response_types import TEXT

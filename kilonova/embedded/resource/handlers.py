@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource import crud, lists
 from kilonova.embedded.resource.definition import Handler, Resource, get_caller
-from kilonova.embedded.store import Row
 from kilonova.http.operation import AnyRequest
 from kilonova.http.views import View
 

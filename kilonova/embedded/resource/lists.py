@@ -7,8 +7,8 @@ from urllib.parse import parse_qsl, urlencode
 
 from kilonova.core.errors import Invalid
 from kilonova.embedded import list_queries
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.definition import Caller, Page, Resource, Search
-from kilonova.embedded.store import Row
 from kilonova.http.operation import AnyRequest
 from kilonova.sql.connection import Connection
 

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from kilonova.embedded.database_access import Rows, transact
 from kilonova.embedded.project_usage import ProjectUsage
-from kilonova.embedded.store import Rows, transact
 from kilonova.sql.connection import Connection
 from kilonova.sql.engine import Database
 

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from kilonova.core.errors import KilonovaError
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.definition import Handler
-from kilonova.embedded.store import Row
 from kilonova.http.operation import AnyOp, AnyRequest, Op
 
 

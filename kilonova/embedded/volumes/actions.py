@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.crud import commit, fetch
 from kilonova.embedded.resource.definition import Caller, get_caller
-from kilonova.embedded.store import Row
 from kilonova.embedded.volumes import quotas
 from kilonova.embedded.volumes.api_conventions import ENTRIES, NAME, TEXT, Op, Request, check_entry_limit
 from kilonova.embedded.volumes.attachments import (

@@ -13,11 +13,11 @@ import sqlalchemy as sa
 from kilonova.clients.images import Images as ImageService
 from kilonova.core import clock
 from kilonova.core.context import Context
-from kilonova.embedded.events import Event, Notifier
+from kilonova.embedded.database_access import Row
+from kilonova.embedded.external_events import Event, Notifier
 from kilonova.embedded.list_queries import EVERYTHING, Conditions, Term, condition, match_columns
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.definition import Attribute, Caller, Conventions, Page, Resource, Search, When
-from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.backend import Backend
 from kilonova.embedded.volumes.errors import InvalidInput, TooManyEntries
 from kilonova.http import operation

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from kilonova.core import clock
 from kilonova.embedded import error_formats
-from kilonova.embedded.events import AppWithEvents, Outbox
+from kilonova.embedded.database_access import Row, open_tables
+from kilonova.embedded.external_events import AppWithEvents, Outbox
 from kilonova.embedded.resource.unimplemented import UnimplementedApi, build_empty_list_ops, build_reject_handler
-from kilonova.embedded.store import Row, open_tables
 from kilonova.embedded.volumes import (
     actions,
     attachments,
@@ -27,8 +27,8 @@ from kilonova.embedded.volumes import (
 )
 from kilonova.embedded.volumes.api_conventions import Compute, Images, Op, Request, VolumeContext
 from kilonova.embedded.volumes.backend import SimulatedBackend
+from kilonova.embedded.volumes.background_jobs import JobRunner
 from kilonova.embedded.volumes.errors import InvalidInput, NotServed
-from kilonova.embedded.volumes.jobs import JobRunner
 from kilonova.embedded.volumes.policy import POLICY
 from kilonova.embedded.volumes.tables import METADATA
 from kilonova.embedded.volumes.volumes import HOST, ZONE

@@ -9,11 +9,11 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.crud import build_row, fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, get_caller
-from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.api_conventions import CONVENTIONS, HIDDEN, LIST, TEXT, Op, Request
 from kilonova.embedded.volumes.backend import CREATING, REIMAGING, UPLOADING, has_job
 from kilonova.embedded.volumes.errors import (

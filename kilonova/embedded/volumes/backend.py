@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final, Literal, Protocol
 
-from kilonova.embedded.store import Row
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.volumes.tables import jobs
 from kilonova.sql.connection import Connection
 

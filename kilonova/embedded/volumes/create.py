@@ -11,10 +11,10 @@ from typing import Any
 
 from kilonova.core import json
 from kilonova.core.errors import NotFound
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.crud import build_row, commit, fetch
 from kilonova.embedded.resource.definition import Caller, get_caller
-from kilonova.embedded.store import Row
 from kilonova.embedded.volumes import quotas, volume_types
 from kilonova.embedded.volumes.api_conventions import Op, Request
 from kilonova.embedded.volumes.backend import CREATING, Backend, get_snapshot_filename, get_volume_filename, has_job

@@ -18,7 +18,7 @@ from kilonova.core import clock
 from kilonova.core.image_data import ImageData
 from kilonova.disk_images import checks, download, files, qemu_img
 from kilonova.disk_images.files import GIB
-from kilonova.embedded.store import Row
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.volumes.backend import JobKind, get_snapshot_filename, get_volume_filename
 from kilonova.embedded.volumes.errors import InvalidInput
 from kilonova.embedded.volumes.tables import jobs, snapshots, volumes

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import Resource, get_caller
-from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.api_conventions import ENTRIES, Op, Request, check_entry_limit
 from kilonova.embedded.volumes.errors import InvalidInput, KeyNotFound
 from kilonova.http.fields import wrap

@@ -10,9 +10,9 @@ from __future__ import annotations
 from typing import Any
 
 from kilonova.core.errors import KilonovaError
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.crud import build_row, commit, fetch
 from kilonova.embedded.resource.definition import get_caller
-from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.api_conventions import Op, Request
 from kilonova.embedded.volumes.attachments import MIGRATING, sync_volume_status
 from kilonova.embedded.volumes.backend import Backend, get_volume_filename

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.resource import lists
 from kilonova.embedded.resource.project_limits import UNLIMITED, ProjectLimits
-from kilonova.embedded.store import Row, transact
 from kilonova.embedded.volumes.api_conventions import Op, Request
 from kilonova.embedded.volumes.errors import NotAllowed, OverLimit
 from kilonova.embedded.volumes.policy import ADMINS

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from kilonova.embedded.events import Event
-from kilonova.embedded.store import Row
+from kilonova.embedded.database_access import Row
+from kilonova.embedded.external_events import Event
 from kilonova.embedded.volumes.attachments import sync_volume_status
 from kilonova.embedded.volumes.backend import REIMAGING, has_job
 from kilonova.embedded.volumes.tables import attachments, volumes

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row, transact
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import crud, handlers
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Resource, get_caller
-from kilonova.embedded.store import Row, transact
 from kilonova.embedded.volumes import quotas
 from kilonova.embedded.volumes.api_conventions import (
     COMMON,

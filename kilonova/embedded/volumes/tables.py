@@ -6,9 +6,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from kilonova.embedded.database_access import Rows
 from kilonova.embedded.list_queries import index_for_lists
 from kilonova.embedded.project_usage import ONE, ProjectUsage, define_usage_table
-from kilonova.embedded.store import Rows
 from kilonova.sql.types import Json, Timestamp, Uuid
 
 METADATA = sa.MetaData()

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.resource.crud import commit, fetch
 from kilonova.embedded.resource.definition import get_caller
-from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.api_conventions import NAME, Op, Request
 from kilonova.embedded.volumes.backend import UPLOADING, get_volume_filename
 from kilonova.embedded.volumes.create import extract_image_properties

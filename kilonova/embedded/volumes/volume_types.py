@@ -6,10 +6,10 @@ from dataclasses import replace
 from typing import Any
 
 from kilonova.core import ids
+from kilonova.embedded.database_access import Duplicate, Row, transact
 from kilonova.embedded.resource import handlers
 from kilonova.embedded.resource.crud import build_row
 from kilonova.embedded.resource.definition import REQUIRED, Attribute, Caller, Handler, Resource, Search, get_caller
-from kilonova.embedded.store import Duplicate, Row, transact
 from kilonova.embedded.volumes.api_conventions import CONVENTIONS, ENTRIES, LIST, NAME, TEXT, Op, Request, parse_paging
 from kilonova.embedded.volumes.errors import InvalidInput, KeyNotFound, TypeExists, TypeNotFound
 from kilonova.embedded.volumes.policy import ADMINS

@@ -6,11 +6,11 @@ from dataclasses import replace
 from typing import Any
 
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.list_queries import match_columns
 from kilonova.embedded.resource import handlers, lists
 from kilonova.embedded.resource.crud import fetch
 from kilonova.embedded.resource.definition import Attribute, Caller, Resource, get_caller
-from kilonova.embedded.store import Row
 from kilonova.embedded.volumes.api_conventions import (
     COMMON,
     CONVENTIONS,

@@ -13,7 +13,7 @@ from kilonova.core.concurrency import run_token
 from kilonova.core.errors import Invalid
 from kilonova.http.operation import Op
 from kilonova.http.response_types import TEXTS, whole
-from kilonova.lab.calls import steps
+from kilonova.lab.calls import recording_diff
 from kilonova.lab.calls.recorder import MAX_BYTES
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.replay import ReplayLoginFailed
@@ -27,7 +27,7 @@ class RecordingInvalid(Invalid):
 def diff(req: LabRequest) -> dict[str, Any]:
     """Compare the saved recording in the request body with the cloud's current recording."""
     saved, present = _read_recording(req), msgspec.json.decode(req.api.recorder.to_json(), type=Recording)
-    return {"differences": list(steps.diff(saved, present))}
+    return {"differences": list(recording_diff.diff(saved, present))}
 
 
 def replay(req: LabRequest) -> dict[str, Any]:
@@ -35,7 +35,7 @@ def replay(req: LabRequest) -> dict[str, Any]:
     saved = _read_recording(req)
     with run_token.release():  # other threads of this process serve the calls
         running = req.api.new_replay(saved)
-        for step in steps.build_steps(saved.calls):
+        for step in recording_diff.build_steps(saved.calls):
             if lines := running.run(step):
                 return {"differences": [f"~ {step}", *(f"    {line}" for line in lines)]}
     return {"differences": []}

@@ -10,7 +10,7 @@ from kilonova.clients.rest import Body, RemoteUnavailable, Response, Transport, 
 from kilonova.core import clock, ids, json
 from kilonova.core.errors import Unauthenticated
 from kilonova.http.masking import BASE64_KEYS, MASK, mask_json
-from kilonova.lab.calls.matcher import Matcher
+from kilonova.lab.calls.body_comparison import Matcher
 from kilonova.lab.calls.recording import (
     CLOUD_URL_PLACEHOLDER,
     NAMED_COLLECTIONS,
@@ -19,7 +19,7 @@ from kilonova.lab.calls.recording import (
     Recording,
     replace_base_url,
 )
-from kilonova.lab.calls.steps import STATE_STATUSES, Step, compare_response
+from kilonova.lab.calls.recording_diff import STATE_STATUSES, Step, compare_response
 from kilonova.lab.calls.volatile_values import contains_transition
 
 _SETTLE_TIMEOUT: Final = 3.0  # seconds to retry a step when no resource is visibly in transition

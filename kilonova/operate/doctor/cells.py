@@ -12,12 +12,12 @@ from kilonova.cells import registry
 from kilonova.cells.cell_databases import CELL0
 from kilonova.conf.database_urls import build_opener
 from kilonova.core import liveness
-from kilonova.db.queries import hosts, region, services
+from kilonova.db.queries import api_transport_url, hosts, services
 from kilonova.db.schema_sync import API_REVISIONS, CELL_REVISIONS
 from kilonova.operate.doctor import databases
 from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Report
+from kilonova.sql.database_clock import read_database_time
 from kilonova.sql.engine import Database
-from kilonova.sql.shared_clock import read_database_time
 
 _MAX_NAMES = 10
 
@@ -65,7 +65,7 @@ def format_names(names: Sequence[str]) -> str:
 
 
 def _check_registry(conf: Any, api: Database, info: RegionInfo) -> str:
-    info.cells, info.transport_url = registry.list_cells(api), region.get_transport_url(api)
+    info.cells, info.transport_url = registry.list_cells(api), api_transport_url.get_transport_url(api)
     real = [cell for cell in info.cells if cell.uuid != CELL0]
     if len(real) == len(info.cells):
         raise CheckFailed("cell0 is not registered.", "kilonova cell map_cell0")

@@ -13,8 +13,8 @@ from kilonova.operate.doctor.report import CheckFailed, CheckWarning, Finding, R
 from kilonova.operate.placement import status
 from kilonova.placement.store.db_sync import REVISIONS
 from kilonova.sql import connectivity, migrate, proxy_checks
+from kilonova.sql.database_clock import read_database_time
 from kilonova.sql.engine import Database
-from kilonova.sql.shared_clock import read_database_time
 from kilonova.sql.urls import mask_password
 
 

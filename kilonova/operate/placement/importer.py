@@ -18,15 +18,15 @@ from kilonova.operate.placement import (
     import_consumers,
     import_inventories,
     import_providers,
-    import_record,
     import_source,
     import_verification,
     integrity_check,
+    last_import,
 )
-from kilonova.operate.placement.import_record import ImportRecord
 from kilonova.operate.placement.import_source import ImportSource, Provider
 from kilonova.operate.placement.import_target import ImportTarget, remove_names, sync_names
 from kilonova.operate.placement.import_verification import Comparison
+from kilonova.operate.placement.last_import import ImportRecord
 from kilonova.placement.store import change_log
 from kilonova.placement.store.claims import IncompleteConsumer
 from kilonova.placement.store.db_sync import REVISIONS
@@ -114,13 +114,13 @@ def run(database: Database, address: str, options: ImportOptions, progress: Prog
         origin = import_source.open_source(connection)
 
         def work(transaction: Transaction) -> ImportResult:
-            record = import_record.load(transaction.connection) if recorded else ImportRecord({}, None)
+            record = last_import.load(transaction.connection) if recorded else ImportRecord({}, None)
             return _import(transaction, origin, record, options, progress)
 
         with connectivity.translate_errors(database):
             if not options.dry_run:
-                import_record.prepare(database)
-            recorded = import_record.exists(database)
+                last_import.prepare(database)
+            recorded = last_import.exists(database)
             try:
                 return Writer(database, retries=_ATTEMPTS).run(work)
             except _Rollback as rolled_back:
@@ -155,7 +155,7 @@ def _import(
         "provider": [provider.uuid for provider in source_providers],
         **{kind: [name for name, _ in import_source.read_names(origin, kind)] for kind in ("class", "trait")},
     }
-    import_record.save(transaction.connection, record, names, total + bool(transaction.touched))
+    last_import.save(transaction.connection, record, names, total + bool(transaction.touched))
     return outcome
 
 

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from kilonova.placement.store.schema import allocations, change_heads, consumers, project_usages
 from kilonova.sql.connection import Connection
-from kilonova.sql.derived_table_checks import DerivedTable
+from kilonova.sql.denormalized_table_checks import DerivedTable
 from kilonova.sql.engine import Database
 from kilonova.sql.upsert import build_increment
 
@@ -92,7 +92,7 @@ def recompute(connection: Connection) -> None:
 
 
 def derived_tables(database: Database) -> list[DerivedTable]:
-    """Return the consistency check and repair of the `project_usages` table, for `sql.derived_table_checks`."""
+    """Return the consistency check and repair of the `project_usages` table, for `sql.denormalized_table_checks`."""
 
     def find() -> list[Any]:
         with database.read() as connection:

@@ -21,14 +21,14 @@ from kilonova.core.scheduling.capacity import Capacity, HostGroupCapacity, Limit
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import AFFINITY, ANTI_AFFINITY
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.dry_run.simulation import DryRunPlacement, get_amounts
 from kilonova.scheduler.host_state import HostActivity, HostState, consume
 from kilonova.scheduler.pipeline_components import Pipeline
+from kilonova.scheduler.pipeline_stages import build_no_valid_host, restrict_to_named_hosts, run_filters
 from kilonova.scheduler.plugins import Filter
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.stages import build_no_valid_host, restrict_to_named_hosts, run_filters
 from kilonova.scheduler.topology import requested_hardware
-from kilonova.scheduler.trace import Trace
 
 _MAX_CANDIDATES: Final = 1_000_000  # replaces max_placement_results, so that every host is counted
 _PLACEHOLDER_SERVER: Final = "a server to come"  # shown in log lines instead of a server uuid

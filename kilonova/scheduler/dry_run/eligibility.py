@@ -20,15 +20,15 @@ from kilonova.core.scheduling.eligibility import MAX_COLUMNS, Cell, Column, Reje
 from kilonova.core.scheduling.errors import EligibilityBusy, NoValidHost, UnknownAggregate
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.candidate_hosts import find_candidate_hosts
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.dry_run.capacity import remove_candidate_limit
 from kilonova.scheduler.explain import no_candidates
 from kilonova.scheduler.explain.verdict_grouping import group_verdicts
 from kilonova.scheduler.host_state import HostActivity, HostSnapshot, HostState, build_states
 from kilonova.scheduler.pipeline_components import Pipeline
+from kilonova.scheduler.pipeline_stages import run_filters
 from kilonova.scheduler.plugins import Additions
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.stages import run_filters
-from kilonova.scheduler.trace import Trace
 from kilonova.scheduler.verdict import Verdict, fail
 
 TIME_LIMIT = 5.0

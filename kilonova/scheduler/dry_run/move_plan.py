@@ -15,12 +15,12 @@ from kilonova.core.errors import Invalid
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler import pipeline
 from kilonova.scheduler.claim import PlacementClient
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.dry_run.simulation import VERSION, DryRunPlacement, get_amounts
 from kilonova.scheduler.host_state import HostActivity, UnreportedClaims
 from kilonova.scheduler.pipeline_components import Pipeline, ignore_group_hosts
 from kilonova.scheduler.request import Request, group_of
 from kilonova.scheduler.topology import requested_hardware
-from kilonova.scheduler.trace import Trace
 
 
 class _PlannedPlacement(DryRunPlacement):

@@ -12,10 +12,10 @@ from kilonova.clients.placement import Candidates as Answer
 from kilonova.core.errors import KilonovaError
 from kilonova.scheduler import pipeline
 from kilonova.scheduler.claim import PlacementClient
+from kilonova.scheduler.decision_trace import Trace, record_failure
 from kilonova.scheduler.host_state import HostActivity
 from kilonova.scheduler.pipeline_components import Pipeline, ignore_group_hosts
 from kilonova.scheduler.request import Request
-from kilonova.scheduler.trace import Trace, record_failure
 
 VERSION = "1.36"
 

@@ -21,8 +21,8 @@ from kilonova.core.scheduling.decision import (
 )
 from kilonova.core.scheduling.request_spec import RequestSpec
 from kilonova.scheduler.claim import ClaimAttempt
+from kilonova.scheduler.decision_trace import FilterResult, Trace
 from kilonova.scheduler.explain.verdict_grouping import find_nearest_miss, group_verdicts, truncate
-from kilonova.scheduler.trace import FilterResult, Trace
 
 MAX_ATTEMPTS_STORED = 100
 _MAX_QUERY, _MAX_TEXT = 4000, 1000  # characters

@@ -12,8 +12,8 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from kilonova.db.queries.host_states import HostRow
+from kilonova.scheduler.decision_trace import FilterResult
 from kilonova.scheduler.host_state import HostSnapshot
-from kilonova.scheduler.trace import FilterResult
 from kilonova.scheduler.verdict import Verdict, fail
 
 NAME: Final = "Placement"

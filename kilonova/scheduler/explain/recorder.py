@@ -14,8 +14,8 @@ from typing import Any, Final
 from kilonova.core import clock
 from kilonova.core.concurrency.background_queue import BackgroundQueue
 from kilonova.db.queries import decisions
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.explain.decision_report import build_decision
-from kilonova.scheduler.trace import Trace
 from kilonova.sql.engine import Database
 
 LOG = logging.getLogger(__name__)

@@ -1,6 +1,6 @@
 """Request filter that requires hosts to reach a network segment of each requested interface.
 
-`scheduler.request_context` has looked up the aggregates of the segments. A network without segments adds nothing.
+`scheduler.plugin_data_loading` has looked up the aggregates of the segments. A network without segments adds nothing.
 """
 
 from __future__ import annotations

@@ -12,19 +12,19 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kilonova.agent.image_sources import AgentSources
+from kilonova.agent.persistent_state import load_agent_id
 from kilonova.agent.service import Agent
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.state import load_agent_id
 from kilonova.api.compute.app import make_app as compute_app
 from kilonova.api.scheduler import app as scheduler_api
 from kilonova.bus import notifications
 from kilonova.bus.in_process import LocalBus
-from kilonova.cells import derived_tables
+from kilonova.cells import denormalized_tables
 from kilonova.cells.cell_databases import Cells
-from kilonova.compute import journaled_call
+from kilonova.compute import crash_safe_call
 from kilonova.compute import settings as compute_settings
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.bootstrap import bootstrap_cells, bootstrap_flavors
+from kilonova.compute.initial_data import bootstrap_cells, bootstrap_flavors
 from kilonova.compute.servers.password_encryption import PasswordCipher
 from kilonova.conductor.agent_reports import AgentReports, NewHostPolicy
 from kilonova.conductor.heartbeat import CONDUCTOR, SCHEDULER, Heartbeat
@@ -46,7 +46,7 @@ from kilonova.http import middleware
 from kilonova.http.noauth import NOAUTH
 from kilonova.http.policy import Policy
 from kilonova.http.transport import RoutedTransport, WsgiTransport
-from kilonova.lab.cloud_controls import CloudControls
+from kilonova.lab.reset_and_snapshot_protocols import CloudControls
 from kilonova.metadata import config_drive
 from kilonova.metadata import settings as metadata_settings
 from kilonova.metadata.app import MetadataApp
@@ -54,9 +54,9 @@ from kilonova.placement import app as placement
 from kilonova.placement.placement_context import load_settings as placement_settings
 from kilonova.placement.store import project_usages
 from kilonova.placement.store.db_sync import prepare as prepare_placement
-from kilonova.scheduler.request_context import ExternalServices
+from kilonova.scheduler.plugin_data_loading import ExternalServices
 from kilonova.scheduler.resource_request import sum_resources
-from kilonova.sql import connectivity, derived_table_checks
+from kilonova.sql import connectivity, denormalized_table_checks
 from kilonova.sql.migrate import prepare
 from kilonova.virt.driver import Driver
 from kilonova.virt.simulated.driver import SimulatedDriver
@@ -65,15 +65,15 @@ from kilonova.wiring.drivers import open_driver
 from kilonova.wiring.embedded import EmbeddedServices, EmbeddedSettings
 from kilonova.wiring.metrics import create_meters
 from kilonova.wiring.process_components import Clients, Cloud, DeferredApp, Part, WsgiApp, mount_apps, strip_path_prefix
-from kilonova.wiring.scheduler_core import create_scheduler
+from kilonova.wiring.scheduler_assembly import create_scheduler
 from kilonova.wiring.standalone.databases import Databases
 from kilonova.wiring.standalone.lab import create_lab, create_lab_apps, instrument_apis
-from kilonova.wiring.standalone.shared_resources import SharedResources
+from kilonova.wiring.standalone.process_wide_objects import SharedResources
 from kilonova.wiring.webui import add_web_ui
 from kilonova.workflows.action_notifications import ActionNotifications
+from kilonova.workflows.action_recorder import ServerRecorder
 from kilonova.workflows.catalogue import WORKFLOWS
 from kilonova.workflows.engine.settings import EngineSettings
-from kilonova.workflows.recorder import ServerRecorder
 
 if TYPE_CHECKING:
     from kilonova.wiring.standalone.qemu_guests import QemuHosts
@@ -219,7 +219,7 @@ def _create_placement_app(dbs: Databases, embedded: EmbeddedServices, auth_uri: 
     if conf.api.auth_strategy == NOAUTH:
         raise ConfigError(f"[api] auth_strategy = {NOAUTH} is for a Placement of its own: compute's calls have tokens.")
     prepare_placement(database)
-    derived_table_checks.correct_at_start(project_usages.derived_tables(database))
+    denormalized_table_checks.correct_at_start(project_usages.derived_tables(database))
     app = placement.make_app(
         database, placement_settings(conf.placement), policy=policy, auth_uri=auth_uri, meters=embedded.settings.meters
     )
@@ -283,7 +283,7 @@ def _create_control_plane(
         Heartbeat(cells.database(cell1), conf.host, CONDUCTOR | SCHEDULER, conf.report_interval),
         *scheduling.parts,
         Part(lambda: bus.serve("scheduler", scheduling.handlers), bus.close),
-        Part(lambda: journaled_call.release_all(api), lambda: None),  # no other process serves requests
+        Part(lambda: crash_safe_call.release_all(api), lambda: None),  # no other process serves requests
         Part(lambda: conductor.start(bus, handlers), conductor.close),
         reconcilers,
         *([UsageAuditor(cells.database(cell1), period, notifier)] if conf.instance_usage_audit else []),
@@ -343,5 +343,5 @@ def _prepare_cells(dbs: Databases) -> tuple[Cells, str]:
     for cell in cells.list_all():
         connectivity.wait(cell.database)
         prepare(cell.database, cell_schema.metadata, "kilonova.db.migrations.cell")
-    derived_table_checks.correct_at_start(derived_tables.list_all_tables(cells))
+    denormalized_table_checks.correct_at_start(denormalized_tables.list_all_tables(cells))
     return cells, cell1

@@ -22,10 +22,10 @@ from kilonova.lab.app import make_app
 from kilonova.lab.calls.recorder import Recorder
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.replay import Replay
-from kilonova.lab.cloud_controls import CloudControls
 from kilonova.lab.faults.api_faults import Operations, add_fault_injection
 from kilonova.lab.faults.injector import FaultInjector
 from kilonova.lab.lab_context import LabContext
+from kilonova.lab.reset_and_snapshot_protocols import CloudControls
 from kilonova.placement import app as placement
 from kilonova.wiring.embedded import EmbeddedServices
 from kilonova.wiring.process_components import WsgiApp

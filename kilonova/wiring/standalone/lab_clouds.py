@@ -21,10 +21,10 @@ from kilonova.core import clock, ids
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, NotFound
-from kilonova.lab.cloud_controls import LabCloud
+from kilonova.lab.reset_and_snapshot_protocols import LabCloud
 from kilonova.wiring.consoleproxy import build_console_url_options
-from kilonova.wiring.standalone.replaceable_cloud import CloudNotRunning, ReplaceableCloud, to_not_running_error
-from kilonova.wiring.standalone.shared_resources import SharedResources
+from kilonova.wiring.standalone.process_wide_objects import SharedResources
+from kilonova.wiring.standalone.resettable_cloud import CloudNotRunning, ReplaceableCloud, to_not_running_error
 
 LOG = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ class _RunningCloud(NamedTuple):
 
 
 class LabClouds:
-    """The thread-safe manager of a process's lab clouds; implements `lab.cloud_controls.CloudManager`.
+    """The thread-safe manager of a process's lab clouds; implements `lab.reset_and_snapshot_protocols.CloudManager`.
 
     main: the settings of the main cloud.
     """

@@ -23,7 +23,7 @@ from kilonova.rootless import libvirtd, machine_probe
 from kilonova.rootless.client import RootlessNamespace, SupervisorUnreachable
 from kilonova.virt.driver import HypervisorUnreachable, Sources
 from kilonova.virt.libvirt.driver import LibvirtDriver
-from kilonova.virt.libvirt.host import all_guests
+from kilonova.virt.libvirt.host import offline_guest_control
 from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
@@ -69,16 +69,16 @@ class QemuHosts:
 
     def is_migrating(self) -> bool:
         """Return whether a live migration is in progress."""
-        return any(map(all_guests.is_migrating, self._hosts))
+        return any(map(offline_guest_control.is_migrating, self._hosts))
 
     def get_memory_in_use(self) -> int:
         """Return the guests' memory use in bytes, which is the most that `save_guests` writes."""
-        return sum(map(all_guests.get_used_memory, self._hosts))
+        return sum(map(offline_guest_control.get_used_memory, self._hosts))
 
     def save_guests(self) -> None:
         """Save the full state of all guests to files. Call it after the agent has stopped."""
         for host in self._hosts:
-            all_guests.save(host, _get_resume_path(host))
+            offline_guest_control.save(host, _get_resume_path(host))
 
     def resume_guests(self) -> None:
         """Resume the guests that `save_guests` saved, also in another process or a snapshot.
@@ -86,7 +86,7 @@ class QemuHosts:
         Call it before the agent starts.
         """
         for host in self._hosts:
-            all_guests.resume(host, _get_resume_path(host))
+            offline_guest_control.resume(host, _get_resume_path(host))
 
     def _create_host(self, number: int, count: int, options: LibvirtSettings, sources: Sources) -> Hypervisor:
         home = _get_host_dir(self.rootless.directory.parent, number)
@@ -141,7 +141,7 @@ def shut_down(namespace: RootlessNamespace, hosts: int, timeout: float) -> None:
     """Ask the guests of a stopped cloud to shut down, and wait for them."""
     with suppress(OSError):  # the caller powers off the remaining guests
         namespace.repair()
-    all_guests.shut_down(
+    offline_guest_control.shut_down(
         [Connection(libvirtd.get_daemon(namespace, number + 1).uri) for number in range(hosts)], timeout
     )
 

@@ -23,8 +23,8 @@ from kilonova.wiring.consoleproxy import ALL_IN_ONE_PATH, build_console_url_opti
 from kilonova.wiring.embedded import build_streamed_router
 from kilonova.wiring.process_components import Cloud, send_error, strip_path_prefix
 from kilonova.wiring.standalone.lab_clouds import PREFIX, LabCloudNotFound, LabClouds
-from kilonova.wiring.standalone.replaceable_cloud import ReplaceableCloud
-from kilonova.wiring.standalone.shared_resources import SharedResources
+from kilonova.wiring.standalone.process_wide_objects import SharedResources
+from kilonova.wiring.standalone.resettable_cloud import ReplaceableCloud
 
 _DEFAULTS: dict[str, Any] = {
     # Logs are limited to 100 MB, because nobody watches the disk of such a cloud.

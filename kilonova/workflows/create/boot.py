@@ -29,17 +29,18 @@ from kilonova.clients.placement import ConsumerConflict
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.availability_zones import get_host_zone
-from kilonova.compute.servers import boot_volumes, device_volumes
+from kilonova.compute.conductor_wakeup import wake
+from kilonova.compute.servers import block_device_volumes, boot_volumes
 from kilonova.compute.servers.actions import CREATE
 from kilonova.compute.servers.create import BootParams
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Unavailable
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec, Selection
 from kilonova.core.server import Server
-from kilonova.db.queries import actions, block_devices, journal, requests, servers
+from kilonova.db.queries import actions, block_devices, journal, servers
+from kilonova.db.queries import build_requests as queries_build_requests
 from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.workflows.create.build_parameters import Build
@@ -110,14 +111,16 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
     if not run.order.answered:
         return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
     run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
-    pending = requests.get_many(api.cells.api, uuids)
+    pending = queries_build_requests.get_many(api.cells.api, uuids)
     placed = _find_in_cells(api, pending)
     if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them
         _release_claims(api, [uuid for uuid in uuids if uuid not in placed])
     unplaced = [uuid for uuid in uuids if uuid in pending and uuid not in placed]
     if not unplaced:
         return Done(BootState(placed))
-    specs = requests.get_specs(api.cells.api, unplaced[:1]) or requests.get_specs(api.cells.api, unplaced)
+    specs = queries_build_requests.get_specs(api.cells.api, unplaced[:1]) or queries_build_requests.get_specs(
+        api.cells.api, unplaced
+    )
     if not specs:  # all servers were deleted meanwhile
         return Done(BootState(placed))
     spec = next(iter(specs.values()))
@@ -145,7 +148,9 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
     return Done(BootState(placed | dict(zip(unplaced, response.selections, strict=True))))
 
 
-def _find_in_cells(api: ApiContext, pending: Mapping[str, requests.BuildRequest]) -> dict[str, tuple[Selection, ...]]:
+def _find_in_cells(
+    api: ApiContext, pending: Mapping[str, queries_build_requests.BuildRequest]
+) -> dict[str, tuple[Selection, ...]]:
     """Return the hosts of servers that already exist in a cell, even as deleted, although a build request remains.
 
     Only old build requests are checked.
@@ -175,9 +180,9 @@ def _add_member_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
 def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
     """Move every server to its host's cell, or to cell0 when it has no host. Servers deleted meanwhile are removed."""
     selections, fault = run.state.selections, run.state.fault
-    pending = requests.get_many(api.cells.api, run.params.servers)
-    specs = requests.get_specs(api.cells.api, list(pending))
-    by_cell: dict[str, list[requests.BuildRequest]] = {}
+    pending = queries_build_requests.get_many(api.cells.api, run.params.servers)
+    specs = queries_build_requests.get_specs(api.cells.api, list(pending))
+    by_cell: dict[str, list[queries_build_requests.BuildRequest]] = {}
     for uuid, request in pending.items():
         if uuid in specs and (uuid in selections or fault is not None):  # else deleted meanwhile
             by_cell.setdefault(_get_cell(selections.get(uuid)), []).append(request)
@@ -205,7 +210,7 @@ def _insert_servers(
     api: ApiContext,
     run: BootRun,
     cell: str,
-    build_requests: list[requests.BuildRequest],
+    build_requests: list[queries_build_requests.BuildRequest],
     selections: Mapping[str, tuple[Selection, ...]],
     specs: dict[str, RequestSpec],
     fault: dict[str, Any] | None,
@@ -240,7 +245,7 @@ def _insert_servers(
             servers.insert(connection, server, request.extra, request.tags)
             block_devices.insert(connection, uuid, request.devices)
             actions.start(connection, uuid, "create", run.ctx)
-            volumes = bool(device_volumes.select_volume_devices(request.devices))
+            volumes = bool(block_device_volumes.select_volume_devices(request.devices))
             row = _create_build_workflow(run, server, specs[uuid], selections[uuid], sealed, has_volumes=volumes)
             journal.insert(connection, tables, row, held=True)
 
@@ -300,7 +305,9 @@ def _get_sealed_password(api: ApiContext, run: BootRun) -> str | None:
     return run.params.sealed_password
 
 
-def _insert_failed(connection: Connection, ctx: Context, request: requests.BuildRequest, fault: dict[str, Any]) -> None:
+def _insert_failed(
+    connection: Connection, ctx: Context, request: queries_build_requests.BuildRequest, fault: dict[str, Any]
+) -> None:
     """Insert a server without a host, in ERROR, with a fault and a failed instance action."""
     server = msgspec.structs.replace(request.server, vm_state=states.ERROR, task_state=None)
     servers.insert(connection, server, request.extra, request.tags)
@@ -331,7 +338,7 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
     uuids = run.params.servers
     mapped: set[str] = set()
     with api.cells.api.write() as connection:
-        mappings = requests.get_mappings(connection, uuids)
+        mappings = queries_build_requests.get_mappings(connection, uuids)
         for uuid in uuids:
             mapping = mappings.get(uuid)
             if mapping is None:
@@ -340,8 +347,8 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
             if mapping.cell_uuid is not None:
                 if mapping.cell_uuid == cell:  # set by an earlier try
                     mapped.add(uuid)
-            elif requests.delete_request(connection, uuid):
-                requests.set_cell(connection, uuid, cell)
+            elif queries_build_requests.delete_request(connection, uuid):
+                queries_build_requests.set_cell(connection, uuid, cell)
                 mapped.add(uuid)
                 if cell == CELL0:
                     connection.announce(uuid)
@@ -389,7 +396,7 @@ def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
     fault = {"code": 500, "text": failure.text}
     uuids = run.params.servers
     LOG.error("Failed to schedule instances %s: %s", ", ".join(uuids), failure.text)
-    pending = requests.get_many(api.cells.api, uuids)
+    pending = queries_build_requests.get_many(api.cells.api, uuids)
     selections = run.state.selections
     if pending:
         _insert_servers(api, run, CELL0, list(pending.values()), {}, {}, fault)
@@ -409,7 +416,7 @@ def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
 def _get_mapped_cells(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
     """Return the cell uuid by server uuid, for the servers that are mapped to a cell other than cell0."""
     with api.cells.api.read() as connection:
-        mappings = requests.get_mappings(connection, uuids)
+        mappings = queries_build_requests.get_mappings(connection, uuids)
     return {uuid: row.cell_uuid for uuid, row in mappings.items() if row.cell_uuid and row.cell_uuid != CELL0}
 
 

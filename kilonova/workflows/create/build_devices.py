@@ -8,8 +8,8 @@ import msgspec
 
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import boot_volumes, device_volumes
-from kilonova.compute.servers.device_volumes import CREATING_STATUSES
+from kilonova.compute.servers import block_device_volumes, boot_volumes
+from kilonova.compute.servers.block_device_volumes import CREATING_STATUSES
 from kilonova.core.errors import KilonovaError
 from kilonova.core.server import BlockDevice, Server
 from kilonova.db.queries import block_devices, servers
@@ -44,7 +44,7 @@ def prepare_devices(api: ApiContext, run: BuildRun) -> Outcome[BuildState]:
     """Create the missing volumes, wait until all are available, and attach them."""
     database = api.cells.database(run.database)
     mapped = block_devices.list_for_server(database, run.subject)
-    volume_devices = device_volumes.select_volume_devices(mapped)
+    volume_devices = block_device_volumes.select_volume_devices(mapped)
     if not volume_devices:
         return Done(BuildState(disks=tuple(disks.to_disk(device, None) for device in mapped)))
     server = get_server(api, run)
@@ -82,17 +82,17 @@ def _get_or_create_volume(
     """
     if device.volume_id:
         return api.volumes.show(run.ctx, device.volume_id)
-    if may_exist and (volume := device_volumes.find_created_volume(api, run.ctx, device)) is not None:
+    if may_exist and (volume := block_device_volumes.find_created_volume(api, run.ctx, device)) is not None:
         return volume
     with user_token.as_user(api, run) as user:
         if user.auth_token is None:
             raise NoUserToken
-        return device_volumes.create(api, user, server, device)
+        return block_device_volumes.create(api, user, server, device)
 
 
 def _reserve_multiattach(api: ApiContext, run: BuildRun, volume: dict[str, Any]) -> bool:
     """Reserve a multiattach volume. Returns False while the volume service attaches it to another server."""
-    if not volume.get("multiattach") or device_volumes.list_attachments(api, volume["id"], run.subject):
+    if not volume.get("multiattach") or block_device_volumes.list_attachments(api, volume["id"], run.subject):
         return True
     try:
         api.volumes.create_attachment(run.ctx, volume["id"], run.subject)
@@ -112,7 +112,7 @@ def _attach_volumes(
     may_exist: bool,
 ) -> Done[BuildState]:
     attachments: dict[str, dict[str, Any]] = {}
-    for device in device_volumes.select_volume_devices(mapped):
+    for device in block_device_volumes.select_volume_devices(mapped):
         volume = volumes[device.uuid]
         reserved = may_exist or device.source_type == "volume" or bool(volume.get("multiattach"))
         new_attachment = disks.attach(api, run.ctx, server, volume["id"], device.device_name, may_exist=reserved)
@@ -153,16 +153,16 @@ def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
     Volumes that the API request created remain for the next host, because the build could not create them again.
     """
-    volume_devices = device_volumes.select_volume_devices(
+    volume_devices = block_device_volumes.select_volume_devices(
         block_devices.list_for_server(api.cells.database(run.database), run.subject)
     )
     if not volume_devices:
         return Done()
-    deleted = device_volumes.select_new_volume_devices(volume_devices) if run.order.sealed_token else []
+    deleted = block_device_volumes.select_new_volume_devices(volume_devices) if run.order.sealed_token else []
     for device in volume_devices:
         if device not in deleted:
-            device_volumes.detach(api, run.ctx, run.subject, device)
-    finished = device_volumes.release_volumes(api, run.ctx, run.subject, deleted)
+            block_device_volumes.detach(api, run.ctx, run.subject, device)
+    finished = block_device_volumes.release_volumes(api, run.ctx, run.subject, deleted)
 
     def write(connection: Connection) -> None:
         for device in volume_devices:
@@ -186,7 +186,7 @@ def release_volumes(api: ApiContext, run: BuildRun) -> Write:
         boot_volumes.release_volumes(api, run.ctx, server, mapped)
 
     def write(connection: Connection) -> None:
-        for device in device_volumes.select_new_volume_devices(mapped):
+        for device in block_device_volumes.select_new_volume_devices(mapped):
             block_devices.update(connection, device.uuid, volume_id=None)
 
     return write

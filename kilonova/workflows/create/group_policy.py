@@ -17,7 +17,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.decision import Decision, FilterRound, FilterSummary, HostRejection, Outcome, Reason
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.db.queries import decisions, requests
+from kilonova.db.queries import build_requests, decisions
 from kilonova.workflows.engine.step import AnyRun, Failure
 
 LOG = logging.getLogger(__name__)
@@ -65,7 +65,7 @@ def store_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
     if _FORBIDDEN_HOSTS not in run.notes or failure.code == "cancelled" or not api.settings.decisions_kept:
         return
     try:
-        spec = requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
+        spec = build_requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
         if spec is not None and spec.group is not None:
             decisions.insert(api.cells.api, [_build_decision(run, failure, spec, spec.group.policy)])
     except Exception:

@@ -14,7 +14,7 @@ import msgspec
 
 from kilonova.bus.guest_commands import CommandId
 from kilonova.bus.rpc_method import Call
-from kilonova.core import clock, json, seeds
+from kilonova.core import clock, json, seeded_random
 from kilonova.core.context import Context, from_message
 from kilonova.db.queries import journal as sql
 from kilonova.db.queries.new_workflow import ActionRecord
@@ -56,7 +56,7 @@ class Entry:
     failures: int = 0
     lapses: int = 0
     project: str = ""
-    source: seeds.RandomSource | None = None
+    source: seeded_random.RandomSource | None = None
 
     @property
     def key(self) -> tuple[str, str]:

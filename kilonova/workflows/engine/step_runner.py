@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kilonova.core import seeds
+from kilonova.core import seeded_random
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.db.queries import journal as sql
 from kilonova.sql.transient_errors import to_try_again
@@ -58,8 +58,8 @@ class EngineServices:
 
 def run_step(services: EngineServices, run: ActiveRun) -> bool:
     """Advance a run by one step, undo, or closing hook."""
-    run.entry.source = run.entry.source or seeds.derive_source("workflow", run.id)
-    with seeds.use(run.entry.source):
+    run.entry.source = run.entry.source or seeded_random.derive_source("workflow", run.id)
+    with seeded_random.use(run.entry.source):
         return _run_step(services, run)
 
 

@@ -15,12 +15,12 @@ from msgspec.structs import replace
 
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.move_batches import KINDS, find_obstacle
-from kilonova.compute.servers import actions, moves, resize
+from kilonova.compute.servers import actions, migration_setup, resize
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.compute.servers.moves import Move
-from kilonova.compute.workflow_wakeup import wake
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import clock, ids, states
 from kilonova.core.context import Context, from_message
 from kilonova.core.errors import Conflict, Invalid, Unavailable
@@ -144,7 +144,7 @@ def _check_member(api: ApiContext, run: BatchRun, batch: Batch, member: Member, 
     reason = find_obstacle(api, run.ctx, kind, server)
     with api.cells.database(run.database).read() as connection:
         if reason is None and migrations.find_unconfirmed(connection, server.uuid) is not None:
-            return _mark_busy(member, moves.ResizeUnconfirmed(server=server.uuid).text)
+            return _mark_busy(member, migration_setup.ResizeUnconfirmed(server=server.uuid).text)
     return replace(member, status="stays" if reason else "waiting", reason=reason)
 
 
@@ -204,8 +204,8 @@ def _start_move(
     if not servers.update(connection, server.uuid, {}, version=server.version):
         return member
     try:
-        moves.add_record(connection, ctx, server, params, method.migration_type, method.status)
-    except moves.ResizeUnconfirmed as error:
+        migration_setup.add_record(connection, ctx, server, params, method.migration_type, method.status)
+    except migration_setup.ResizeUnconfirmed as error:
         return replace(member, status="stays", reason=error.text)
     child = accept_action(connection, api, ctx, run.database, server, actions.ROWS[method.action], params)
     connection.after_commit.append(partial(wake, api, run.database, child.id, ctx))

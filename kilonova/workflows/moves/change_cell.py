@@ -12,11 +12,11 @@ from functools import partial
 
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete, lookup
-from kilonova.compute.servers.moves import ChangeCell
+from kilonova.compute.servers.migration_setup import ChangeCell
 from kilonova.core import states
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound, TryAgain
-from kilonova.db.queries import cross_cell_copy, journal, requests, servers
+from kilonova.db.queries import build_requests, cross_cell_copy, journal, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, NoState, Run, Step, Workflow, Write, declare
 from kilonova.workflows.engine.step_runner import Cancelled
@@ -78,24 +78,24 @@ def map_server(api: ApiContext, run: CellRun) -> None:
 
     A revert may move the server back before this step is retried, and the retry must then change nothing.
     """
-    mapping = requests.get_mapping(api.cells.api, run.subject)
+    mapping = build_requests.get_mapping(api.cells.api, run.subject)
     server = servers.get(api.cells.database(run.database), run.subject)
     if mapping is None or mapping.cell_uuid != run.database or server is None:
         return
     if server.task_state == states.CHANGING_CELL:
         run.note("mapping", True)  # fails if another conductor took over before the mapping was read
         with api.cells.api.write() as connection:
-            if not requests.change_cell(connection, mapping, run.params.cell):
+            if not build_requests.change_cell(connection, mapping, run.params.cell):
                 raise TryAgain
 
 
 def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Write:
     """Delete the server's rows from the cell that it is not mapped to, and start any queued user deletion."""
-    mapping = requests.get_mapping(api.cells.api, run.subject)
+    mapping = build_requests.get_mapping(api.cells.api, run.subject)
     moved = mapping is not None and mapping.cell_uuid != run.database
     if mapping is not None and not moved:
         with api.cells.api.write() as connection:  # so that a conductor that wakes up late cannot change it any more
-            if not requests.change_cell(connection, mapping, run.database):
+            if not build_requests.change_cell(connection, mapping, run.database):
                 raise TryAgain
         delete_unmapped(api, run.params.cell, run.subject, besides=run.id)
     elif mapping is not None and mapping.queued_for_delete:
@@ -122,7 +122,7 @@ def delete_unmapped(api: ApiContext, cell: str, uuid: str, besides: str = "") ->
     workflow to ignore.
     """
     copied = servers.get(api.cells.database(cell), uuid)
-    mapping = requests.get_mapping(api.cells.api, uuid)
+    mapping = build_requests.get_mapping(api.cells.api, uuid)
     if copied is None or mapping is None or mapping.cell_uuid is None or mapping.cell_uuid == cell:
         return False
     database, tables = api.database(mapping.cell_uuid)

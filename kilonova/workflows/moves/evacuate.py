@@ -11,7 +11,7 @@ from dataclasses import replace
 from kilonova.bus.guest_commands import CommandId, Power, guest_power
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict
 from kilonova.db.queries import migrations
@@ -29,7 +29,7 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.moves import finish_on_destination
-from kilonova.workflows.moves.connections import CONNECT
+from kilonova.workflows.moves.connect_destination import CONNECT
 from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
 from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host, get_source_host, update_migration

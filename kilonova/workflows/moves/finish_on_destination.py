@@ -15,7 +15,7 @@ from kilonova.bus.guest import Disk, GuestSpec, Image
 from kilonova.bus.guest_commands import CommandId, Destroy, Power, Spawn, guest_destroy, guest_power, guest_spawn
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers import block_device_volumes
 from kilonova.core import json, states
 from kilonova.core.errors import KilonovaError
 from kilonova.core.pci.placement import get_providers
@@ -24,7 +24,7 @@ from kilonova.db.queries import block_devices, console_tokens, servers, shares
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import NOTHING, TRIES, AnyRun, Done, Failure, Outcome, Step, StepFunction, Write
 from kilonova.workflows.engine.step_runner import Cancelled
-from kilonova.workflows.moves.connections import build_destination_server, revoke_shares
+from kilonova.workflows.moves.connect_destination import build_destination_server, revoke_shares
 from kilonova.workflows.moves.state import (
     MoveRun,
     MoveState,
@@ -153,7 +153,7 @@ def _write_devices(connection: Connection, run: MoveRun) -> None:
     for uuid in before - {device.uuid for device in run.state.devices}:
         block_devices.delete(connection, uuid)
     block_devices.insert(connection, run.subject, [device for device in run.state.devices if device.uuid not in before])
-    for device in device_volumes.select_volume_devices(list(run.state.devices)):
+    for device in block_device_volumes.select_volume_devices(list(run.state.devices)):
         block_devices.update(
             connection, device.uuid, attachment_id=device.attachment_id, connection_info=device.connection_info
         )

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from kilonova.bus.live_migration import ABORTED
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.db.queries import servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.state_machine import CANCELLED

@@ -20,7 +20,7 @@ from kilonova.core.errors import Invalid
 from kilonova.core.server import Server
 from kilonova.db.queries import servers
 from kilonova.workflows.engine.step import Done
-from kilonova.workflows.moves.connections import attach_volumes, build_destination_server
+from kilonova.workflows.moves.connect_destination import attach_volumes, build_destination_server
 from kilonova.workflows.moves.state import MoveRun, MoveState, get_destination_host, get_source_host
 from kilonova.workflows.moves.sync_services import bind_ports, check_idle, sync_volumes
 from kilonova.workflows.steps.guest_spec import get_server

@@ -29,12 +29,12 @@ from kilonova.bus.guest_commands import (
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.action_start import start_follow_up
-from kilonova.compute.servers.moves import ChangeCell, Move
+from kilonova.compute.servers.migration_setup import ChangeCell, Move
 from kilonova.core import clock, states
 from kilonova.core.errors import Invalid
 from kilonova.core.pci.requests import from_json
 from kilonova.core.server_location import Location
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import (
     NOTHING,
@@ -48,7 +48,7 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.moves import allocations, finish_on_destination
-from kilonova.workflows.moves.connections import CONNECT
+from kilonova.workflows.moves.connect_destination import CONNECT
 from kilonova.workflows.moves.finish_on_destination import PLUG, RUN, SWITCH
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
 from kilonova.workflows.moves.state import (
@@ -338,7 +338,7 @@ def _update_flavor_usage(api: ApiContext, run: MoveRun, reached: Location | None
     if server is None:
         return
     with api.cells.api.write() as connection:
-        requests.set_size(connection, run.subject, server.vcpus, server.memory_mb)
+        build_requests.set_size(connection, run.subject, server.vcpus, server.memory_mb)
         if reached is not None:
             devices = from_json(reached.pci_requests) if reached.pci_requests else ()
-            requests.update_spec(connection, run.subject, flavor=reached.flavor, pci_requests=devices)
+            build_requests.update_spec(connection, run.subject, flavor=reached.flavor, pci_requests=devices)

@@ -11,7 +11,7 @@ from kilonova.cells import group_hosts
 from kilonova.clients.placement import AllocationRefused, ConsumerConflict
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import moves
+from kilonova.compute.servers import migration_setup
 from kilonova.core import json
 from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.group_policy import HostRefused
@@ -19,7 +19,7 @@ from kilonova.core.scheduling.port_resources import get_allocated, with_allocati
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.core.server import ServerExtra
 from kilonova.core.server_location import Location
-from kilonova.db.queries import requests, servers, shares
+from kilonova.db.queries import build_requests, servers, shares
 from kilonova.workflows.create.boot import DuplicateClaim
 from kilonova.workflows.create.build import AlternateClaimFailed
 from kilonova.workflows.create.group_policy import GroupPolicyViolation
@@ -40,7 +40,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         return waiting
     database, server = api.cells.database(run.database), get_server(api, run)
     extra = servers.get_extras(database, [run.subject]).get(run.subject, ServerExtra())
-    spec = requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
+    spec = build_requests.get_specs(api.cells.api, [run.subject]).get(run.subject)
     source = Location(
         msgspec.convert(server.flavor, FlavorSpec),
         server.host,
@@ -64,7 +64,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 def schedule(api: ApiContext, run: MoveRun) -> Done[MoveState]:
     """Give the source's allocations to the migration, and have the scheduler claim a host. Raises NoValidHost."""
     server, source = get_server(api, run), get_source(run)
-    spec = moves.build_request_spec(api, server, run.database, run.params)
+    spec = migration_setup.build_request_spec(api, server, run.database, run.params)
     migration_allocations = {run.params.migration: source.allocations} if run.params.migration else {}
     allocations.assign(api, server, migration_allocations | {server.uuid: {}})
     if run.epoch > 1 or run.tries:  # an earlier call may have reserved a host in the group
@@ -154,6 +154,6 @@ _CLAIM: Final[MoveStep] = Step(
 )
 
 
-def try_on_each_host(*steps: MoveStep) -> Alternates[moves.Move, MoveState]:
+def try_on_each_host(*steps: MoveStep) -> Alternates[migration_setup.Move, MoveState]:
     """Return an `Alternates` that runs `claim` and these steps on each selected host until one succeeds."""
     return Alternates((_CLAIM, *steps), next_candidate=lambda _api, run: run.attempt < len(run.state.selections))

@@ -13,7 +13,7 @@ import msgspec
 from kilonova.bus.guest_commands import CommandId, Destroy, Power, guest_destroy, guest_power
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers.action_start import start_follow_up
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE, ShelveParams, build_offload_params
 from kilonova.core import clock, states
 from kilonova.db.queries import servers
@@ -21,7 +21,7 @@ from kilonova.sql.connection import Connection
 from kilonova.workflows.engine.step import NOTHING, TRIES, Done, Failure, Outcome, Run, Step, Workflow, Write, declare
 from kilonova.workflows.engine.step_runner import Cancelled
 from kilonova.workflows.moves import finish_on_destination
-from kilonova.workflows.moves.connections import CONNECT
+from kilonova.workflows.moves.connect_destination import CONNECT
 from kilonova.workflows.moves.finish_on_destination import SWITCH
 from kilonova.workflows.moves.scheduling import SETTLE
 from kilonova.workflows.moves.state import MoveRun, MoveState, get_source_host

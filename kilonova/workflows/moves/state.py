@@ -8,7 +8,7 @@ import msgspec
 
 from kilonova.bus.guest import Disk, Share
 from kilonova.bus.live_migration import DriverData, Plan
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.core.scheduling.request_spec import Selection
 from kilonova.core.server import BlockDevice, ServerShare
 from kilonova.core.server_location import Location

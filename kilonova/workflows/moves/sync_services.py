@@ -14,7 +14,7 @@ from kilonova.bus.guest import Disk
 from kilonova.cells import group_hosts
 from kilonova.clients.network import PortNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers import device_volumes, port_binding
+from kilonova.compute.servers import block_device_volumes, port_binding
 from kilonova.compute.servers.port_binding import Vif
 from kilonova.core.errors import TryAgain
 from kilonova.core.server import Server
@@ -51,7 +51,7 @@ def sync_volumes(
     if not any(disk.volume_id for disk in run.state.source_disks) and check is None:
         return
     attachments = api.volumes.list_attachments(None, all_tenants=True, instance_id=run.subject)
-    devices = device_volumes.select_volume_devices(
+    devices = block_device_volumes.select_volume_devices(
         block_devices.list_for_server(api.cells.database(run.database), run.subject)
     )
     used = {device.attachment_id for device in devices}

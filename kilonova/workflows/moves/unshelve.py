@@ -9,12 +9,12 @@ from functools import partial
 
 from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.moves import Move
+from kilonova.compute.servers.migration_setup import Move
 from kilonova.compute.servers.shelve import SHELVED_AT, SHELVED_IMAGE
 from kilonova.core import clock, states
 from kilonova.core.errors import Conflict, Forbidden, Unavailable
 from kilonova.core.server import Server
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from kilonova.sql.connection import Connection
 from kilonova.workflows import soft_delete
 from kilonova.workflows.engine.step import (
@@ -30,7 +30,7 @@ from kilonova.workflows.engine.step import (
     declare,
 )
 from kilonova.workflows.moves import finish_on_destination
-from kilonova.workflows.moves.connections import CONNECT
+from kilonova.workflows.moves.connect_destination import CONNECT
 from kilonova.workflows.moves.finish_on_destination import ACCELERATORS, PLUG, RUN, SPAWN, SWITCH
 from kilonova.workflows.moves.scheduling import SCHEDULE, SETTLE, try_on_each_host
 from kilonova.workflows.moves.state import MoveRun, MoveState
@@ -112,7 +112,7 @@ def _delete_image(api: ApiContext, run: AnyRun) -> None:
 def release(api: ApiContext, run: MoveRun) -> None:
     """Pin the server to the requested zone, and delete its volume reservations and its shelved image."""
     with api.cells.api.write() as connection:
-        requests.update_spec(connection, run.subject, availability_zone=run.params.zone or None)
+        build_requests.update_spec(connection, run.subject, availability_zone=run.params.zone or None)
     finish_on_destination.disconnect_source(api, run)
     _delete_image(api, run)
 

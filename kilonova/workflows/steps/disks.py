@@ -10,7 +10,12 @@ from kilonova.bus.calls import Connector, GetConnector, host_connector
 from kilonova.bus.guest import Disk
 from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.servers.device_volumes import delete_created, detach, list_attachments, select_volume_devices
+from kilonova.compute.servers.block_device_volumes import (
+    delete_created,
+    detach,
+    list_attachments,
+    select_volume_devices,
+)
 from kilonova.core import json
 from kilonova.core.context import Context
 from kilonova.core.errors import TryAgain, Unavailable

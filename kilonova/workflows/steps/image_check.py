@@ -10,7 +10,7 @@ from kilonova.core.errors import KilonovaError
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import Server
-from kilonova.db.queries import requests
+from kilonova.db.queries import build_requests
 from kilonova.workflows.engine.step import AnyRun
 
 _TRAIT = "trait:"
@@ -25,7 +25,7 @@ class ImageRefused(KilonovaError):
 def check_host(api: ApiContext, run: AnyRun, server: Server, image: ImageSpec) -> None:
     """Raise ImageRefused if the server's host must not run this image. The scheduler records its decision as usual."""
     _check_traits(api, server, image)
-    stored = requests.get_specs(api.cells.api, [server.uuid]).get(server.uuid)
+    stored = build_requests.get_specs(api.cells.api, [server.uuid]).get(server.uuid)
     spec = stored or RequestSpec(server.project_id, server.user_id, msgspec.convert(server.flavor, FlavorSpec))
     pinned_spec = msgspec.structs.replace(
         spec,

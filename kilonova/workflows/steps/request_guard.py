@@ -1,4 +1,4 @@
-"""A guard for the first step of a workflow whose API request calls another service (`compute.journaled_call`)."""
+"""A guard for the first step of a workflow whose API request calls another service (`compute.crash_safe_call`)."""
 
 from __future__ import annotations
 

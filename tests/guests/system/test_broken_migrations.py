@@ -10,7 +10,7 @@ import pytest
 
 from kilonova.core import states
 from kilonova.virt.driver import GuestFailed
-from kilonova.virt.libvirt.migration.live_state import is_post_copy_interrupted
+from kilonova.virt.libvirt.migration.live_migration_data import is_post_copy_interrupted
 from tests.guests import boot_sector
 from tests.guests.cloud import wait_long
 from tests.guests.host_pairs import SLOW_LINK, LiveMigrationRun, paired

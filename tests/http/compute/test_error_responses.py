@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
-from kilonova.db.queries import requests, servers
+from kilonova.db.queries import build_requests, servers
 from kilonova.sql.engine import Database
 from tests.http.compute.cloud import ComputeClient, boot, remove
 from tests.scenario.running_cloud import VOLUME, image, network, volume, volume_gone, wait_for_volume_status
@@ -231,7 +231,7 @@ def test_a_server_that_is_being_scheduled_is_not_changed(demo: ComputeClient, st
     spec = RequestSpec(demo.project, demo.user, flavor)
     database = Database(f"sqlite:///{state_dir}/databases/api.db")
     with database.write() as connection:
-        requests.insert(connection, [requests.BuildRequest(waiting, ServerExtra(), [], [])], spec)
+        build_requests.insert(connection, [build_requests.BuildRequest(waiting, ServerExtra(), [], [])], spec)
     database.dispose()
     said = demo.at("2.26").refused(409, "PUT", f"/servers/{waiting.uuid}/tags", {"tags": []})
     assert said == f"Instance {waiting.uuid} is not ready: it is still being scheduled."

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kilonova.core.context import Context
-from kilonova.embedded.events import AppWithEvents
+from kilonova.embedded.external_events import AppWithEvents
 from kilonova.embedded.network import topology
 from kilonova.embedded.network.app import make_app
 from kilonova.embedded.network.tables import USAGE

@@ -11,7 +11,7 @@ import pytest
 
 from kilonova.core.context import Context
 from kilonova.core.errors import NotFound
-from kilonova.embedded.events import AppWithEvents
+from kilonova.embedded.external_events import AppWithEvents
 from kilonova.embedded.volumes.app import make_app
 from kilonova.embedded.volumes.tables import USAGE
 from kilonova.sql.engine import Database

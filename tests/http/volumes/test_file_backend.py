@@ -12,7 +12,7 @@ import pytest
 
 from kilonova.disk_images import files
 from kilonova.disk_images.files import GIB
-from kilonova.embedded.events import AppWithEvents
+from kilonova.embedded.external_events import AppWithEvents
 from kilonova.embedded.volumes.app import make_app
 from kilonova.embedded.volumes.file_backend import FileBackend
 from kilonova.sql.engine import Database

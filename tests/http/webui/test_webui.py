@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from kilonova.cmd.main import main
-from kilonova.compute import host_map
+from kilonova.compute import cloud_overview
 from kilonova.http.transport import WsgiTransport
 from kilonova.webui import one_time_keys, static_files
 from kilonova.wiring import all_in_one
@@ -115,7 +115,7 @@ def test_signing_out_revokes_the_token(admin: ComputeClient) -> None:
 
 
 def test_the_map_is_sent_only_after_a_change(admin: ComputeClient, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host_map, "_VERSION_SECONDS", 10**12)
+    monkeypatch.setattr(cloud_overview, "_VERSION_SECONDS", 10**12)
 
     def since(earlier: Any) -> Any:
         return admin.get(f"/map?known={earlier['version']}", service="/scheduler")
@@ -133,7 +133,7 @@ def test_the_map_is_sent_only_after_a_change(admin: ComputeClient, monkeypatch: 
 def test_the_map_of_a_large_cloud_lists_hosts_only_on_request(
     admin: ComputeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(host_map, "MAX_HOSTS", 2)
+    monkeypatch.setattr(cloud_overview, "MAX_HOSTS", 2)
     wanted = {"": "", "hosts=sim-0003,x": "3", "zone=nova": "12", "zone=nova&offset=2": "3", "search=M-0002": "2"}
     for query, numbers in wanted.items():
         found = admin.get(f"/map?{query}", service="/scheduler")["map"]

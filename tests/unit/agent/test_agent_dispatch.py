@@ -13,8 +13,8 @@ import pytest
 from kilonova.agent.claims import Claims
 from kilonova.agent.commands import COMMANDS, Command, check_complete
 from kilonova.agent.dispatch import Dispatcher
+from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.state import AgentState
 from kilonova.bus import calls, guest_commands
 from kilonova.bus.calls import CommandReport, GetConsoleOutput
 from kilonova.bus.guest import Disk, Image, Vif

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kilonova.agent.state import AgentState, load_agent_id
+from kilonova.agent.persistent_state import AgentState, load_agent_id
 from kilonova.bus.calls import CommandReport
 from tests.unit.agent.fakes import ticket
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.resource_tracker import ResourceTracker
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.state import AgentState
 from kilonova.clients.placement import HttpPlacement
 from kilonova.clients.rest import FixedToken, RestClient
 from kilonova.core import ids

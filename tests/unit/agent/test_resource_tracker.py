@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from kilonova.agent.persistent_state import AgentState
 from kilonova.agent.resource_tracker import FIRST_BATCH_SIZE, ResourceTracker
 from kilonova.agent.settings import AgentSettings
-from kilonova.agent.state import AgentState
 from kilonova.core import ids
 from kilonova.core.pci.placement import provider_uuid
 from kilonova.virt.simulated.driver import SimulatedDriver

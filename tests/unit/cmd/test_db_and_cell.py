@@ -22,8 +22,8 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import host_mappings, instance_mappings
 from kilonova.db.cell_schema import instances
-from kilonova.db.queries import hosts, quota_usage, requests, servers
-from kilonova.db.queries.requests import BuildRequest
+from kilonova.db.queries import build_requests, hosts, quota_usage, servers
+from kilonova.db.queries.build_requests import BuildRequest
 from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import nodes
 from tests.unit.db.sample_rows import server as row
@@ -426,10 +426,10 @@ def test_deleted_servers_are_archived_and_the_archive_is_emptied(synced: Site) -
     kept, gone = row("kept"), [row(f"gone {number}") for number in range(3)]
     requests_of = [BuildRequest(one, ServerExtra(), [], []) for one in (kept, *gone)]
     with api.write() as connection:
-        requests.insert(connection, requests_of, RequestSpec("p", "u", FlavorSpec(1, "1", "f", 64, 1, 1)))
+        build_requests.insert(connection, requests_of, RequestSpec("p", "u", FlavorSpec(1, "1", "f", 64, 1, 1)))
         for one in (kept, *gone):
-            requests.delete_request(connection, one.uuid)
-            requests.set_cell(connection, one.uuid, uuid)
+            build_requests.delete_request(connection, one.uuid)
+            build_requests.set_cell(connection, one.uuid, uuid)
     with cell.write() as connection:
         for one in (kept, *gone):
             servers.insert(connection, one, ServerExtra())
@@ -441,7 +441,7 @@ def test_deleted_servers_are_archived_and_the_archive_is_emptied(synced: Site) -
     assert words == "2 deleted servers archived\n"
     site.manage("db", "archive_deleted_rows", code=0)
     with api.read() as connection:
-        assert set(requests.get_mappings(connection, [one.uuid for one in (kept, *gone)])) == {kept.uuid}
+        assert set(build_requests.get_mappings(connection, [one.uuid for one in (kept, *gone)])) == {kept.uuid}
         assert quota_usage.get(connection, "p").instances == 1
     site.run("db", "purge", code=1)
     assert "--all" in site.err
@@ -450,7 +450,7 @@ def test_deleted_servers_are_archived_and_the_archive_is_emptied(synced: Site) -
 
 
 def test_version_creates_no_databases_where_nothing_is_configured(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("kilonova.cmd.support.configuration.DEFAULT_FILE", tmp_path / "absent.conf")
+    monkeypatch.setattr("kilonova.cmd.support.config_options.DEFAULT_FILE", tmp_path / "absent.conf")
     monkeypatch.setattr("kilonova.conf.default.STATE_PATH.default", str(tmp_path / "state"))
     assert main(["db", "version"]) == 1
     assert "No database is configured" in capsys.readouterr().err

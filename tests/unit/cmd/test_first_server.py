@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from kilonova.cmd.support.client_files import FIRST_SERVER
-from kilonova.compute.bootstrap import FLAVORS
+from kilonova.compute.initial_data import FLAVORS
 from kilonova.embedded.images.bootstrap import DEFAULT_IMAGES
 
 

@@ -13,7 +13,7 @@ import pytest
 
 from kilonova.cmd.guests import ssh
 from kilonova.cmd.main import main
-from kilonova.cmd.support import guest_checks, server_names, state_dir
+from kilonova.cmd.support import qemu_prerequisites, server_names, state_dir
 from kilonova.rootless.client import RootlessNamespace
 
 REAL, SIMULATED = {"hosts": 1, "guests": "qemu"}, {"hosts": 4}
@@ -70,9 +70,9 @@ def test_all_problems_of_the_machine_are_reported_together(
     (tmp_path / "kernel").mkdir()
     (tmp_path / "kernel/apparmor_restrict_unprivileged_userns").write_text("1\n")
     monkeypatch.setattr(platform, "uname", lambda: Mock(system="Linux", machine="x86_64"))
-    monkeypatch.setattr(guest_checks, "get_search_path", lambda: str(tmp_path))
-    monkeypatch.setattr(guest_checks, "_SYSCTL", tmp_path)
-    monkeypatch.setattr(guest_checks, "_TUN", tmp_path / "tun")
+    monkeypatch.setattr(qemu_prerequisites, "get_search_path", lambda: str(tmp_path))
+    monkeypatch.setattr(qemu_prerequisites, "_SYSCTL", tmp_path)
+    monkeypatch.setattr(qemu_prerequisites, "_TUN", tmp_path / "tun")
     assert main(["up", "--port=0", "--guests=qemu", f"--state-dir={tmp_path / 'state'}"]) == 1
     said = capsys.readouterr().err
     for solution in ("--no-install-recommends qemu-system-x86 qemu-utils", "modprobe tun", "unprivileged_userns=0"):

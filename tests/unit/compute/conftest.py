@@ -11,7 +11,7 @@ import pytest
 from kilonova.bus.in_process import LocalBus
 from kilonova.cells.cell_databases import Cells
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.bootstrap import bootstrap_cells
+from kilonova.compute.initial_data import bootstrap_cells
 from kilonova.compute.settings import ComputeSettings
 from kilonova.core import ids
 from kilonova.db import api_schema, cell_schema

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kilonova.conductor.reconciler_loop import RECONCILERS, get_delay
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState, get_remaining_grace, select_due
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState, get_remaining_grace, select_due
 from tests.workflows.harness import jumping_clock
 
 

@@ -13,19 +13,19 @@ from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import instance_mappings
 from kilonova.db.queries import (
     aggregates,
+    build_requests,
     flavors,
     journal,
     quota_usage,
     quotas,
     reconciliation,
-    requests,
     server_groups,
     zones,
 )
+from kilonova.db.queries.build_requests import BuildRequest
 from kilonova.db.queries.flavors import FlavorFilter
 from kilonova.db.queries.new_workflow import NewWorkflow
 from kilonova.db.queries.quota_usage import Usage
-from kilonova.db.queries.requests import BuildRequest
 from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import server
 
@@ -171,7 +171,7 @@ def waiting(api: Database, count: int) -> list[BuildRequest]:
     """Servers of one request that have no cell yet."""
     made = [BuildRequest(server("s", vcpus=2, memory_mb=64), ServerExtra(), [], ["red"]) for _ in range(count)]
     with api.write() as connection:
-        requests.insert(connection, made, RequestSpec("p", "u", FLAVOR))
+        build_requests.insert(connection, made, RequestSpec("p", "u", FLAVOR))
     return made
 
 
@@ -181,21 +181,21 @@ def test_a_server_without_a_cell_is_counted_changed_and_cancelled(api: Database)
     with api.write() as connection:
         assert quota_usage.get(connection, "p") == Usage(2, 4, 128)
         assert quota_usage.get(connection, "p", "other") == Usage(0, 0, 0)
-        assert requests.replace(connection, BuildRequest(made[0].server, ServerExtra(user_data="x"), [], []))
-        requests.set_spec(connection, first, RequestSpec("p", "u", FLAVOR, num_instances=7))
-    changed = requests.get(api, first)
+        assert build_requests.replace(connection, BuildRequest(made[0].server, ServerExtra(user_data="x"), [], []))
+        build_requests.set_spec(connection, first, RequestSpec("p", "u", FLAVOR, num_instances=7))
+    changed = build_requests.get(api, first)
     assert changed is not None
     assert (changed.extra.user_data, changed.tags) == ("x", [])
-    assert requests.get_specs(api, [first])[first].num_instances == 7
-    assert [one.server.uuid for one in requests.list_pending(api, "p")] == [second, first]
+    assert build_requests.get_specs(api, [first])[first].num_instances == 7
+    assert [one.server.uuid for one in build_requests.list_pending(api, "p")] == [second, first]
     with api.write() as connection:
-        assert requests.delete_request(connection, first)
-        assert not requests.delete_request(connection, first)
-        requests.queue_delete(connection, second)
+        assert build_requests.delete_request(connection, first)
+        assert not build_requests.delete_request(connection, first)
+        build_requests.queue_delete(connection, second)
         assert quota_usage.get(connection, "p") == Usage(1, 2, 64)
-        assert requests.set_cell(connection, first, ids.new_uuid())
-        assert not requests.set_cell(connection, first, ids.new_uuid())
-    assert requests.find_deleted(api, [first, second, "none"]) == [second, "none"]
+        assert build_requests.set_cell(connection, first, ids.new_uuid())
+        assert not build_requests.set_cell(connection, first, ids.new_uuid())
+    assert build_requests.find_deleted(api, [first, second, "none"]) == [second, "none"]
 
 
 def test_requests_that_wait_for_a_cell_and_running_boots_are_listed(api: Database) -> None:

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from kilonova.core import clock
-from kilonova.db.queries import compute_nodes, host_map, hosts, services
+from kilonova.db.queries import cloud_overview, compute_nodes, hosts, services
 from kilonova.sql.engine import Database
 from tests.unit.db.sample_rows import node, nodes
 
@@ -101,8 +101,10 @@ def test_a_deleted_node_is_gone(full: Database) -> None:
 
 def test_the_map_reads_hosts_and_notices_a_disabled_service(full: Database) -> None:
     with full.write() as connection:
-        before = host_map.get_change_markers(connection)
+        before = cloud_overview.get_change_markers(connection)
         services.set_disabled(connection, services.find_service(connection, "h1", "nova-compute").id, disabled=True)
-        assert host_map.get_change_markers(connection) != before
-        assert [row.name for row in host_map.list_hosts(connection) if row.disabled and row.last_seen] == ["h1"]
-        assert host_map.list_servers(connection, ["h1"], 10) == host_map.list_servers(connection, [], 10) == []
+        assert cloud_overview.get_change_markers(connection) != before
+        assert [row.name for row in cloud_overview.list_hosts(connection) if row.disabled and row.last_seen] == ["h1"]
+        assert (
+            cloud_overview.list_servers(connection, ["h1"], 10) == cloud_overview.list_servers(connection, [], 10) == []
+        )

@@ -14,9 +14,9 @@ import sqlalchemy as sa
 from kilonova.core.scheduling.request_spec import FlavorSpec, RequestSpec
 from kilonova.core.server import ServerExtra
 from kilonova.db.api_schema import instance_mappings, quota_usages
-from kilonova.db.queries import quota_usage, requests
+from kilonova.db.queries import build_requests, quota_usage
+from kilonova.db.queries.build_requests import BuildRequest
 from kilonova.db.queries.quota_usage import Usage
-from kilonova.db.queries.requests import BuildRequest
 from kilonova.db.schema_sync import API_REVISIONS
 from kilonova.sql import migrate
 from kilonova.sql.connection import Connection
@@ -32,7 +32,7 @@ LIMIT, CROWD = 5, 12
 def insert(connection: Connection, user: str, count: int = 1, project: str = "p") -> list[str]:
     """Servers of one request, with two cores and 64 MiB each."""
     made = [server("s", vcpus=2, memory_mb=64, project_id=project, user_id=user) for _ in range(count)]
-    requests.insert(connection, [BuildRequest(one, ServerExtra(), [], []) for one in made], SPEC)
+    build_requests.insert(connection, [BuildRequest(one, ServerExtra(), [], []) for one in made], SPEC)
     return [one.uuid for one in made]
 
 
@@ -51,27 +51,27 @@ def test_a_server_counts_once_from_its_creation_until_its_deletion_begins(api: D
     assert used(api, "u", "v", "w") == [Usage(3, 6, 192), Usage(2, 4, 128), Usage(1, 2, 64), NOTHING]
     for queued, expected in ((False, 2), (True, 1), (True, 1), (False, 2), (False, 2)):
         with api.write() as connection:
-            requests.queue_delete(connection, first, queued=queued)
+            build_requests.queue_delete(connection, first, queued=queued)
         assert used(api, "u")[1] == Usage(expected, 2 * expected, 64 * expected)
     for _ in range(2):
         with api.write() as connection:
-            requests.queue_delete(connection, first)
-            requests.delete_unscheduled(connection, first)
-            requests.delete_unscheduled(connection, second)
+            build_requests.queue_delete(connection, first)
+            build_requests.delete_unscheduled(connection, first)
+            build_requests.delete_unscheduled(connection, second)
         assert used(api, "u") == [Usage(1, 2, 64), NOTHING]
     with api.write() as connection:
         (moved,) = insert(connection, "u")
-        requests.set_size(connection, moved, 5, 7)
+        build_requests.set_size(connection, moved, 5, 7)
     assert used(api, "u") == [Usage(2, 7, 71), Usage(1, 5, 7)]
     with api.write() as connection:
-        requests.queue_delete(connection, moved)
+        build_requests.queue_delete(connection, moved)
         for uuid in (moved, first):
-            requests.set_size(connection, uuid, 1, 1)
+            build_requests.set_size(connection, uuid, 1, 1)
     assert used(api, "u") == [Usage(1, 2, 64), NOTHING]
     flavor = msgspec.to_builtins(SPEC.flavor)
     lost = server("s", vcpus=3, memory_mb=1, project_id="p", user_id="u", flavor=flavor)
     with api.write() as connection:
-        requests.restore_mapping(connection, lost, [], CELL)
+        build_requests.restore_mapping(connection, lost, [], CELL)
     assert used(api, "u") == [Usage(2, 5, 65), Usage(1, 3, 1)]
 
 
@@ -110,7 +110,7 @@ def test_creates_deletes_and_corrections_at_once_leave_the_usage_right(api: Data
                 assert quota_usage.repair(connection, "p") == []
             for uuid in (old[number], old[number - 1], new):
                 with api.write() as connection:
-                    requests.queue_delete(connection, uuid)
+                    build_requests.queue_delete(connection, uuid)
         return "done"
 
     assert at_once(change) == Counter(done=CROWD)

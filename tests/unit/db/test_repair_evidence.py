@@ -8,7 +8,7 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.db import api_schema, cell_schema
-from kilonova.db.queries import repair_evidence
+from kilonova.db.queries import leak_evidence
 from kilonova.db.queries.servers import FIELDS
 from tests.unit.db.sample_rows import server
 
@@ -31,11 +31,11 @@ def test_a_cell_has_archived_servers_migrations_and_workflows(cell):
         connection.execute(sa.insert(cell_schema.workflows), workflow("resize", made.uuid, "undone"))
         row = {"instance_uuid": archived, "deleted_at": AT, "table_name": "instances", "record": "{}"}
         connection.execute(sa.insert(cell_schema.archived_rows), row)
-        assert repair_evidence.find_archived(connection, [archived, unknown]) == {archived}
-        assert repair_evidence.find_migrations(connection, [move, unknown]) == {move}
-        assert repair_evidence.get_last_migration_hosts(connection, made.uuid) == ("a", "b")
-        assert repair_evidence.get_last_migration_hosts(connection, unknown) == ()
-        assert repair_evidence.list_workflows(connection, made.uuid) == [("resize", "undone", "{}")]
+        assert leak_evidence.find_archived(connection, [archived, unknown]) == {archived}
+        assert leak_evidence.find_migrations(connection, [move, unknown]) == {move}
+        assert leak_evidence.get_last_migration_hosts(connection, made.uuid) == ("a", "b")
+        assert leak_evidence.get_last_migration_hosts(connection, unknown) == ()
+        assert leak_evidence.list_workflows(connection, made.uuid) == [("resize", "undone", "{}")]
 
 
 def test_the_api_database_has_the_servers_of_failed_boots(api):
@@ -43,5 +43,5 @@ def test_the_api_database_has_the_servers_of_failed_boots(api):
     rows = [workflow("boot", first, "failed", f'["{second}"]'), workflow("boot", booted, "done")]
     with api.write() as connection:
         connection.execute(sa.insert(api_schema.workflows), rows)
-        assert repair_evidence.find_in_failed_boots(connection, [first, second, booted]) == {first, second}
-        assert repair_evidence.find_queued_for_delete(connection, [first]) == set()
+        assert leak_evidence.find_in_failed_boots(connection, [first, second, booted]) == {first, second}
+        assert leak_evidence.find_queued_for_delete(connection, [first]) == set()

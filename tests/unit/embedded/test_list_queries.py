@@ -11,6 +11,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.embedded import list_queries
+from kilonova.embedded.database_access import MarkerNotFound
 from kilonova.embedded.list_queries import (
     CALLER_PROJECT,
     EVERYTHING,
@@ -21,7 +22,6 @@ from kilonova.embedded.list_queries import (
     index_for_lists,
     match_columns,
 )
-from kilonova.embedded.store import MarkerNotFound
 from kilonova.sql.engine import Database
 from kilonova.sql.types import Timestamp
 from tests.databases import DatabasePool

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
-from kilonova.embedded.store import BadFilter, Duplicate, MarkerNotFound, Rows, Unstorable, paginate
+from kilonova.embedded.database_access import BadFilter, Duplicate, MarkerNotFound, Rows, Unstorable, paginate
 from kilonova.sql.engine import Database
 from tests.databases import DatabasePool
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.lab.calls.matcher import Matcher
+from kilonova.lab.calls.body_comparison import Matcher
 
 A, B, X, Y = (letter * 32 for letter in "abcd")
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from kilonova.lab.state_files import StateFiles
+from kilonova.lab.snapshot_files import StateFiles
 
 _DATABASES = ("databases/api.db", "databases/cell1.db", "guests.db", "agent.db")
 

@@ -10,7 +10,7 @@ import pytest
 from kilonova.bus.diagnostics import Diagnostics
 from kilonova.bus.guest import DeviceAddress
 from kilonova.bus.interface import BrokerUnavailable
-from kilonova.compute.servers import host_agent
+from kilonova.compute.servers import agent_rpc
 from kilonova.compute.servers.instance_metadata import GuestData
 from kilonova.core import json
 from kilonova.core.numa.serialization import dump_guest
@@ -79,7 +79,7 @@ def test_the_host_is_asked_for_addresses_but_the_guest_does_not_depend_on_it(
             ended.wait()
         return Diagnostics(1, "libvirt", addresses=(address,))
 
-    monkeypatch.setattr(host_agent, "call_agent", ask)
+    monkeypatch.setattr(agent_rpc, "call_agent", ask)
     monkeypatch.setattr(device_addresses, "_TIMEOUT_S", 0.01 if host == "hangs" else None)
     reading = ServerMetadata(API, MetadataSettings(), GuestData(server("s"), "cell", ServerExtra(), (), None, b""))
     assert reading.device_addresses == ({"port": address} if host == "answers" else {})

@@ -7,7 +7,7 @@ import pytest
 from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.scheduler import aggregate_values, host_state, registry
 from kilonova.scheduler import request as requests
-from kilonova.scheduler.host_list_cache import HostListCache
+from kilonova.scheduler.ranked_hosts_cache import HostListCache
 from tests.scheduler.host_states import SMALL, WHEN, aggregate, request, row, state
 
 APART = GroupSpec(uuid="g", policy="anti-affinity")

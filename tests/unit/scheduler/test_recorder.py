@@ -13,9 +13,9 @@ from kilonova.core import ids
 from kilonova.db import api_schema
 from kilonova.db.queries import decisions
 from kilonova.db.queries.decisions import DecisionFilter
+from kilonova.scheduler.decision_trace import Trace
 from kilonova.scheduler.explain import recorder as recorders
 from kilonova.scheduler.explain.recorder import Recorder, Retention
-from kilonova.scheduler.trace import Trace
 from kilonova.sql.engine import Database
 from tests.support.waiting import wait_until
 

@@ -9,11 +9,16 @@ import pytest
 
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination
+from kilonova.scheduler.decision_trace import MAX_REASONS, FilterResult, Trace
 from kilonova.scheduler.filters import compute_filter
 from kilonova.scheduler.host_state import HostState
+from kilonova.scheduler.pipeline_stages import (
+    build_no_valid_host,
+    find_target_nodes,
+    restrict_to_named_hosts,
+    run_filters,
+)
 from kilonova.scheduler.plugins import Filter
-from kilonova.scheduler.stages import build_no_valid_host, find_target_nodes, restrict_to_named_hosts, run_filters
-from kilonova.scheduler.trace import MAX_REASONS, FilterResult, Trace
 from kilonova.scheduler.verdict import PASS, fail
 from tests.scheduler.host_states import request, row, state
 

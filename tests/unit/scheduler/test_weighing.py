@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from kilonova.core.scheduling.request_spec import GroupSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.host_state import Aggregates, HostState, consume
+from kilonova.scheduler.pipeline_stages import order_hosts
 from kilonova.scheduler.plugins import Weigher
 from kilonova.scheduler.settings import SchedulerSettings
-from kilonova.scheduler.stages import order_hosts
 from kilonova.scheduler.weighing import Ranking, normalise, sort_by_score
 from tests.scheduler.host_states import SMALL, aggregate, request, state
 

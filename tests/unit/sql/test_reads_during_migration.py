@@ -15,7 +15,7 @@ import pytest
 import sqlalchemy as sa
 
 from kilonova.db.schema_sync import prepare_api, prepare_cell
-from kilonova.embedded.store import open_tables
+from kilonova.embedded.database_access import open_tables
 from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database

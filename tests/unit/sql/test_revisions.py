@@ -14,7 +14,7 @@ from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 
 from kilonova.core import ids
-from kilonova.embedded.store import open_tables
+from kilonova.embedded.database_access import open_tables
 from kilonova.placement.store.db_sync import prepare as prepare_placement
 from kilonova.sql import migrate
 from kilonova.sql.engine import Database

@@ -13,8 +13,8 @@ import sqlalchemy as sa
 
 from kilonova.core import clock
 from kilonova.core.clock_skew import ClockSkewMonitor
+from kilonova.sql.database_clock import SharedClock
 from kilonova.sql.engine import Database
-from kilonova.sql.shared_clock import SharedClock
 
 REAL = clock.SystemClock()
 

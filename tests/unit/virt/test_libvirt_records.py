@@ -10,8 +10,8 @@ import pytest
 from kilonova.bus.guest import Disk, GuestSpec, Share, Vif
 from kilonova.virt.driver import GuestAborted, Keep
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import record
-from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.guest import domain_metadata
+from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.network import sr_iov
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
@@ -23,8 +23,8 @@ def test_a_record_has_no_secrets_and_survives_any_name() -> None:
         "id", "<&\x01\uffff", "h", "p", "u", 1, 1, 1,
         admin_password="SECRET", user_data="SECRET", disks=(disk,), shares=(share,),
     )  # fmt: skip
-    text = ET.tostring(record.to_element(Record(spec)), encoding="unicode")
-    read = record.from_element(ET.fromstring(text)).spec
+    text = ET.tostring(domain_metadata.to_element(Record(spec)), encoding="unicode")
+    read = domain_metadata.from_element(ET.fromstring(text)).spec
     assert "SECRET" not in text
     assert (read.name, read.disks[0].connection) == (spec.name, {"data": {"secret_uuid": "u"}})
 

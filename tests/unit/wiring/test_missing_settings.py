@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kilonova.cells.cell_databases import Cells
-from kilonova.compute.bootstrap import bootstrap_cells
+from kilonova.compute.initial_data import bootstrap_cells
 from kilonova.conf.load import load
 from kilonova.core import ids
 from kilonova.db.queries import cell_mappings

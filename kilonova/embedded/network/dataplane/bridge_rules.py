@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from kilonova.embedded.network.dataplane import names, nft, security_group_rules
+from kilonova.embedded.network.dataplane import device_names, nft, security_group_rules
 from kilonova.embedded.network.dataplane.model import Network, Port, Prefix, RouterInterface
 from kilonova.embedded.network.dataplane.network_namespace import list_service_addresses
 
@@ -48,7 +48,7 @@ def build_table(network: Network, taps: Mapping[str, Sequence[str]]) -> nft.Tabl
     ports = [port for port in network.ports if port.id in taps]
     members = {tap: port.id for port in ports for tap in taps[port.id]}
     members |= {interface.link: interface.link for interface in network.legs} | {
-        names.format_service_link(network.id): "service"
+        device_names.format_service_link(network.id): "service"
     }
     links = {nft.quote(link): chain for link, chain in members.items()}
     ours = f"iifname {nft.format_set(links)}"
@@ -83,7 +83,7 @@ def _build_classify_chain(network: Network) -> nft.Chain:
     Unroutable frames return to the calling chain, which then applies the sender's security groups.
     """
     secured = [mac for port in network.ports if port.secured for mac in port.macs]
-    known = nft.format_set([*network.macs, names.SERVICE_MAC])
+    known = nft.format_set([*network.macs, device_names.SERVICE_MAC])
     return nft.chain(
         "classify",
         f"ether type arp {_set_mark(_CHECKED)}",
@@ -94,7 +94,9 @@ def _build_classify_chain(network: Network) -> nft.Chain:
         "ip6 saddr fe80::/10 return",
         "ip6 daddr fe80::/10 return",
         nft.format_match("ether saddr", secured, f"ether daddr {known} {_set_mark(_ROUTED)}"),
-        nft.format_match("ether daddr", [*secured, names.SERVICE_MAC], f"ether saddr {known} {_set_mark(_ROUTED)}"),
+        nft.format_match(
+            "ether daddr", [*secured, device_names.SERVICE_MAC], f"ether saddr {known} {_set_mark(_ROUTED)}"
+        ),
     )
 
 
@@ -106,7 +108,7 @@ def _build_service_chains() -> list[nft.Chain]:
             f"meta mark {_ROUTED} accept",
             *(f"{request} accept" for request in _DHCP_REQUESTS),
             f"meta mark {_DIRECT} drop",
-            *_build_mac_filter([names.SERVICE_MAC]),
+            *_build_mac_filter([device_names.SERVICE_MAC]),
         ),
     ]
 
@@ -124,7 +126,7 @@ def _build_from_router_chain(network: Network, interface: RouterInterface) -> nf
     rules = _build_service_rules(network, "drop")
     if interface.foreign:
         rules += [f"{nft.IP[own.version]} saddr {own.ip} goto classify" for own in interface.addresses]
-        local = (names.SERVICE_IPV4, *(subnet.prefix for subnet in network.subnets))
+        local = (device_names.SERVICE_IPV4, *(subnet.prefix for subnet in network.subnets))
         rules += [f"{nft.IP[source.version]} saddr {source} drop" for source in local]
     return nft.chain(f"from_{interface.link}", *rules, "goto classify")
 
@@ -199,7 +201,7 @@ def _build_to_port_chain(network: Network, port: Port) -> nft.Chain:
 
 
 def _format_other_macs(network: Network, port: Port) -> str:
-    return nft.format_set(sorted({*network.macs, names.SERVICE_MAC} - set(port.macs)))
+    return nft.format_set(sorted({*network.macs, device_names.SERVICE_MAC} - set(port.macs)))
 
 
 def _build_mac_filter(macs: Sequence[str]) -> list[str]:

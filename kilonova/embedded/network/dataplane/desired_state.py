@@ -7,8 +7,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, fields, replace
 from ipaddress import IPv4Address, ip_address, ip_interface, ip_network
 
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import addresses, tables
-from kilonova.embedded.network.dataplane import names
+from kilonova.embedded.network.dataplane import device_names
 from kilonova.embedded.network.dataplane.external_gateway import HOST
 from kilonova.embedded.network.dataplane.model import (
     IPV6_MIN_MTU,
@@ -35,7 +36,6 @@ from kilonova.embedded.network.ports import (
     is_plugged,
 )
 from kilonova.embedded.network.security_groups import get_protocol_number
-from kilonova.embedded.store import Row
 from kilonova.sql.engine import Database
 
 
@@ -124,7 +124,7 @@ def _build_network(
     row: Row, subnets: list[Row], ports: list[Row], groups: dict[str, Group], routers: dict[str, Row]
 ) -> Network:
     subnets = [subnet for subnet in subnets if subnet["ip_version"] == 4 or row["mtu"] >= IPV6_MIN_MTU]
-    reserved = {names.SERVICE_MAC, names.GATEWAY_MAC}
+    reserved = {device_names.SERVICE_MAC, device_names.GATEWAY_MAC}
     used = [port for port in ports if port["device_id"] and _normalize_mac(port["mac_address"]) not in reserved]
     taken = reserved | {_normalize_mac(port["mac_address"]) for port in used}
     server_ports = tuple(
@@ -154,11 +154,13 @@ def _build_gateway_interface(network: Row, subnets: list[Row], ports: list[Row])
     assigned = {address for port in ports for address in _parse_fixed_ips(port)}
     gateways = [ip_address(subnet["gateway_ip"]) for subnet in subnets if subnet["gateway_ip"]]
     free = tuple(address for address in gateways if address not in assigned)
-    return _build_interface(names.format_gateway_link(network["id"]), names.GATEWAY_MAC, free, network, subnets)
+    return _build_interface(
+        device_names.format_gateway_link(network["id"]), device_names.GATEWAY_MAC, free, network, subnets
+    )
 
 
 def _build_router_interface(port: Row, network: Row, subnets: list[Row]) -> RouterInterface:
-    link, own = names.format_router_link(port["device_id"], port["id"]), _parse_fixed_ips(port)
+    link, own = device_names.format_router_link(port["device_id"], port["id"]), _parse_fixed_ips(port)
     is_gateway = any(_parse_address(subnet["gateway_ip"]) in own for subnet in subnets if subnet["gateway_ip"])
     other_project = port["device_owner"] == ROUTER_INTERFACE and port["project_id"] != network["project_id"]
     return replace(
@@ -236,7 +238,9 @@ def _build_router(
     row: Row, ports: list[Row], legs: dict[str, tuple[RouterInterface, Network]], floating: list[FloatingIP]
 ) -> Router:
     own = {
-        port["id"]: legs[link] for port in ports if (link := names.format_router_link(row["id"], port["id"])) in legs
+        port["id"]: legs[link]
+        for port in ports
+        if (link := device_names.format_router_link(row["id"], port["id"])) in legs
     }
     gateway, external = own.get(row["gateway_port_id"], (None, None))
     defaults = [

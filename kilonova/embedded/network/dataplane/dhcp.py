@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from kilonova.embedded.network.addresses import AUTOMATIC_MODES
+from kilonova.embedded.network.dataplane.device_names import SERVICE_DEVICE, SERVICE_IPV4
 from kilonova.embedded.network.dataplane.model import Network, Port, Subnet
-from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE, SERVICE_IPV4
 from kilonova.rootless import uplink
 
 _BASE_ARGS: Final = (

@@ -8,8 +8,8 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Final
 
-from kilonova.embedded.network.dataplane import names, nft
-from kilonova.embedded.network.dataplane.links import Link
+from kilonova.embedded.network.dataplane import device_names, nft
+from kilonova.embedded.network.dataplane.ip_links import Link
 from kilonova.embedded.network.dataplane.model import LOOPBACK, Network
 from kilonova.rootless import uplink
 
@@ -39,7 +39,7 @@ def build_links(network: Network) -> list[Link]:
     """Return the veth pair between an external network's bridge and the gateway; empty for other networks."""
     if (interface := network.edge) is None:
         return []
-    device = names.format_gateway_device(network.id)
+    device = device_names.format_gateway_device(network.id)
     return [
         Link(interface.link, f"veth peer name {device}", interface.mtu, interface.bridge),
         Link(device, mtu=interface.mtu, mac=interface.mac, addresses=interface.addresses),
@@ -51,7 +51,7 @@ def build_table(networks: Iterable[Network], host: Iterable[IPv4Network]) -> nft
 
     Guests must not connect to that namespace, because QEMU and `kilonova inside` listen there.
     """
-    edges, out = nft.quote(names.GATEWAY_PREFIX + "*"), nft.quote(uplink.DEVICE)
+    edges, out = nft.quote(device_names.GATEWAY_PREFIX + "*"), nft.quote(uplink.DEVICE)
     public = [address.network for net in networks if net.edge for address in net.edge.addresses if address.version == 4]
     return (
         nft.hook(

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_network
 from typing import Final
 
-from kilonova.embedded.network.dataplane.links import IpRecord
-from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE
+from kilonova.embedded.network.dataplane.device_names import SERVICE_DEVICE
+from kilonova.embedded.network.dataplane.ip_links import IpRecord
 
 NEIGHBOURS: Final = {4: ip_network("240.0.0.0/4"), 6: ip_network("fe80::1:0:0/96")}
 """The address ranges of the fake neighbours, by IP version. They never appear in a packet."""

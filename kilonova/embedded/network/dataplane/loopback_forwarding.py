@@ -17,9 +17,9 @@ from typing import Final
 from kilonova.core.concurrency import threads
 from kilonova.embedded.network.dataplane import port_forwards_file
 from kilonova.embedded.network.dataplane.external_gateway import HOST
-from kilonova.embedded.network.dataplane.listeners import Listeners, shut_down
 from kilonova.embedded.network.dataplane.model import LOOPBACK, Port, Topology
 from kilonova.embedded.network.dataplane.port_forwards_file import Forward
+from kilonova.embedded.network.dataplane.tcp_server import Listeners, shut_down
 from kilonova.rootless.client import RootlessNamespace
 
 _FALLBACK_OFFSET: Final = 20_000  # offset added to a host port that is privileged or in use

@@ -15,11 +15,11 @@ import httptools
 
 from kilonova.core import clock
 from kilonova.core.concurrency import run_token
-from kilonova.embedded.network.dataplane import names
-from kilonova.embedded.network.dataplane.listeners import Listeners
+from kilonova.embedded.network.dataplane import device_names
 from kilonova.embedded.network.dataplane.model import Network, Port
 from kilonova.embedded.network.dataplane.network_namespace import list_service_addresses
 from kilonova.embedded.network.dataplane.reconciler import ReconcileResult
+from kilonova.embedded.network.dataplane.tcp_server import Listeners
 from kilonova.http.server.environ import from_scope
 from kilonova.rootless.client import RootlessNamespace
 
@@ -91,7 +91,7 @@ class MetadataProxy:
                 self.listeners.add(
                     listener,
                     self._rootless.listen(
-                        (listener.address, 80), netns=names.format_network_namespace(listener.network)
+                        (listener.address, 80), netns=device_names.format_network_namespace(listener.network)
                     ),
                 )
 
@@ -114,7 +114,7 @@ class MetadataProxy:
             "http_version": "1.1",
             "headers": (),
             "client": (peer, 0),
-            "server": (str(names.SERVICE_IPV4), 80),
+            "server": (str(device_names.SERVICE_IPV4), 80),
         }
         environ = from_scope(scope) | {
             "HTTP_X_INSTANCE_ID": port.server,

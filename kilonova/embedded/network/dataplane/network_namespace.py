@@ -10,14 +10,14 @@ from __future__ import annotations
 from ipaddress import ip_interface
 from typing import Final
 
-from kilonova.embedded.network.dataplane import fwmark_routing, links, names, nft, security_group_rules
-from kilonova.embedded.network.dataplane.links import Link, Namespace
+from kilonova.embedded.network.dataplane import device_names, fwmark_routing, ip_links, nft, security_group_rules
+from kilonova.embedded.network.dataplane.device_names import SERVICE_DEVICE, SERVICE_MAC
+from kilonova.embedded.network.dataplane.ip_links import Link, Namespace
 from kilonova.embedded.network.dataplane.model import IPV6_MIN_MTU, Interface, Network
-from kilonova.embedded.network.dataplane.names import SERVICE_DEVICE, SERVICE_MAC
 
 _NEW_CONNECTIONS: Final = "ct status & confirmed == 0 limit rate over 1000/second burst 5000 packets drop"
 _SYSCTLS: Final = {
-    **links.ROUTING,
+    **ip_links.ROUTING,
     f"ipv6/conf/{SERVICE_DEVICE}/addr_gen_mode": 1,  # no link-local address but ours
 }
 
@@ -33,12 +33,13 @@ def list_service_addresses(network: Network) -> tuple[Interface, ...]:
         for address in ipv6
         if address.network.num_addresses > 2 and not (address.is_multicast or address.ip.is_unspecified)
     ]
-    return ip_interface(names.SERVICE_IPV4), *([ip_interface(f"{names.SERVICE_IPV6}/64")] if ipv6 else []), *usable
+    return (ip_interface(device_names.SERVICE_IPV4),)
+    *([ip_interface(f"{device_names.SERVICE_IPV6}/64")] if ipv6 else []), *usable
 
 
 def describe(network: Network) -> Namespace:
     """Return the desired state of the namespace for a network that has server ports."""
-    name, link = names.format_network_namespace(network.id), names.format_service_link(network.id)
+    name, link = device_names.format_network_namespace(network.id), device_names.format_service_link(network.id)
     mtu, addresses, marks = (
         max(network.mtu, IPV6_MIN_MTU),
         list_service_addresses(network),
@@ -46,7 +47,7 @@ def describe(network: Network) -> Namespace:
     )
     return Namespace(
         name,
-        cables=(Link(link, links.format_veth(SERVICE_DEVICE, name), mtu, network.bridge),),
+        cables=(Link(link, ip_links.format_veth(SERVICE_DEVICE, name), mtu, network.bridge),),
         links=(Link(SERVICE_DEVICE, mtu=mtu, mac=SERVICE_MAC, addresses=addresses),),
         sysctls=_SYSCTLS,
         tables={

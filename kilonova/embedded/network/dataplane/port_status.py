@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from kilonova.core import clock
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.network import tables
 from kilonova.embedded.network.api_conventions import NetworkContext
 from kilonova.embedded.network.ports import belongs_to_server, build_event
-from kilonova.embedded.store import Row
 
 
 def report(api: NetworkContext, ports: Iterable[Row], wired: Collection[str]) -> None:

@@ -11,15 +11,15 @@ from typing import Final
 from kilonova.core import json
 from kilonova.embedded.network.dataplane import (
     bridge_rules,
+    device_names,
     dhcp,
     external_gateway,
     fwmark_routing,
-    links,
-    names,
+    ip_links,
     network_namespace,
     router_namespace,
 )
-from kilonova.embedded.network.dataplane.links import IpRecord, Link, Namespace
+from kilonova.embedded.network.dataplane.ip_links import IpRecord, Link, Namespace
 from kilonova.embedded.network.dataplane.model import Network, Topology
 from kilonova.embedded.network.dataplane.ruleset import Ruleset
 from kilonova.rootless.client import RootlessNamespace
@@ -74,7 +74,7 @@ class Reconciler:
         if thorough:
             self._built.clear()
             self._outer.refresh()
-            self._set_sysctls(None, links.PLAIN_BRIDGES)
+            self._set_sysctls(None, ip_links.PLAIN_BRIDGES)
         guards = {
             "bridge guard": bridge_rules.GUARD,
             "inet edge": external_gateway.build_table(topology.networks, external_gateway.read_host_addresses()),
@@ -83,16 +83,22 @@ class Reconciler:
         spaces = {network.id: network_namespace.describe(network) for network in topology.networks if network.ports}
         spaces |= {router.id: router_namespace.describe(router) for router in topology.routers}
         servers = {
-            names.format_dhcp_daemon(net.id): line for net in topology.networks if (line := dhcp.build_command(net))
+            device_names.format_dhcp_daemon(net.id): line
+            for net in topology.networks
+            if (line := dhcp.build_command(net))
         }
         for daemon in self._rootless.list_daemons():
-            if daemon.startswith(names.DHCP_PREFIX) and daemon not in servers:
+            if daemon.startswith(device_names.DHCP_PREFIX) and daemon not in servers:
                 self._rootless.stop_daemon(daemon)
         seen = self._reconcile_outer_links(topology.networks, list(spaces.values()), result)
         for network in topology.networks:
             with result.attempt(network.id):
                 self._reconcile_network(
-                    network, spaces.get(network.id), servers.get(names.format_dhcp_daemon(network.id)), seen, result
+                    network,
+                    spaces.get(network.id),
+                    servers.get(device_names.format_dhcp_daemon(network.id)),
+                    seen,
+                    result,
                 )
         for router in topology.routers:  # after the bridges, which have to pass their announcements
             with result.attempt(router.id):
@@ -105,20 +111,20 @@ class Reconciler:
     ) -> dict[str, IpRecord]:
         """Create and delete namespaces, bridges and veth pairs, and return the outer namespace's links."""
         seen, listed = self._inspect(None, "netns list")
-        existing = {entry["name"] for entry in listed if names.OUR_NAMESPACES.fullmatch(entry["name"])}
+        existing = {entry["name"] for entry in listed if device_names.OUR_NAMESPACES.fullmatch(entry["name"])}
         working = (existing - self._find_incomplete(existing - self._built.keys())) & {space.name for space in spaces}
         new = [space for space in spaces if space.name not in working]
-        desired = [Link(network.bridge, links.BRIDGE) for network in networks]
+        desired = [Link(network.bridge, ip_links.BRIDGE) for network in networks]
         desired += [link for network in networks for link in external_gateway.build_links(network)]
         desired += [cable for space in spaces for cable in space.cables]
         retained = {link.name for link in desired} - {cable.name for space in new for cable in space.cables}
-        stale = [name for name in seen if names.OUR_LINKS.fullmatch(name) and name not in retained]
+        stale = [name for name in seen if device_names.OUR_LINKS.fullmatch(name) and name not in retained]
         remaining = {name: link for name, link in seen.items() if name not in stale}
         intact = {space.name for space in spaces if all(cable.name in remaining for cable in space.cables)} & working
         self._built = {name: space for name, space in self._built.items() if name in intact}
         self._rulesets = {name: rules for name, rules in self._rulesets.items() if name in working}
         commands = [f"link del {name}" for name in stale] + [f"netns del {name}" for name in existing - working]
-        commands += [f"netns add {space.name}" for space in new] + links.build_link_commands(desired, remaining)
+        commands += [f"netns add {space.name}" for space in new] + ip_links.build_link_commands(desired, remaining)
         with result.attempt("the outer namespace"):
             self._run_ip(None, commands)
         return self._inspect(None, "netns list")[0] if commands else seen
@@ -142,11 +148,11 @@ class Reconciler:
         if space is not None:
             self._reconcile_namespace(space)
             if server is not None:
-                self._rootless.ensure_daemon(names.format_dhcp_daemon(network.id), server, netns=space.name)
+                self._rootless.ensure_daemon(device_names.format_dhcp_daemon(network.id), server, netns=space.name)
             result.cables[network.id] = seen[space.cables[0].name]["ifindex"]
         self._outer.write({f"bridge {network.bridge}": bridge_rules.build_table(network, taps)})
         plugged = [Link(tap, master=network.bridge) for own in taps.values() for tap in own]
-        self._run_ip(None, links.build_link_commands(plugged, seen))  # a recreated bridge has lost its taps
+        self._run_ip(None, ip_links.build_link_commands(plugged, seen))  # a recreated bridge has lost its taps
         result.taps |= taps
 
     def _reconcile_namespace(self, space: Namespace) -> None:
@@ -162,8 +168,8 @@ class Reconciler:
             self._set_sysctls(space.name, space.sysctls)
         if before is None or replace(before, tables=space.tables) != space:
             seen, routes = self._inspect(space.name, "route show table all")
-            deletions, additions = links.build_route_commands(space.routes, routes)
-            self._run_ip(space.name, [*deletions, *links.build_link_commands(space.links, seen), *additions])
+            deletions, additions = ip_links.build_route_commands(space.routes, routes)
+            self._run_ip(space.name, [*deletions, *ip_links.build_link_commands(space.links, seen), *additions])
             for version, marks in space.marks.items():
                 existing_rules = json.loads(
                     self._rootless.run(["ip", f"-{version}", "-json", "rule"], netns=space.name)
@@ -190,9 +196,9 @@ class Reconciler:
 
 def _find_taps(network: Network, seen: Mapping[str, IpRecord]) -> dict[str, list[str]]:
     """Return the existing tap devices of the network's enabled ports, by port id."""
-    ports = {names.shorten(port.id): port.id for port in network.ports if port.up}
+    ports = {device_names.shorten(port.id): port.id for port in network.ports if port.up}
     taps: dict[str, list[str]] = {}
     for name in seen:
-        if (tap := names.TAP.fullmatch(name)) and tap["port"] in ports:
+        if (tap := device_names.TAP.fullmatch(name)) and tap["port"] in ports:
             taps.setdefault(ports[tap["port"]], []).append(name)
     return taps

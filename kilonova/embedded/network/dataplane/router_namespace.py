@@ -5,13 +5,13 @@ from __future__ import annotations
 from ipaddress import ip_interface
 from typing import Final
 
-from kilonova.embedded.network.dataplane import links, names, nft
+from kilonova.embedded.network.dataplane import device_names, ip_links, nft
 from kilonova.embedded.network.dataplane.external_gateway import HOST
-from kilonova.embedded.network.dataplane.links import Link, Namespace
+from kilonova.embedded.network.dataplane.ip_links import Link, Namespace
 from kilonova.embedded.network.dataplane.model import LOOPBACK, Router, RouterInterface
 
 _SYSCTLS: Final = {
-    **links.ROUTING,
+    **ip_links.ROUTING,
     "ipv4/conf/all/route_localnet": 1,  # floating IPs may be in 127.0.0.0/8
     "ipv4/conf/all/arp_notify": 1,
     "ipv4/conf/all/arp_ignore": 1,  # a port replies for its own addresses only
@@ -24,12 +24,12 @@ def describe(router: Router) -> Namespace:
 
     Its `lo` stays down, because it would otherwise claim all of 127.0.0.0/8.
     """
-    name = names.format_router_namespace(router.id)
+    name = device_names.format_router_namespace(router.id)
     floating = tuple(ip_interface(floating_ip.address) for floating_ip in router.floating)
     return Namespace(
         name,
         cables=tuple(
-            Link(interface.link, links.format_veth(interface.link, name), interface.mtu, interface.bridge)
+            Link(interface.link, ip_links.format_veth(interface.link, name), interface.mtu, interface.bridge)
             for interface in router.legs
         ),
         links=tuple(

@@ -15,10 +15,10 @@ from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import cpu, machine, peripherals, properties, storage
 from kilonova.virt.libvirt.domain_xml.elements import add, put, to_text
 from kilonova.virt.libvirt.guest import domains
-from kilonova.virt.libvirt.guest.record import Record, to_element
+from kilonova.virt.libvirt.guest.domain_metadata import Record, to_element
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.network import sr_iov
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 _MAX_TAP_QUEUES: Final = 256
 

@@ -12,7 +12,7 @@ from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.elements import add, put
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import lookup
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 ARCHITECTURE: Final = "x86_64"
 DIRECT_BOOT: Final = {"kernel": "os/kernel", "ramdisk": "os/initrd"}

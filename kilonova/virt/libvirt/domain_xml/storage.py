@@ -16,7 +16,7 @@ from kilonova.virt.libvirt.domain_xml.elements import add, put
 from kilonova.virt.libvirt.domain_xml.machine import DIRECT_BOOT, is_q35
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import lookup
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 _PREFIXES: Final = {"virtio": "vd", "scsi": "sd", "sata": "sd", "usb": "sd", "ide": "hd", "fdc": "fd"}
 _MAX_SLOTS: Final = {"ide": 4, "fdc": 2}

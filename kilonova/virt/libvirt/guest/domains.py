@@ -13,8 +13,8 @@ from xml.etree import ElementTree as ET
 from kilonova.core import clock, states
 from kilonova.virt.driver import GuestNotFound, GuestState
 from kilonova.virt.libvirt.errors import ignore
-from kilonova.virt.libvirt.guest import record
-from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.guest import domain_metadata
+from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 
@@ -37,13 +37,13 @@ def is_foreign(host: Hypervisor, server: str) -> bool:
     domain, xml_text = _look_up(host, server), None
     with ignore(libvirt.VIR_ERR_NO_DOMAIN):
         xml_text = None if domain is None else domain.XMLDesc()
-    return xml_text is not None and record.from_xml(xml_text) is None
+    return xml_text is not None and domain_metadata.from_xml(xml_text) is None
 
 
 def _has_record(domain: Domain) -> bool:
     metadata = None
     with ignore(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
-        metadata = domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)
+        metadata = domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, domain_metadata.NAMESPACE)
     return metadata is not None
 
 
@@ -75,14 +75,20 @@ def list_with_records(host: Hypervisor) -> list[tuple[Domain, Record]]:
 
 def read_record(domain: Domain) -> Record:
     """Read Kilonova's record from the domain's metadata."""
-    return record.from_element(ET.fromstring(domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, record.NAMESPACE)))
+    return domain_metadata.from_element(
+        ET.fromstring(domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, domain_metadata.NAMESPACE))
+    )
 
 
 def write_record(domain: Domain, changed: Record) -> None:
     """Replace the record in the running domain and in its definition."""
-    text = ET.tostring(record.to_element(changed, qualified=False), encoding="unicode")
+    text = ET.tostring(domain_metadata.to_element(changed, qualified=False), encoding="unicode")
     domain.setMetadata(
-        libvirt.VIR_DOMAIN_METADATA_ELEMENT, text, record.PREFIX, record.NAMESPACE, get_affect_flags(domain)
+        libvirt.VIR_DOMAIN_METADATA_ELEMENT,
+        text,
+        domain_metadata.PREFIX,
+        domain_metadata.NAMESPACE,
+        get_affect_flags(domain),
     )
 
 

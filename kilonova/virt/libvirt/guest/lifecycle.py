@@ -22,14 +22,14 @@ from kilonova.virt.driver import GuestFailed, GuestState, Keep
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml import device_addresses, domain
 from kilonova.virt.libvirt.guest import consoles, domains
-from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host import resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import dirty_tracking, tpm
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import disks, guest_files, shares, volumes
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 LOG = logging.getLogger(__name__)
 

@@ -11,10 +11,10 @@ from kilonova.bus.guest import GuestSpec, Image
 from kilonova.virt.driver import GuestState, GuestUnharmed
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import domains, lifecycle, power
-from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import disks, guest_files
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 _SHUTDOWN_SECONDS: Final = 60
 

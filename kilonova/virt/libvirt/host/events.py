@@ -20,7 +20,7 @@ from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.guest import consoles, domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
-from kilonova.virt.libvirt.migration import live_state
+from kilonova.virt.libvirt.migration import live_migration_data
 
 T = TypeVar("T")
 
@@ -156,7 +156,9 @@ class Watcher:
     def _read(self, server: str) -> tuple[GuestState | None, str | None]:
         with errors.ignore(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
             if (domain := domains.find(self._host, server)) is not None:
-                migrating = live_state.is_in_progress(self._host, server)  # a migration pauses and stops domains
+                migrating = live_migration_data.is_in_progress(
+                    self._host, server
+                )  # a migration pauses and stops domains
                 return domains.get_state(domain), None if migrating else _get_reason(domain)
         return None, None
 

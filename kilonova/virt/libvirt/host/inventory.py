@@ -10,7 +10,7 @@ from kilonova.core import states
 from kilonova.virt.driver import GuestState
 from kilonova.virt.host import DedicatedResources, Usage
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import domains, record
+from kilonova.virt.libvirt.guest import domain_metadata, domains
 from kilonova.virt.libvirt.host import orphans, resources
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
@@ -59,6 +59,6 @@ def _read_specs(host: Hypervisor) -> dict[str, GuestSpec]:
     specs = {guest_record.spec.uuid: guest_record.spec for _, guest_record in domains.list_with_records(host)}
     for version in host.list_inactive_versions():
         with suppress(FileNotFoundError):
-            if (inactive := record.from_xml(version.domain_xml.read_text())) is not None:
+            if (inactive := domain_metadata.from_xml(version.domain_xml.read_text())) is not None:
                 specs[version.path.name] = inactive.spec
     return specs

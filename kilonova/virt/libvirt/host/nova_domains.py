@@ -6,7 +6,7 @@ from typing import Final
 
 from kilonova.core.errors import Conflict
 from kilonova.virt.libvirt import errors
-from kilonova.virt.libvirt.guest import domains, record
+from kilonova.virt.libvirt.guest import domain_metadata, domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 
@@ -31,7 +31,7 @@ def check_absent(host: Hypervisor) -> None:
         with errors.ignore(libvirt.VIR_ERR_NO_DOMAIN):
             tags = [element.tag for element in domains.read_xml(domain).iterfind("metadata/*")]
             is_nova = any(tag.startswith(_NOVA) and tag.endswith("}instance") for tag in tags)
-            if is_nova and f"{{{record.NAMESPACE}}}guest" not in tags:
+            if is_nova and f"{{{domain_metadata.NAMESPACE}}}guest" not in tags:
                 names.append(domain.name())
     if names:
         more = f" and {len(names) - _MAX_LISTED_NAMES} more" if len(names) > _MAX_LISTED_NAMES else ""

@@ -19,8 +19,8 @@ from kilonova.virt.driver import GuestFailed, GuestNotFound
 from kilonova.virt.libvirt.guest import domains, lifecycle
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
-from kilonova.virt.libvirt.migration import tpm, transfer
-from kilonova.virt.libvirt.migration.transfer import Origin
+from kilonova.virt.libvirt.migration import file_transfer, tpm
+from kilonova.virt.libvirt.migration.file_transfer import Origin
 from kilonova.virt.libvirt.network import interfaces
 from kilonova.virt.libvirt.storage import image_cache, shares
 from kilonova.virt.libvirt.storage.disks import require_root
@@ -58,10 +58,10 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
         raise GuestFailed(reason="the destination has other disks of this server than those that are to be copied")
     copy.claim(host.name)
     copy.set_version(_format_version(migration, "copy"))
-    transfer.fetch(host, origin, origin.names, copy.path)
+    file_transfer.fetch(host, origin, origin.names, copy.path)
     require_root(guest, copy)
     if copy.root_disk.exists() and (image := image_cache.get_backing_image(copy.root_disk)):
-        transfer.fetch_image(host, origin, image, copy.path)
+        file_transfer.fetch_image(host, origin, image, copy.path)
     if current.path.exists() and not current.packed_marker.exists():
         raise GuestFailed(reason="the resize was undone while its disks were copied")
     _make_current(host, server, copy)

@@ -20,11 +20,12 @@ from kilonova.virt.driver import GuestNotFound, GuestState, HypervisorUnreachabl
 from kilonova.virt.libvirt import errors
 from kilonova.virt.libvirt.domain_xml.elements import to_text
 from kilonova.virt.libvirt.guest import consoles, domains, lifecycle
-from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
-from kilonova.virt.libvirt.migration import live_thread, transfer
-from kilonova.virt.libvirt.migration.live_state import (
+from kilonova.virt.libvirt.migration import file_transfer, live_thread
+from kilonova.virt.libvirt.migration.file_transfer import Origin
+from kilonova.virt.libvirt.migration.live_migration_data import (
     Description,
     Destination,
     IncomingState,
@@ -37,7 +38,6 @@ from kilonova.virt.libvirt.migration.live_state import (
     read_state,
     write_state,
 )
-from kilonova.virt.libvirt.migration.transfer import Origin
 from kilonova.virt.libvirt.storage import image_cache
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 from kilonova.virt.live_migration import CannotMigrate
@@ -182,20 +182,20 @@ def _prepare_files(host: Hypervisor, server: str, source: Description) -> None:
     directory, origin = host.get_directory(server), source.origin
     for disk in source.disks:
         if disk.image is not None:
-            transfer.fetch_image(host, origin, disk.image, directory.path)
+            file_transfer.fetch_image(host, origin, disk.image, directory.path)
             image_cache.create_overlay(host, disk.image, directory.path / disk.name, disk.size)
         else:
             with files.create_atomically(directory.path / disk.name) as partial:
                 qemu_img.create(partial, "qcow2", disk.size)
     logs = {name for name in origin.names if name.startswith(directory.console_log.name)}
     others = set(origin.names) - logs - {disk.name for disk in source.disks}
-    transfer.fetch(host, origin, sorted(others), directory.path)
+    file_transfer.fetch(host, origin, sorted(others), directory.path)
     if directory.root_disk.name in others and (
         image := image_cache.get_backing_image(directory.root_disk)
     ):  # an ISO image
-        transfer.fetch_image(host, origin, image, directory.path)
+        file_transfer.fetch_image(host, origin, image, directory.path)
     try:
-        transfer.fetch(host, origin, sorted(logs), directory.path)
+        file_transfer.fetch(host, origin, sorted(logs), directory.path)
     except OSError as error:  # most guests can migrate without SSH between the hosts
         LOG.info("The console log of guest %s stays behind on %s: %s", server, origin.host, error)
     consoles.create_log(host, server)

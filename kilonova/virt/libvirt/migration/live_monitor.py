@@ -27,7 +27,7 @@ from kilonova.virt.libvirt.host.connection import Connection
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import live_thread
-from kilonova.virt.libvirt.migration.live_state import (
+from kilonova.virt.libvirt.migration.live_migration_data import (
     Destination,
     OutgoingState,
     get_state_path,

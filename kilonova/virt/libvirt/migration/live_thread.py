@@ -14,7 +14,7 @@ from kilonova.virt.libvirt.guest import domains
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
 from kilonova.virt.libvirt.migration import destination_xml, dirty_tracking
-from kilonova.virt.libvirt.migration.live_state import Destination, get_kernel_id
+from kilonova.virt.libvirt.migration.live_migration_data import Destination, get_kernel_id
 from kilonova.virt.libvirt.settings import LibvirtSettings, format_uri_host
 
 LOG = logging.getLogger(__name__)

@@ -18,8 +18,8 @@ from kilonova.disk_images.files import GIB, MIB
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import config_drive, image_cache
-from kilonova.virt.libvirt.storage.drives import Drive
 from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 _FORMAT: Final = "qcow2"
 _SWAP: Final = "swap"

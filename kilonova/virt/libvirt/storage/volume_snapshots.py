@@ -14,7 +14,7 @@ from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import libvirt
 from kilonova.virt.libvirt.storage import block_jobs
 from kilonova.virt.libvirt.storage.attached_volume import AttachedVolume, open_attached_volume
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 _Chain = dict[Path, str]
 """A volume's backing chain: the format of each file, starting with the active file."""

@@ -13,7 +13,7 @@ from typing import Any, Final
 from kilonova.bus.guest import Disk
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.storage import os_brick_volumes, shared_connections
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 from kilonova.virt.libvirt.storage.shared_connections import ConnectionReference
 
 

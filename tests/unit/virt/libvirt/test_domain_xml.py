@@ -20,10 +20,10 @@ from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import properties
 from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
-from kilonova.virt.libvirt.guest.record import Record
+from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.settings import LibvirtSettings
-from kilonova.virt.libvirt.storage.drives import Drive
+from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 SETTINGS = LibvirtSettings(swtpm_enabled=True, cpu_shared_set="0-1,4-5")
 HOST = Hypervisor(name="one", connection=Mock(), settings=SETTINGS, sources=Mock(), instances_path=Path("/instances"))

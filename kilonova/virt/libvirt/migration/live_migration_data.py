@@ -16,7 +16,7 @@ from kilonova.disk_images import files
 from kilonova.virt.driver import HypervisorUnreachable
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
 from kilonova.virt.libvirt.host.python_binding import Domain, libvirt
-from kilonova.virt.libvirt.migration.transfer import Origin
+from kilonova.virt.libvirt.migration.file_transfer import Origin
 from kilonova.virt.live_migration import Intervention
 
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from kilonova.core import json
 from kilonova.http.masking import MASK
-from kilonova.lab.calls.matcher import Matcher
+from kilonova.lab.calls.body_comparison import Matcher
 from kilonova.lab.calls.recording import Call, Recording
 from kilonova.lab.calls.volatile_values import mask_generated
 

@@ -10,8 +10,8 @@ from kilonova.core import clock
 from kilonova.core.errors import Conflict
 from kilonova.http.fields import AnyOf, Arr, Field, Int, Null, Obj, Raw, Str, wrap
 from kilonova.http.operation import Op
-from kilonova.lab.cloud_controls import CloudManager, LabCloud
 from kilonova.lab.lab_context import LabRequest
+from kilonova.lab.reset_and_snapshot_protocols import CloudManager, LabCloud
 
 
 class NotMainCloud(Conflict):

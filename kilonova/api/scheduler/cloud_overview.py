@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from kilonova.api.scheduler.request_types import SchedulerRequest
-from kilonova.compute import host_map
+from kilonova.compute import cloud_overview
 from kilonova.http.fields import Int, Param, Query, Str
 from kilonova.http.operation import Op
 
@@ -15,14 +15,16 @@ _QUERY = Query((*_TEXTS, Param("offset", Int(0, 10**6)), Param("hosts", Str(0, 8
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
     """Show zones, hosts and their servers. The map is null if the parameter `known` equals its current version."""
-    version = host_map.get_version(req.api)
+    version = cloud_overview.get_version(req.api)
     unchanged = req.query.get("known") == version
-    return {"version": version, "map": None if unchanged else host_map.read(req.api, _parse_selection(req.query))}
+    return {"version": version, "map": None if unchanged else cloud_overview.read(req.api, _parse_selection(req.query))}
 
 
-def _parse_selection(query: dict[str, Any]) -> host_map.HostSelection:
+def _parse_selection(query: dict[str, Any]) -> cloud_overview.HostSelection:
     hosts = query.get("hosts", "").split(",")
-    return host_map.HostSelection(query.get("zone", ""), query.get("search", ""), int(query.get("offset", 0)), hosts)
+    return cloud_overview.HostSelection(
+        query.get("zone", ""), query.get("search", ""), int(query.get("offset", 0)), hosts
+    )
 
 
 OPS: Final = (Op("GET", "/map", show, policy="scheduler:map", query=_QUERY),)

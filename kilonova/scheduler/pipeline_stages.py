@@ -11,14 +11,14 @@ from kilonova.core import ids
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import Destination, RequestSpec
 from kilonova.db.queries.host_states import HostRow
-from kilonova.scheduler.explain.causes import find_cause
+from kilonova.scheduler.decision_trace import FilterResult, Trace
 from kilonova.scheduler.explain.decision_report import explain_failure
+from kilonova.scheduler.explain.failure_summary import find_cause
 from kilonova.scheduler.host_state import HostSnapshot, HostState, host_names
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Check, Filter
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.settings import SchedulerSettings
-from kilonova.scheduler.trace import FilterResult, Trace
 from kilonova.scheduler.verdict import PASS, Verdict
 from kilonova.scheduler.weighing import Floats, sort_by_score
 

@@ -10,8 +10,8 @@ from collections.abc import Collection
 
 from kilonova.cells.cell_databases import API
 from kilonova.compute.api_context import ApiContext
-from kilonova.db.queries import journal_history, repair_evidence, requests, servers
-from kilonova.db.queries.repair_evidence import JournalEntry
+from kilonova.db.queries import build_requests, journal_history, leak_evidence, servers
+from kilonova.db.queries.leak_evidence import JournalEntry
 from kilonova.workflows.steps import unreleased_resources
 
 
@@ -20,7 +20,7 @@ def list_workflows(api: ApiContext, server: str) -> list[JournalEntry]:
     workflows: list[JournalEntry] = []
     for cell in api.cells:
         with cell.database.read() as connection:
-            workflows += repair_evidence.list_workflows(connection, server)
+            workflows += leak_evidence.list_workflows(connection, server)
     return workflows
 
 
@@ -53,7 +53,7 @@ def was_in_last_migration(api: ApiContext, server: str, host: str) -> bool:
     """Return whether the host was the source or destination of the server's last migration, whatever its result."""
     for cell in api.cells:
         with cell.database.read() as connection:
-            if host in repair_evidence.get_last_migration_hosts(connection, server):
+            if host in leak_evidence.get_last_migration_hosts(connection, server):
                 return True
     return False
 
@@ -63,4 +63,4 @@ def filter_mapped(api: ApiContext, servers: Collection[str]) -> set[str]:
     if not servers:
         return set()
     with api.cells.api.read() as connection:
-        return set(requests.get_mappings(connection, sorted(servers)))
+        return set(build_requests.get_mappings(connection, sorted(servers)))

@@ -19,12 +19,12 @@ from msgspec.structs import replace as change
 from kilonova.clients import placement
 from kilonova.core import clock
 from kilonova.scheduler.candidates import Candidates
+from kilonova.scheduler.decision_trace import FilterResult, Trace
 from kilonova.scheduler.host_state import HostActivity, HostSnapshot, HostState, build_states, liveness
+from kilonova.scheduler.pipeline_stages import run_filters
 from kilonova.scheduler.plugin_errors import as_no_valid_host
 from kilonova.scheduler.plugins import Check, Filter, Weigher
 from kilonova.scheduler.request import Request, SchedulingContext
-from kilonova.scheduler.stages import run_filters
-from kilonova.scheduler.trace import FilterResult, Trace
 from kilonova.scheduler.verdict import Verdict, fail
 from kilonova.scheduler.weighing import Ranking
 

@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 from kilonova.core.humanize import format_count
 from kilonova.core.scheduling.group_policy import AFFINITY
 from kilonova.core.scheduling.request_spec import RequestSpec
+from kilonova.scheduler.decision_trace import FilterResult, Trace
 from kilonova.scheduler.explain import no_candidates
 from kilonova.scheduler.explain.verdict_grouping import format_sentence
-from kilonova.scheduler.trace import FilterResult, Trace
 from kilonova.scheduler.verdict import Verdict
 
 _MAX_CLAUSES: Final = 3

@@ -1,6 +1,6 @@
 """The derived (denormalized) tables of the API and cell databases, with their checks and repairs.
 
-`sql.derived_table_checks` defines the DerivedTable type.
+`sql.denormalized_table_checks` defines the DerivedTable type.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from kilonova.cells import group_hosts
 from kilonova.cells.cell_databases import Cells
 from kilonova.db.queries import quota_usage, server_addresses
 from kilonova.sql.connection import Connection
-from kilonova.sql.derived_table_checks import DerivedTable
+from kilonova.sql.denormalized_table_checks import DerivedTable
 from kilonova.sql.engine import Database
 
 

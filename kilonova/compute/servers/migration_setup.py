@@ -15,7 +15,7 @@ from kilonova.core.pci.requests import PciRequest
 from kilonova.core.scheduling.request_spec import Destination, FlavorSpec, RequestSpec
 from kilonova.core.server import Server
 from kilonova.core.server_location import Location
-from kilonova.db.queries import migrations, requests
+from kilonova.db.queries import build_requests, migrations
 from kilonova.sql.connection import Connection
 
 
@@ -111,7 +111,7 @@ def add_record(connection: Connection, ctx: Context, server: Server, move: Move,
 
 def load_request_spec(api: ApiContext, server: Server) -> RequestSpec:
     """Return a server's stored request spec, updated with its current flavor. Raises ServerNotFound."""
-    spec = requests.get_specs(api.cells.api, [server.uuid]).get(server.uuid)
+    spec = build_requests.get_specs(api.cells.api, [server.uuid]).get(server.uuid)
     if spec is None:
         raise ServerNotFound(server=server.uuid)
     return msgspec.structs.replace(spec, flavor=msgspec.convert(server.flavor, FlavorSpec))

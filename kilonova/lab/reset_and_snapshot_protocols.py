@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Protocol
 
 from kilonova.conf.all_in_one import AllInOneSettings
-from kilonova.lab.state_files import CloudSnapshot
+from kilonova.lab.snapshot_files import CloudSnapshot
 
 
 class CloudState(Protocol):

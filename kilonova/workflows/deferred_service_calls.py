@@ -1,7 +1,7 @@
 """Workflows that complete an API request's calls to other services. They change no server.
 
 `delete_volumes` always runs on a conductor. The request makes the other calls itself, and a conductor retries them if
-the API process died or the other service was unreachable (see `compute.journaled_call`).
+the API process died or the other service was unreachable (see `compute.crash_safe_call`).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from kilonova.clients.volumes import VolumeUnusable
 from kilonova.compute import hosts
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.hosts import ForgetHost, MirrorAggregates
-from kilonova.compute.servers import device_volumes
+from kilonova.compute.servers import block_device_volumes
 from kilonova.compute.servers.boot_volumes import DeleteVolumes
 from kilonova.workflows.engine.step import NOTHING, Failure, NoState, Parked, Run, Step, Workflow, declare
 
@@ -57,7 +57,7 @@ def forget_host() -> Workflow[ForgetHost, NoState]:
 
 
 def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked | None:
-    if not device_volumes.release_volumes(api, run.ctx, run.subject, run.params.devices):
+    if not block_device_volumes.release_volumes(api, run.ctx, run.subject, run.params.devices):
         if run.elapsed < _VOLUME_CREATION_TIMEOUT_S:
             return Parked((), min(120.0, 0.05 + run.elapsed / 2))
         LOG.warning("A volume for server %s is still being created, and stays", run.subject)
@@ -70,7 +70,7 @@ def _delete_volumes(api: ApiContext, run: Run[DeleteVolumes, NoState]) -> Parked
 
 
 def _release_volumes_after_failure(api: ApiContext, run: Run[DeleteVolumes, NoState], _failure: Failure) -> None:
-    device_volumes.release_volumes(api, run.ctx, run.subject, run.params.devices)
+    block_device_volumes.release_volumes(api, run.ctx, run.subject, run.params.devices)
 
 
 def _mirror(api: ApiContext, run: Run[MirrorAggregates, NoState]) -> None:

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 from kilonova.core import clock
 from kilonova.core.concurrency import threads
 from kilonova.core.errors import KilonovaError
-from kilonova.embedded.events import Event
-from kilonova.embedded.store import Row, Rows, transact
+from kilonova.embedded.database_access import Row, Rows, transact
+from kilonova.embedded.external_events import Event
 from kilonova.embedded.volumes.attachments import sync_volume_status
 from kilonova.embedded.volumes.backend import REIMAGING, JobKind
 from kilonova.embedded.volumes.server_events import build_events

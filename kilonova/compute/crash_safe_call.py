@@ -26,10 +26,10 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers.action_start import accept_action
 from kilonova.compute.servers.actions import ROWS, Action, check
 from kilonova.compute.servers.lookup import FoundServer, require_cell
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.core.concurrency import threads
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, Unavailable

@@ -19,9 +19,9 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import delete
 from kilonova.conductor.reconcilers.findings import Finding
 from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
-from kilonova.db.queries import actions, block_devices, reconciliation, requests, servers
+from kilonova.db.queries import actions, block_devices, build_requests, reconciliation, servers
 from kilonova.workflows.moves.change_cell import delete_unmapped
 
 _RESTORING_ACTIONS: Final = ("restore", "resetState")
@@ -55,7 +55,7 @@ def _find_without_server(api: ApiContext, state: ReconcilerState) -> Iterator[Fi
 
 def _queue_for_delete(api: ApiContext, uuid: str) -> bool:
     with api.cells.api.write() as connection:
-        requests.queue_delete(connection, uuid)
+        build_requests.queue_delete(connection, uuid)
     return True
 
 
@@ -68,7 +68,7 @@ def _find_wrong_mappings(api: ApiContext, state: ReconcilerState, cell: Cell) ->
             break
         after = batch[-1]
         with api.cells.api.read() as connection:
-            mappings = requests.get_mappings(connection, [server.uuid for server in batch])
+            mappings = build_requests.get_mappings(connection, [server.uuid for server in batch])
         for server in batch:
             uuid, mapping = server.uuid, mappings.get(server.uuid)
             if mapping is None:
@@ -94,12 +94,12 @@ def _find_wrong_mappings(api: ApiContext, state: ReconcilerState, cell: Cell) ->
                 yield Finding(f"resized {uuid}", text, partial(_copy_size, api, cell, uuid))
 
 
-def _resolve_cell_conflict(api: ApiContext, cell: Cell, mapping: requests.Mapping) -> bool:
+def _resolve_cell_conflict(api: ApiContext, cell: Cell, mapping: build_requests.Mapping) -> bool:
     """Delete a stale copy left by a move between cells, or correct the mapping if the mapped cell lacks the server."""
     if servers.get(api.cells.database(mapping.cell_uuid or ""), mapping.uuid, deleted=True) is not None:
         return delete_unmapped(api, cell.uuid, mapping.uuid)
     with api.cells.api.write() as connection:
-        return requests.change_cell(connection, mapping, cell.uuid)
+        return build_requests.change_cell(connection, mapping, cell.uuid)
 
 
 def _was_restored(cell: Cell, uuid: str) -> bool:
@@ -110,17 +110,17 @@ def _was_restored(cell: Cell, uuid: str) -> bool:
 
 def _unqueue_for_delete(api: ApiContext, uuid: str) -> bool:
     with api.cells.api.write() as connection:
-        requests.queue_delete(connection, uuid, queued=False)
+        build_requests.queue_delete(connection, uuid, queued=False)
     return True
 
 
 def _restore_mapping(api: ApiContext, cell: Cell, uuid: str) -> bool:
     server = servers.get(cell.database, uuid)
-    if server is None or requests.get_mapping(api.cells.api, uuid) is not None:
+    if server is None or build_requests.get_mapping(api.cells.api, uuid) is not None:
         return False
     devices = block_devices.list_for_server(cell.database, uuid)
     with api.cells.api.write() as connection:
-        requests.restore_mapping(connection, server, devices, cell.uuid)
+        build_requests.restore_mapping(connection, server, devices, cell.uuid)
     return True
 
 
@@ -129,7 +129,7 @@ def _copy_size(api: ApiContext, cell: Cell, uuid: str) -> bool:
     if server is None:
         return False
     with api.cells.api.write() as connection:
-        requests.set_size(connection, uuid, server.vcpus, server.memory_mb)
+        build_requests.set_size(connection, uuid, server.vcpus, server.memory_mb)
     return True
 
 

@@ -18,8 +18,8 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.cell_fanout import read_each
 from kilonova.core import clock, liveness
 from kilonova.core.states import to_status
-from kilonova.db.queries import host_map, zones
-from kilonova.db.queries.host_map import HostRow, ServerRow
+from kilonova.db.queries import cloud_overview, zones
+from kilonova.db.queries.cloud_overview import HostRow, ServerRow
 
 Doc = dict[str, Any]
 
@@ -46,7 +46,7 @@ class HostSelection:
 
 def get_version(api: ApiContext) -> str:
     """Return a version string that changes whenever the host map may have changed."""
-    changes = [cell_changes for _, cell_changes in read_each(api, host_map.get_change_markers)]
+    changes = [cell_changes for _, cell_changes in read_each(api, cloud_overview.get_change_markers)]
     period = clock.utcnow().timestamp() // _VERSION_SECONDS
     return hashlib.sha256(repr((changes, period)).encode()).hexdigest()[:16]
 
@@ -57,7 +57,7 @@ def read(api: ApiContext, selection: HostSelection) -> Doc:
     Cells that are down are skipped and listed in `cells_down`.
     """
     zone_of = defaultdict(lambda: api.settings.default_availability_zone, zones.get_all_by_host(api.cells.api))
-    cells = list(read_each(api, host_map.list_hosts))
+    cells = list(read_each(api, cloud_overview.list_hosts))
     hosts = sorted((row for _, rows in cells for row in rows or ()), key=lambda row: (zone_of[row.name], row.name))
     grouped = len(hosts) > MAX_HOSTS and not selection.zone and not selection.search
     text = selection.search.lower()
@@ -92,7 +92,7 @@ def _get_host_states(api: ApiContext, hosts: list[HostRow]) -> dict[str, str]:
 
 def _list_servers_by_host(api: ApiContext, hosts: list[str]) -> dict[str, list[ServerRow]]:
     by_host: dict[str, list[ServerRow]] = {name: [] for name in hosts}
-    for _, rows in read_each(api, partial(host_map.list_servers, names=hosts, limit=_MAX_SERVERS)):
+    for _, rows in read_each(api, partial(cloud_overview.list_servers, names=hosts, limit=_MAX_SERVERS)):
         for row in rows or ():
             by_host[row.host].append(row)
     return by_host

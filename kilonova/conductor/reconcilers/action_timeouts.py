@@ -10,11 +10,11 @@ from functools import partial
 
 from kilonova.cells.cell_databases import Cell
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.conductor_wakeup import wake
 from kilonova.compute.servers.action_start import cancel_workflows, start_action
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.compute.workflow_wakeup import wake
 from kilonova.conductor.reconcilers.findings import Finding
-from kilonova.conductor.reconcilers.state import ReconcilerState
+from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Conflict

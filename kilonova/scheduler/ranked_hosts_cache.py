@@ -22,8 +22,8 @@ from kilonova.core.scheduling.request_spec import ImageSpec, RequestSpec
 from kilonova.scheduler import registry
 from kilonova.scheduler.claim import PlacementClient
 from kilonova.scheduler.guest_features import pins_all_cpus
-from kilonova.scheduler.host_list import MAX_AGE, HostList
 from kilonova.scheduler.plugins import Filter, Weigher
+from kilonova.scheduler.ranked_hosts import MAX_AGE, HostList
 from kilonova.scheduler.request import Request
 from kilonova.scheduler.resource_request import UNLIMITED_HINTS
 from kilonova.scheduler.topology import requested_hardware

@@ -9,13 +9,13 @@ from typing import Any
 
 from kilonova.bus import notifications
 from kilonova.cells.cell_databases import Cells
-from kilonova.db.queries import requests
+from kilonova.db.queries import build_requests
 from kilonova.scheduler import settings as scheduler_settings
+from kilonova.scheduler.decision_trace import RecentTraces
 from kilonova.scheduler.explain.recorder import Recorder, Retention
 from kilonova.scheduler.notifications import DecisionNotifications
-from kilonova.scheduler.request_context import ExternalServices
+from kilonova.scheduler.plugin_data_loading import ExternalServices
 from kilonova.scheduler.service import Scheduler
-from kilonova.scheduler.trace import RecentTraces
 
 
 @dataclass(frozen=True)
@@ -42,7 +42,7 @@ def create_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalSe
         cells,
         placement,
         scheduler_settings.from_conf(conf),
-        partial(requests.find_deleted, cells.api),
+        partial(build_requests.find_deleted, cells.api),
         traces=recorder if recorder is not None else RecentTraces(0),
         services=others,
         notifications=DecisionNotifications(notifier, me),
