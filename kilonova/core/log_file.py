@@ -91,9 +91,11 @@ class LogFile:
 class DeferredHandler(logging.Handler):
     """A log handler that formats lines at once, and writes them in batches from a background thread.
 
-    Otherwise threads wait for each other at every write; in a busy cloud that took a fifth of the time. Lines of level
-    ERROR and above are written at once. A normal exit writes all lines; a killed process loses those of the last
-    `_DELAY`. dropped: number of lines that could not be written since the start.
+    Batching keeps threads from waiting for each other at every write, which took a fifth of the time in a busy cloud.
+    Lines of level ERROR and above are written at once. A normal exit writes all lines; a killed process loses the lines
+    of the last `_DELAY` seconds.
+
+    dropped: number of lines that could not be written since the start.
     """
 
     def __init__(self, target: LogFile) -> None:

@@ -52,7 +52,7 @@ class Meters:
     """The metric values of one process, and a WSGI application that serves them. Thread-safe."""
 
     def __init__(self, rows: Iterable[Metric] = (), *, on: bool = True) -> None:
-        """Register the metrics in `rows`. With `on=False` all values are ignored.
+        """Register the metric declarations in `rows`. With `on=False`, metrics are disabled and record nothing.
 
         Raises MetricsDirectoryMissing if PROMETHEUS_MULTIPROC_DIR is set but is not a directory.
         """
@@ -99,7 +99,7 @@ class Meters:
         return page
 
     def _record_first(self, metric: Metric, value: float, labels: tuple[str, ...]) -> None:
-        """Record the first value of a metric with these labels."""
+        """Record a value for a metric and label combination that has not been used before."""
         with self._lock:
             if self._application is None:
                 self._pending.append((metric, value, labels))

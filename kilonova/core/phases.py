@@ -1,4 +1,4 @@
-"""Measures named phases of an agent's command, such as an image download, for the server's timeline."""
+"""Times the phases of a compute agent's command, such as an image download, for a server's event timeline."""
 
 from __future__ import annotations
 

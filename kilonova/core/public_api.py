@@ -20,7 +20,10 @@ ALL: Final = ()
 
 
 class Area(NamedTuple):
-    """One part of the public API. manual: its page, below docs/. modules: the public names by module."""
+    """One part of the public Python API.
+
+    manual: path of its documentation page under docs/. modules: the public names of each module.
+    """
 
     title: str
     manual: str

@@ -1,8 +1,8 @@
-"""Reproducible random numbers for a seeded cloud, independent of the order in which its threads run.
+"""Reproducible random numbers for a cloud that is started with a seed, whatever the order of its threads.
 
-Threads cannot share one generator for this. So each unit of work (a request, a workflow, a background thread) gets its
-own `RandomSource`, derived from the seed, the name of the work, and how often that name has occurred before. A repeated
-request, such as a poll, does not change the numbers of any other request.
+A shared generator would make the numbers depend on thread order. So each request, workflow and background thread gets
+its own `RandomSource`, derived from the seed, its name, and how often that name has occurred before. A repeated
+request, such as a poll, therefore does not change the numbers of any other request.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ _COUNTERS: Final = 65536  # for each kind of cause; names share them, so that cl
 
 
 class Seed:
-    """A cloud's seed, from which the random source of each request, workflow and thread is derived. Thread-safe."""
+    """The random seed of a reproducible cloud; derives a generator set per request, workflow and thread.
+
+    Thread-safe.
+    """
 
     def __init__(self, value: str) -> None:
         self._value = value
@@ -31,9 +34,9 @@ class Seed:
         self._occurrences: Counter[tuple[WorkKind, int]] = Counter()
 
     def derive_source(self, cause: WorkKind, name: str = "") -> RandomSource:
-        """Derive a new random source for the next request, workflow or thread of this kind and name.
+        """Derive a new source of random numbers from the seed, for one request, workflow or thread.
 
-        No two calls return sources with the same numbers.
+        cause: which of these three it is. name: its name. No two calls return sources with the same numbers.
         """
         counter = cause, zlib.crc32(name.encode()) % _COUNTERS
         with self._lock:
@@ -62,7 +65,10 @@ _current: ContextVar[RandomSource | None] = ContextVar("source", default=None)
 
 
 def get_generator(purpose: Purpose) -> random.Random | None:
-    """Return the current thread's seeded generator for a purpose; None if the cloud has no seed."""
+    """Return the current thread's seeded random generator for a purpose, such as ids or passwords.
+
+    Returns None unless the cloud was started with a random seed.
+    """
     source = _current.get()
     return None if source is None else source.get_generator(purpose)
 
@@ -73,7 +79,10 @@ def is_seeded() -> bool:
 
 
 def derive_source(cause: WorkKind, name: str) -> RandomSource | None:
-    """Derive a new random source from the current cloud's seed; None if the cloud has no seed."""
+    """Derive a new source of random numbers for one request, workflow or thread from the cloud's seed.
+
+    cause: which of these three it is. name: its name. Returns None unless the cloud was started with a random seed.
+    """
     source = _current.get()
     return None if source is None else source.seed.derive_source(cause, name)
 

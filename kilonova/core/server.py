@@ -124,10 +124,10 @@ class BlockDevice(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class ServerShare(msgspec.Struct, frozen=True):
-    """One row of the table `share_mapping`: a share that is attached to a server.
+    """A Manila share that is attached to a server: one row of the table `share_mapping`.
 
     status: attaching, inactive (the server is off), active (mounted for its guest), detaching or error. access_to: the
-    address or user to which the shared file system service gives access; None before that.
+    address or user that Manila's access rule allows; None until access is granted.
     """
 
     uuid: str

@@ -11,11 +11,11 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 
 
 class Location(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The source or destination of a server's move: its host, flavor and resources there.
+    """The source or destination of a server's migration or resize: its host, flavor and resources there.
 
-    host: None for a shelved and offloaded server. allocations: the server's Placement allocations there. ports: by port
-    id, the `allocation` and `resources` of ports with resource requests (`port_resources`). numa_topology,
-    pci_requests: as in `ServerExtra`.
+    host: None for a shelved and offloaded server. allocations: the server's Placement allocations on that host. ports:
+    maps the id of each port with a resource request to its `allocation` and `resources` (see `port_resources`).
+    numa_topology, pci_requests: JSON, as in the `instance_extra` table.
     """
 
     flavor: FlavorSpec

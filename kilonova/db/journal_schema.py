@@ -1,7 +1,8 @@
-"""The tables of the workflow journal, which the API database and every cell database have.
+"""The tables of the workflow journal, which exist in the API database and in every cell database.
 
-Each workflow is one row, with its steps as a JSON log. Every write is conditional on owner and epoch; if it matches no
-row, another conductor has adopted the workflow.
+Each workflow is one row, with its steps as a JSON log. Every write is conditional on the owning conductor and the
+epoch, a counter of ownership changes. A write that matches no row means that another conductor has taken over the
+workflow.
 """
 
 from __future__ import annotations

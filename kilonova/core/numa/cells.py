@@ -17,7 +17,10 @@ class CellsInvalid(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class CellLayout:
-    """The requested cells. cpus, memory_mb: CPU mask and MiB of each cell; both empty for an even distribution."""
+    """The NUMA cells that a flavor or image requests for a guest.
+
+    cpus: the CPU bit mask of each cell. memory_mb: the memory of each cell. Both are empty for an even distribution.
+    """
 
     count: int
     cpus: tuple[int, ...] = ()

@@ -1,6 +1,7 @@
 """CPU sets as bit masks (bit n is CPU n), and their text form in options and extra specs: `0-3,^1,8`.
 
-A mask takes 32 bytes, a Python set of 64 numbers some four thousand; the scheduler keeps several per host.
+Masks save memory, as the scheduler keeps several per host: 64 CPUs take 32 bytes as a mask, and about 4,000 as a Python
+set.
 """
 
 from __future__ import annotations

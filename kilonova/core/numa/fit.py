@@ -49,7 +49,7 @@ class Misfit:
 
 @dataclass(frozen=True, slots=True)
 class _Shortage:
-    """The resource that a host cell lacks for a guest cell. stage: number of the check that failed."""
+    """The resource that a host NUMA cell lacks for a guest cell. stage: position of the failed check."""
 
     stage: int
     resource: str
@@ -66,11 +66,13 @@ def fit(
     avoid: frozenset[int] = frozenset(),
     pack: bool = False,
 ) -> GuestTopology | Misfit:
-    """Fit a guest to a host: return its topology with host cells, CPUs and page sizes, or a Misfit with the reason.
+    """Fit a guest's NUMA topology to a host.
 
-    limits: allocation ratios for memory and unpinned CPUs; None ignores the amounts that other guests use. accepts: a
-    further condition on the chosen cells. avoid: ids of cells to use last, because they have devices that the guest
-    does not need. pack: prefer cells that are in use to free ones.
+    Returns the guest's topology with host cells, CPUs and page sizes filled in, or a Misfit with the reason.
+
+    limits: allocation ratios for memory and unpinned CPUs; with None, the usage of other guests is ignored. accepts: a
+    function that must also approve the chosen host cells. avoid: ids of host cells to try last, because they have
+    devices that the guest does not need. pack: prefer host cells that are in use to free ones.
     """
     if len(host.cells) < len(guest.cells):
         return Misfit("the guest has {} NUMA cells, the host {}", (len(guest.cells), len(host.cells)))
@@ -208,9 +210,10 @@ def _fit_cell(
 
 
 def _check_size(cell: HostCell, guest_cell: GuestCell, emulator: int, limits: Limits | None) -> _Shortage | None:
-    """Check the guest cell's memory and CPUs against the host cell's size, and against the free part within `limits`.
+    """Check that a guest NUMA cell's memory and CPUs fit into a host cell.
 
-    The first check ignores the allocation ratios: a single guest may never be larger than the cell.
+    The guest cell must not be larger than the host cell, whatever the allocation ratios. It must also fit into the
+    capacity that is still free under the allocation ratios in `limits`.
     """
     floating, pinned = guest_cell.cpuset.bit_count(), guest_cell.pcpuset.bit_count() + emulator
     if guest_cell.memory_mb > cell.memory_mb:

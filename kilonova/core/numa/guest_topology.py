@@ -237,9 +237,9 @@ def _check_locked_memory(settings: GuestSettings, size: int | None) -> None:
 
 
 def _get_cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | None:
-    """Return the NUMA cell layout that the flavor or image requests.
+    """Return the NUMA cell layout that the flavor or image requests, or None if the guest needs none.
 
-    If neither requests cells, return a single cell if another setting needs a topology (`implied`), and None otherwise.
+    implied: another setting needs a NUMA topology, so the default is a single cell.
     """
     by_flavor, by_image = settings.get_extra_spec("numa_nodes"), settings.get_image_property("numa_nodes")
     if by_flavor is not None and by_image is not None:

@@ -31,9 +31,9 @@ class CpuPinning:
 
 @dataclass(frozen=True, slots=True)
 class CpuShortage:
-    """A failed pinning: the requested and available numbers of free CPUs.
+    """The result of a failed CPU pinning: how many host CPUs were requested, and how many are free.
 
-    cores: the numbers count free threads that share cores, as the thread policy `require` needs.
+    cores: True if only free threads that share a core were counted, as the thread policy `require` demands.
     """
 
     wanted: int
@@ -74,7 +74,10 @@ def _core_sort_key(core: int) -> tuple[int, int]:
 
 
 def _pick_cpus(cores: list[list[int]], count: int, emulator: int, free: int) -> CpuPinning:
-    """Take the guest's CPUs from `cores` in order, then the emulator's from the remaining threads or from `free`."""
+    """Choose `count` host CPUs for a guest from `cores`, in order, and `emulator` CPUs for emulator threads.
+
+    The emulator CPUs come from the unused threads of these cores, or else from the mask `free`.
+    """
     order = [number for core in cores for number in core]
     chosen = order[:count]
     rest = [*order[count:], *list_cpus(free & ~to_mask(order))] if emulator else []

@@ -33,9 +33,11 @@ class Pages(msgspec.Struct, frozen=True, gc=False):
 class HostCell(msgspec.Struct, frozen=True, gc=False):
     """One NUMA node of a host.
 
-    cpuset: CPUs shared by unpinned guest CPUs. pcpuset: dedicated CPUs; `pinned` are those in use. cpu_usage: number of
-    unpinned guest CPUs. siblings: for each core a mask of its threads; empty where cores have one thread. physnets:
-    physical networks whose cards are at this node; tunneled: whether the card of tunneled networks is.
+    cpuset: host CPUs that unpinned guest CPUs share. pcpuset: dedicated host CPUs. pinned: the dedicated CPUs in use.
+    cpu_usage: number of unpinned guest CPUs. siblings: a mask of each core's threads; empty without SMT.
+
+    physnets: physical networks whose NICs are attached to this node. tunneled: whether the NIC for tunneled networks is
+    attached to this node.
     """
 
     id: int

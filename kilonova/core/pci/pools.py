@@ -1,8 +1,9 @@
 """Pools of a host's free PCI devices, and the allocation of devices from them.
 
-A pool counts devices with the same vendor, product, type, NUMA node, tags and provider. Where a physical function is
-offered as well as its virtual functions, these form a family with pools of its own: once one of the virtual functions
-is taken the physical one is not available, and the other way round. A physical function or vDPA device is only given to
+A pool counts devices with the same vendor, product, type, NUMA node, tags and resource provider.
+
+If both a physical function (PF) and its virtual functions (VFs) are assignable, they form a "family" with separate
+pools: allocating a VF blocks the PF, and allocating the PF blocks its VFs. A PF or vDPA device is only given to
 requests for that type.
 """
 
@@ -26,10 +27,10 @@ _CHECKED_BY_PLACEMENT: Final = frozenset({"resource_class", "traits"})
 
 
 class Pool(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
-    """A number of free devices of one kind.
+    """A count of identical free PCI devices on a host.
 
-    family: address of the physical function, if it is offered beside its virtual functions. provider: address of the
-    card that is the resource provider, if devices are in Placement.
+    family: address of the physical function, if both it and its virtual functions are assignable. provider: PCI address
+    of the card that is the devices' resource provider, if PCI devices are tracked in Placement.
     """
 
     vendor_id: str
@@ -70,9 +71,10 @@ class NoDevice:
 
 
 def get_pool_key(offered: AssignableDevice, families: frozenset[str], *, providers: bool = False) -> Pool:
-    """Return the key of the pool to which a device belongs: a Pool with a count of 0.
+    """Return the key of the pool to which the PCI device `offered` belongs: a Pool with a count of 0.
 
-    families: the result of `find_families`.
+    families: addresses of the physical functions that are assignable along with their virtual functions. providers:
+    separate the pools by card, for PCI in Placement.
     """
     device = offered.device
     card = device.parent or device.address

@@ -6,10 +6,10 @@ import msgspec
 
 
 class HostGroupCapacity(msgspec.Struct, frozen=True):
-    """The capacity of one availability zone or aggregate.
+    """How many more servers of the queried kind fit into one availability zone or aggregate.
 
-    hosts: number of hosts that take at least one more server. fits: number of servers. runs_out_first: the resource
-    class or filter that limits most hosts.
+    hosts: number of hosts with room for at least one more server. fits: number of servers that still fit.
+    runs_out_first: the resource class or scheduler filter that limits the most hosts.
     """
 
     name: str
@@ -19,7 +19,7 @@ class HostGroupCapacity(msgspec.Struct, frozen=True):
 
 
 class LimitingFactor(msgspec.Struct, frozen=True):
-    """A resource class or filter, and the number of hosts on which it prevents one more server."""
+    """A resource class or scheduler filter that limits capacity, and the number of hosts that it limits."""
 
     name: str
     hosts: int

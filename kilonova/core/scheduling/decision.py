@@ -21,10 +21,12 @@ MAX_BYTES = 32 * 1024
 
 
 class Outcome(StrEnum):
-    """The result of a decision. `Decision.outcome` is a plain string, because later releases may add values.
+    """The possible outcomes of a scheduling decision.
 
-    outdated: the decision was repeated, because other members of the server group got hosts meanwhile. no_alternate:
-    the build failed on the chosen host, and the server group's policy forbade an alternate.
+    outdated: scheduling was repeated, because other members of the server group were placed meanwhile. no_alternate:
+    the build failed on the chosen host, and the server group's policy forbade an alternate host.
+
+    `Decision.outcome` stores a plain string, because later releases may add values.
     """
 
     PLACED = "placed"
@@ -39,21 +41,27 @@ SECONDARY: Final = frozenset((Outcome.OUTDATED.value, Outcome.NO_ALTERNATE.value
 
 
 class Reason(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The number of hosts rejected for one reason. text: the reason, with the range of the hosts' values."""
+    """One reason for which a scheduler filter rejected hosts, with the number of these hosts.
+
+    text: the reason, including the lowest and highest of the rejected hosts' values.
+    """
 
     hosts: int
     text: str
 
 
 class HostRejection(msgspec.Struct, frozen=True):
-    """One rejected host. text: the reason, with this host's values."""
+    """A host that a scheduler filter rejected. text: the reason, including this host's own figures."""
 
     host: str
     text: str
 
 
 class FilterSummary(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The result of one scheduler filter. before, after: numbers of hosts. first: the first few rejected hosts."""
+    """The result of one scheduler filter.
+
+    before, after: numbers of hosts before and after the filter. first: the first few hosts that it rejected.
+    """
 
     name: str
     before: int
@@ -75,7 +83,7 @@ class FilterRound(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Score(msgspec.Struct, frozen=True):
-    """The weight of a host. shares: each weigher's contribution to the total."""
+    """The total weight that the scheduler gave a host. shares: each weigher's contribution to the total."""
 
     host: str
     total: float
@@ -147,7 +155,7 @@ _decode = msgspec.msgpack.Decoder(Decision).decode
 
 
 def pack(decision: Decision) -> bytes:
-    """Serialize and compress a decision, truncating its long parts until it fits into `MAX_BYTES`."""
+    """Serialize and compress a scheduling decision, truncating its long parts to fit into `MAX_BYTES`."""
     for cut in (_keep_all, _truncate_rejections, _truncate_servers, _drop_hosts, _strip_details):
         decision = cut(decision)
         data = zlib.compress(_encode(decision), 3)
@@ -160,7 +168,7 @@ def pack(decision: Decision) -> bytes:
 
 
 def unpack(data: bytes) -> Decision:
-    """Decompress and parse a decision stored by `pack`."""
+    """Decompress and parse a scheduling decision that `pack` serialized."""
     return _decode(zlib.decompress(data))
 
 
@@ -169,7 +177,10 @@ def _keep_all(decision: Decision) -> Decision:
 
 
 def _truncate_rejections(decision: Decision) -> Decision:
-    """Keep five rejected hosts per filter. If that is not enough, `pack` also halves the number of hosts."""
+    """Shrink a scheduling decision's record by listing only five rejected hosts per filter.
+
+    If the record is still too large, `pack` also halves its list of hosts.
+    """
     return _map_filter_results(decision, lambda row: msgspec.structs.replace(row, first=row.first[:5]))
 
 

@@ -14,7 +14,7 @@ MAX_ROWS: Final = 30
 
 
 class FilterSwitch(msgspec.Struct, frozen=True):
-    """A filter that a dry run can switch on or off. kind: `filter` or `request filter`."""
+    """A scheduler filter that can be enabled or disabled for a dry run. kind: `filter` or `request filter`."""
 
     name: str
     kind: str
@@ -22,10 +22,10 @@ class FilterSwitch(msgspec.Struct, frozen=True):
 
 
 class Subject(msgspec.Struct, frozen=True):
-    """A flavor, image or project to evaluate as one row of the eligibility matrix.
+    """A flavor, image or project for which the scheduler checks which hosts would accept it.
 
-    kind: flavor, image or project. spec: the scheduling request for it. refusal: why the API would reject that request;
-    then `spec` is None.
+    It becomes one row of the eligibility matrix. kind: flavor, image or project. spec: the scheduling request to
+    evaluate. refusal: why the API would reject that request; `spec` is then None.
     """
 
     kind: str
@@ -80,7 +80,7 @@ class OmittedCounts(msgspec.Struct, frozen=True):
 
 
 class EligibilityMatrix(msgspec.Struct, frozen=True):
-    """The eligibility matrix, and the filters with which it was computed."""
+    """A table of which hosts of each aggregate accept each flavor, image or project, with the filters used."""
 
     columns: tuple[Column, ...]
     rows: tuple[Row, ...]

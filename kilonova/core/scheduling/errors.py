@@ -6,10 +6,11 @@ from kilonova.core.errors import Invalid, TryAgain
 
 
 class NoValidHost(Invalid):
-    """No host was found. reason: text for the server's owner.
+    """The scheduler found no host for a server.
 
-    The optional detail `explanation` is for administrators: it names the stage or filter that left no host. The
-    details `cause` and `owner_cause` are those of `Decision`.
+    reason: text for the server's owner. explanation (optional): text for administrators, which names the stage or
+    filter that removed the last host. cause, owner_cause (optional): why no host was found, copied from the recorded
+    scheduling `Decision`.
     """
 
     code, message = "no_valid_host", "No valid host was found. {reason}"
@@ -40,13 +41,13 @@ class UnsupportedPolicy(NoValidHost):
 
 
 class UnknownAggregate(Invalid):
-    """An eligibility request names an aggregate that does not exist."""
+    """A request for the scheduler's eligibility matrix names a host aggregate that does not exist."""
 
     code, message = "unknown_aggregate", "Aggregate {name} could not be found."
 
 
 class EligibilityBusy(TryAgain):
-    """The scheduler is already computing an eligibility matrix.
+    """The scheduler is already computing an eligibility matrix (which hosts accept which flavors or images).
 
     It computes one at a time, so that these dry runs cannot crowd out real requests.
     """

@@ -50,10 +50,10 @@ class FreeHardware:
 
 @dataclass(frozen=True, slots=True)
 class Fitted:
-    """The hardware assigned to a guest.
+    """The NUMA cells and PCI devices that a host assigns to a guest.
 
-    topology: with host cells and CPUs filled in. devices: for each PCI request the pools and numbers of its devices.
-    left: the host's free hardware afterwards.
+    topology: the guest's NUMA topology with host cells and CPUs filled in. devices: for each PCI request, the pools
+    that supply its devices, with counts. left: the host's hardware that is still free afterwards.
     """
 
     topology: GuestTopology | None
@@ -81,10 +81,10 @@ def fit(
     providers: Mapping[str, Sequence[str]] | None = None,
     pack: bool = False,
 ) -> Fitted | Misfit | NoDevice:
-    """Assign hardware to the guest, or return the reason why it does not fit.
+    """Assign NUMA cells and PCI devices to a guest, or return the reason why it does not fit the host.
 
-    limits: allocation ratios (see `numa.fit`). providers: PCI request id to the resource providers from which its
-    devices must come. pack: prefer NUMA cells that are in use.
+    room: the host's free hardware. limits: CPU and memory allocation ratios. providers: maps a PCI request id to the
+    resource providers that must supply its devices. pack: prefer NUMA cells that are already in use.
     """
     if guest.topology is None:
         taken = pci.allocate(room.pools, guest.requests, None, providers)

@@ -1,7 +1,8 @@
 """Resource requests of Neutron ports, such as minimum bandwidth, and the providers that satisfy them.
 
-An interface is a dictionary (`compute.servers.boot_networks`). Its `resource_request` is as Neutron shows it. Its
-`allocation` names the resource provider that supplies the resources, or one provider per request group.
+The functions take one network interface of a server, as the dictionary that `compute.servers.boot_networks` builds. Its
+key `resource_request` is the Neutron port's field of that name. Its key `allocation` names the resource provider that
+supplies the resources, or one provider per request group.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ Resources = dict[str, dict[str, int]]
 
 
 def get_request_groups(entry: Mapping[str, Any]) -> list[ResourceGroup]:
-    """Return the Placement request groups of an interface's port.
+    """Return the Placement request groups of the Neutron port of `entry`, a server's network interface.
 
     Neutron's `resource_request` holds a list of groups or, in its older form, a single group whose suffix is the port
     id.
@@ -29,9 +30,10 @@ def get_request_groups(entry: Mapping[str, Any]) -> list[ResourceGroup]:
 
 
 def with_allocation(entry: dict[str, Any], mappings: Mapping[str, Sequence[str]]) -> dict[str, Any]:
-    """Return the interface with `allocation` set to the chosen providers; unchanged if it requests no resources.
+    """Return the network interface `entry` with `allocation` set to its port's resource providers.
 
-    mappings: the providers by request group suffix, from the claimed allocation request.
+    The interface is unchanged if its port requests no resources. mappings: the providers by request group suffix, from
+    the allocation request that was claimed in Placement.
     """
     names = [group.requester for group in get_request_groups(entry)]
     providers = {name: mappings[name][0] for name in names if mappings.get(name)}
@@ -43,7 +45,7 @@ def with_allocation(entry: dict[str, Any], mappings: Mapping[str, Sequence[str]]
 
 
 def get_allocated(entry: Mapping[str, Any]) -> Resources:
-    """Return the resources allocated to an interface's port, by resource provider and resource class."""
+    """Return the resources allocated to the port of the network interface `entry`, by provider and class."""
     allocation = entry.get("allocation") or {}
     resources: Resources = {}
     for group in get_request_groups(entry):

@@ -1,4 +1,4 @@
-"""The single-row table in which top-level (API) services publish their transport URL to the cells."""
+"""The single-row table that tells the cells the transport URL of the top-level (API) message broker."""
 
 import sqlalchemy as sa
 

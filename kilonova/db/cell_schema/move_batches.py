@@ -1,4 +1,7 @@
-"""The table of batch migrations of a host's servers, such as a drain. A batch has its workflow's uuid."""
+"""The table of move batches: operations that migrate all servers off a host, such as a drain.
+
+A batch has the same uuid as the workflow that runs it.
+"""
 
 import sqlalchemy as sa
 

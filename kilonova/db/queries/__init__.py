@@ -1,1 +1,1 @@
-"""Queries of the API database and the cell databases, one module for each subject."""
+"""Queries of the API database and the cell databases, one module per resource or topic."""

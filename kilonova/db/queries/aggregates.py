@@ -115,7 +115,7 @@ def list_ids_for_host(database: Database, host: str) -> list[int]:
 
 
 def get_zones_from_other_aggregates(connection: Connection, hosts: Sequence[str], aggregate_id: int) -> dict[str, str]:
-    """Map each host to the availability zone that an aggregate other than `aggregate_id` gives it."""
+    """Return the availability zone of each of these hosts, ignoring the aggregate `aggregate_id`."""
     rows = connection.execute(_ZONES, {"b_hosts": list(hosts)})
     return {row.host: row.value for row in rows if row.aggregate_id != aggregate_id}
 

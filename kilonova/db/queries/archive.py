@@ -122,7 +122,7 @@ def purge(connection: Connection, before: datetime, limit: int) -> int:
 
 
 def list_mapped(connection: Connection, uuids: Sequence[str], cell: str) -> tuple[list[str], list[str]]:
-    """Return the servers that the API database maps to `cell`, and the subset that still counts against quota."""
+    """Return which of these servers the API database maps to `cell`, and which of them still count for quota."""
     rows = [row for row in connection.execute(_MAPPED, {"b_uuids": list(uuids)}) if row.cell_uuid == cell]
     return [row.instance_uuid for row in rows], [row.instance_uuid for row in rows if not row.queued_for_delete]
 

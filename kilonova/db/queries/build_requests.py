@@ -252,7 +252,7 @@ def set_cell(connection: Connection, uuid: str, cell: str) -> bool:
 
 
 def change_cell(connection: Connection, expected: Mapping, cell: str) -> bool:
-    """Remap a server to another cell. Returns False if its mapping no longer equals `expected`."""
+    """Point a server's instance mapping to another cell. Returns False if the mapping differs from `expected`."""
     row = connection.execute(_MAPPING_LOCKED, {"b_uuid": expected.uuid}).first()
     if row is None or _to_mapping(row) != expected:
         return False

@@ -55,7 +55,7 @@ class HostRow(NamedTuple):
 
 
 class ServerRow(NamedTuple):
-    """A server on a host."""
+    """A server as the web UI's overview of hosts shows it."""
 
     host: str
     id: str

@@ -178,7 +178,10 @@ _DELETE = compute_nodes.delete().where(compute_nodes.c.host == sa.bindparam("of_
 
 
 def count_build(connection: Connection, host: str, *, failed: bool) -> None:
-    """Count a failed build for the BuildFailureWeigher; a successful one resets the count."""
+    """Record the result of a build on a host: a failure increments its failed-build count, a success resets it.
+
+    The BuildFailureWeigher reads this count.
+    """
     connection.execute(_FAILED if failed else _BUILT, {"of_host": host})
 
 

@@ -35,7 +35,10 @@ def read(connection: Connection, uuid: str) -> Rows:
 
 
 def insert(connection: Connection, uuid: str, rows: Rows) -> None:
-    """Insert the rows of a server from another cell, with its task_state cleared. It must not exist here yet."""
+    """Insert the rows of a server that were read from another cell, with its task_state cleared.
+
+    The server must not exist in this cell yet.
+    """
     for table in _OWNERS:
         _insert(
             connection,

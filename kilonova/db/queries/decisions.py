@@ -71,7 +71,7 @@ class DecisionFilter:
 
 
 def insert(database: Database, decisions: Iterable[Decision]) -> None:
-    """Insert decisions in one transaction."""
+    """Insert records of scheduling decisions in one transaction."""
     rows = [(_to_row(decision), decision.servers) for decision in decisions]  # packed before the transaction begins
     with database.write() as connection:
         servers = []
@@ -125,7 +125,10 @@ def _delete_chunk(database: Database, upto: int) -> int:
 def list_summaries(
     database: Database, filters: DecisionFilter, limit: int, below: int | None = None
 ) -> list[DecisionSummary]:
-    """Return up to `limit` matching decisions, newest first. below: return only decisions with a smaller id."""
+    """Return up to `limit` summaries of the scheduling decisions that match `filters`, newest first.
+
+    below: return only decisions with a smaller id, for paging.
+    """
     statement = sa.select(*_LISTED).where(*_build_conditions(filters)).order_by(_D.id.desc()).limit(limit)
     if below is not None:
         statement = statement.where(_D.id < below)
@@ -151,25 +154,25 @@ def _build_conditions(filters: DecisionFilter) -> Iterator[sa.ColumnElement[bool
 
 
 def list_newest(database: Database, limit: int) -> list[Decision]:
-    """Return the full records of the newest `limit` decisions, newest first."""
+    """Return the full records of the newest `limit` scheduling decisions, newest first."""
     with database.read() as connection:
         return [unpack(data) for data in connection.execute(_LATEST, {"b_most": limit}).scalars()]
 
 
 def get(database: Database, decision_id: int) -> Decision | None:
-    """Return the full record of a decision by id, or None."""
+    """Return the full record of a scheduling decision by id, or None."""
     with database.read() as connection:
         return _read(connection, decision_id)
 
 
 def list_ids_for_server(database: Database, server: str, limit: int) -> Sequence[int]:
-    """Return the ids of the newest decisions about a server, newest first."""
+    """Return the ids of the latest scheduling decisions for a server, newest first."""
     with database.read() as connection:
         return list(connection.execute(_OF_SERVER, {"b_server": server, "b_most": limit}).scalars())
 
 
 def list_ids_for_request(database: Database, request_id: str, limit: int) -> Sequence[int]:
-    """Return the ids of the newest decisions of a request, newest first."""
+    """Return the ids of the latest scheduling decisions made for an API request, newest first."""
     with database.read() as connection:
         return list(connection.execute(_OF_REQUEST, {"b_request": request_id, "b_most": limit}).scalars())
 

@@ -52,7 +52,11 @@ MemberHost = tuple[str, str]
 
 
 class GroupRow(NamedTuple):
-    """A server group's policy. most: max_server_per_host. recorded: the hosts of all members are recorded."""
+    """A server group's id and policy.
+
+    most: the rule `max_server_per_host`. recorded: whether the API database has recorded the hosts of all the group's
+    members.
+    """
 
     id: int
     policy: str
@@ -61,7 +65,10 @@ class GroupRow(NamedTuple):
 
 
 def get_group(connection: Connection, uuid: str, *, lock: bool = False) -> GroupRow | None:
-    """Read a group, or None. lock: lock its row until the transaction ends."""
+    """Read a server group's policy, or None if the group does not exist.
+
+    lock: lock its row until the transaction ends.
+    """
     row = connection.execute(_GROUP_LOCKED if lock else _GROUP, {"b_uuid": uuid}).first()
     if row is None:
         return None
@@ -87,27 +94,27 @@ def list_member_page(connection: Connection, after: int) -> list[tuple[int, str,
 
 
 def list_for_servers(connection: Connection, servers: Collection[str]) -> set[MemberHost]:
-    """Return the recorded (server, host) pairs of these servers."""
+    """Return the (server, host) pairs recorded for these members of server groups."""
     return {(row[0], row[1]) for row in connection.execute(_HOSTS_OF, {"b_servers": list(servers)})}
 
 
 def add(connection: Connection, group_id: int, pairs: Iterable[MemberHost]) -> None:
-    """Record (server, host) pairs for a group."""
+    """Record the hosts of a server group's members, given as (server, host) pairs."""
     rows = [{"group_id": group_id, "instance_uuid": server, "host": host} for server, host in sorted(pairs)]
     if rows:
         connection.execute(_ADD, rows)
 
 
 def mark_recorded(connection: Connection, group_id: int) -> None:
-    """Set the group's flag that says the hosts of all its members are recorded."""
+    """Flag a server group as having the hosts of all its members recorded in the API database."""
     connection.execute(_RECORDED, {"b_id": group_id})
 
 
 def release(connection: Connection, servers: Collection[str]) -> None:
-    """Delete the recorded (server, host) pairs of these servers."""
+    """Delete the recorded hosts of these server group members, so that affinity checks ignore them."""
     connection.execute(_RELEASE, {"b_servers": list(servers)})
 
 
 def release_one(connection: Connection, pair: MemberHost) -> None:
-    """Delete one recorded (server, host) pair."""
+    """Delete the record that a server group member is on a host. pair: (server, host)."""
     connection.execute(_RELEASE_ONE, {"b_servers": [pair[0]], "b_host": pair[1]})

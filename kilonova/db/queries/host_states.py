@@ -26,10 +26,11 @@ CHUNK = 500  # values in one IN list; old SQLite versions support 999 variables
 
 
 class HostRow(msgspec.Struct, frozen=True):
-    """A hypervisor with its service. Memory in MiB, disk in GiB. uuid is also that of its resource provider.
+    """A compute node and its service, as the scheduler reads them. Memory is in MiB, disk in GiB.
 
-    Parsed JSON documents (cpu_info, stats …) can be shared between rows and must not be changed. numa_topology and
-    pci_stats are JSON text, which only requests that need it parse (`core.numa.serialization`, `core.pci.pools`).
+    uuid: of both the node and its resource provider. The parsed JSON fields (cpu_info, stats …) can be shared between
+    rows and must not be modified. numa_topology and pci_stats stay JSON text, and are parsed only for requests that
+    need them (`core.numa.serialization`, `core.pci.pools`).
     """
 
     uuid: str
@@ -246,7 +247,10 @@ def load_aggregates(api: Database) -> tuple[AggregateRow, ...]:
 
 
 def _to_host_row(cell_uuid: str, row: Any) -> HostRow:
-    """Convert a row of `_hosts`, whose columns are in the order of HostRow's fields, without the cell."""
+    """Convert a result row of the `_hosts` query to a HostRow, adding the cell's uuid.
+
+    The query's columns are in the order of HostRow's fields.
+    """
     uuid, *values = row
     for index, decode in _DECODERS_BY_POSITION:
         values[index] = decode(values[index])

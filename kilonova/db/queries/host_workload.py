@@ -1,4 +1,4 @@
-"""Queries of a host's servers and migrations, which prevent changing its availability zone or deleting it."""
+"""Queries of the servers and migrations on a host, checked before the host is deleted or changes its zone."""
 
 from __future__ import annotations
 

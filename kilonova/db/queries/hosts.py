@@ -38,7 +38,10 @@ class AgentSuperseded(Conflict):
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatResult:
-    """The result of a heartbeat. known: the agent is registered. restarted: its epoch is new."""
+    """The result of recording a compute agent's heartbeat.
+
+    known: the agent is registered. restarted: the heartbeat comes from a new process of the agent (it has a new epoch).
+    """
 
     known: bool
     restarted: bool = False
@@ -46,10 +49,10 @@ class HeartbeatResult:
 
 @dataclass(frozen=True, slots=True)
 class RegistrationResult:
-    """The result of registering an agent's hosts, as lists of host names.
+    """The result of registering a compute agent's hosts, as lists of host names.
 
-    refused: the hosts in `others`, and hosts whose name or node uuid conflicts with a registered compute node. others:
-    (host, agent) for hosts that another live agent serves.
+    others: (host, agent) pairs for hosts that another live agent already serves. refused: the hosts that were not
+    registered: those in `others`, and those whose name or node uuid conflicts with an existing compute node.
     """
 
     new: tuple[str, ...]
@@ -87,7 +90,11 @@ _DISABLED = sa.select(services.c.host).where(*_SERVED, services.c.disabled.is_(T
 
 
 def record_heartbeat(db: Database, agent: str, epoch: int) -> HeartbeatResult:
-    """Record an agent's heartbeat. Raises AgentSuperseded if a process with a newer epoch has the same agent id."""
+    """Record a compute agent's heartbeat.
+
+    epoch: identifies the agent's process, and grows with each restart. Raises AgentSuperseded if a newer process uses
+    the same agent id.
+    """
     values = {"agent": agent, "seen": epoch, "now": clock.utcnow()}
     with db.write() as connection:
         if connection.execute(_HEARTBEAT, values).rowcount:
@@ -230,11 +237,13 @@ def register(
     enable: bool = True,
     down_time: float | None = None,
 ) -> RegistrationResult:
-    """Create or update an agent and up to 500 of its hosts in one transaction.
+    """Create or update a compute agent and up to 500 of its hosts in one transaction.
 
-    nodes: values of compute_nodes with the keys host, uuid and those in `_REPORTED`. enable: whether services of new
-    hosts start enabled. down_time: seconds without heartbeat after which hosts of another agent can be taken over;
-    None: at once. Raises AgentSuperseded.
+    epoch: identifies the agent's process, and grows with each restart. nodes: for each host, the compute_nodes values
+    host, uuid and the columns in `_REPORTED`. enable: whether services of new hosts start enabled. down_time: seconds
+    without a heartbeat after which another agent's hosts can be taken over; None means at once.
+
+    Raises AgentSuperseded if a newer process uses the same agent id.
     """
     for attempt in (1, 2):
         try:
@@ -284,7 +293,11 @@ def _belongs_to_other(row: Any, agent: str, now: datetime, down_time: float | No
 
 
 def _check_identities(connection: Connection, nodes: Sequence[Mapping[str, Any]]) -> tuple[set[str], set[str]]:
-    """Return (hosts whose name or uuid conflicts with a registered node, hosts already registered as is)."""
+    """Compare the names and uuids of reported compute nodes with the registered nodes.
+
+    Returns the hosts that conflict with a registered node, and the hosts already registered with the same name and
+    uuid.
+    """
     reported = {node["host"]: node["uuid"] for node in nodes}
     owners = {uuid: host for host, uuid in reported.items()}
     existing = {}
@@ -347,7 +360,7 @@ _AGENT_OF = (
 
 
 class HostAgent(NamedTuple):
-    """The agent process that serves a host: its bus address and epoch.
+    """The compute agent that serves a host: its message bus address, and its epoch, which grows with each restart.
 
     alive: its last heartbeat is recent. up: it is alive, and the host is not forced down.
     """

@@ -1,7 +1,8 @@
 """Queries of the workflow journal, for the API database and every cell database.
 
-Every write of a running workflow is fenced: it is conditional on the owner and the epoch, and raises LostWorkflow if it
-matches no row. Leases and deadlines use the database's clock. The contents of the log are defined by `workflows`.
+A running workflow's row is written only if its owning conductor and its epoch (a counter of ownership changes) still
+match; otherwise LostWorkflow is raised. Leases and deadlines use the database's clock. The package `workflows` defines
+the contents of a workflow's log.
 """
 
 from __future__ import annotations
@@ -39,9 +40,10 @@ CELL = JournalTables(cell_schema.workflows, cell_schema.workflow_events, cell_sc
 
 
 class Row(NamedTuple):
-    """A row of the `workflows` table.
+    """A workflow as stored in the `workflows` table.
 
-    wake_in: milliseconds until the deadline, negative if it has passed. eventful: events are stored for its subject.
+    wake_in: milliseconds until its deadline, negative if that has passed. eventful: whether events are waiting for the
+    workflow's subject (usually a server).
     """
 
     id: str
@@ -83,8 +85,8 @@ class WorkflowSummary(NamedTuple):
 def insert(connection: Connection, tables: JournalTables, new: NewWorkflow, *, held: bool = False) -> bool:
     """Insert a workflow in the caller's transaction, unless its id exists. Returns whether it was inserted.
 
-    Notify a conductor after the commit (cast `wake_workflow`). Otherwise the orphan poll finds the workflow after about
-    two seconds. held: do not run it before `release`.
+    After the commit, the caller should cast `wake_workflow` to a conductor; otherwise the conductors' poll for unowned
+    workflows finds it after about two seconds. held: do not run the workflow until `release` is called.
     """
     moment = clock.utcnow()
     values = {
@@ -107,21 +109,21 @@ def insert(connection: Connection, tables: JournalTables, new: NewWorkflow, *, h
 
 
 def hold(connection: Connection, tables: JournalTables, new: NewWorkflow, seconds: float) -> None:
-    """Insert a workflow in the `held` state. A conductor runs it after `seconds` unless it is discarded.
+    """Insert a workflow with a delayed start (state `held`): a conductor runs it after `seconds`.
 
-    `release` lets it run earlier.
+    Until then, `release` starts it early and `discard` deletes it.
     """
     insert(connection, tables, new, held=True)
     postpone(connection, tables, new.id, seconds)
 
 
 def postpone(connection: Connection, tables: JournalTables, workflow: str, seconds: float) -> None:
-    """Set the deadline of a held workflow to `seconds` from now."""
+    """Delay the start of a held (not yet started) workflow until `seconds` from now."""
     _set_deadline(connection, tables, seconds, get_statements(connection.dialect.name, tables).hold, b_id=workflow)
 
 
 def end_holds(connection: Connection, tables: JournalTables) -> None:
-    """Expire the deadlines of all held workflows, so that conductors run them."""
+    """Make all workflows with a delayed start (state `held`) due now, so that conductors run them."""
     _set_deadline(connection, tables, -1.0, get_statements(connection.dialect.name, tables).end_holds)
 
 
@@ -130,7 +132,7 @@ def _set_deadline(connection: Connection, tables: JournalTables, seconds: float,
 
 
 def release(connection: Connection, tables: JournalTables, workflow: str, new: NewWorkflow | None = None) -> bool:
-    """Let a held workflow run. Returns False if it is no longer held.
+    """Let a workflow with a delayed start (state `held`) run now. Returns False if it is no longer held.
 
     new: if given, its parameters replace the stored ones.
     """
@@ -142,12 +144,15 @@ def release(connection: Connection, tables: JournalTables, workflow: str, new: N
 
 
 def discard(connection: Connection, tables: JournalTables, workflow: str) -> bool:
-    """Delete a held workflow; False if it is not held."""
+    """Delete a workflow whose start is still delayed (state `held`). Returns False if it is in another state."""
     return connection.execute(get_statements(connection.dialect.name, tables).discard, {"b_id": workflow}).rowcount == 1
 
 
 def list_live(connection: Connection, tables: JournalTables, subject: str) -> list[WorkflowSummary]:
-    """Return the unfinished workflows of a subject (usually a server), including held ones, oldest first."""
+    """Return the unfinished workflows of a subject (usually a server uuid), oldest first.
+
+    Workflows whose start is delayed (state `held`) are included.
+    """
     rows = connection.execute(get_statements(connection.dialect.name, tables).live_of, {"b_subject": subject})
     return [WorkflowSummary(*row) for row in rows]
 
@@ -155,7 +160,10 @@ def list_live(connection: Connection, tables: JournalTables, subject: str) -> li
 def add_event(
     connection: Connection, tables: JournalTables, subject: str, name: str, key: str, payload: dict[str, Any]
 ) -> bool:
-    """Store an event for the subject's unfinished workflows. Returns False, storing nothing, if it has none."""
+    """Store an event for the unfinished workflows of `subject` (usually a server uuid) to consume.
+
+    Returns False, and stores nothing, if there is no such workflow.
+    """
     values = {"b_subject": subject, "name": name, "key": key, "payload": json.dump_str(payload), "at": clock.utcnow()}
     return connection.execute(get_statements(connection.dialect.name, tables).add_event, values).rowcount == 1
 
@@ -172,7 +180,7 @@ def is_cancelled(connection: Connection, tables: JournalTables, subject: str, wo
 
 
 def list_not_succeeded(connection: Connection, tables: JournalTables, subject: str) -> list[WorkflowSummary]:
-    """Return the subject's workflows that are unfinished, undone or failed, oldest first.
+    """Return the unfinished, rolled-back and failed workflows of `subject` (usually a server), oldest first.
 
     Workflows that ended long ago are missing, because `prune` deletes them.
     """
@@ -204,7 +212,11 @@ class Journal:
         return None if row is None else Row(*row)
 
     def take_ownership(self, connection: Connection, row: Row, *, state: str, step: int, log: str) -> int:
-        """Become the owner of a claimed workflow and write its first state. Returns its epoch. Raises LostWorkflow."""
+        """Make this conductor the owner of a workflow locked by `claim`, and write its state, step and log.
+
+        Returns the workflow's ownership epoch, which later writes must pass. Raises LostWorkflow if another conductor
+        has taken the workflow.
+        """
         values = {
             "b_id": row.id,
             "b_epoch": row.epoch,
@@ -231,7 +243,11 @@ class Journal:
         wake_ms: int | None = None,
         error: str | None = None,
     ) -> None:
-        """Write a workflow's state if this conductor still owns it at this epoch. Raises LostWorkflow."""
+        """Save a workflow's progress, if this conductor still owns it.
+
+        epoch: the ownership counter that `take_ownership` returned. Raises LostWorkflow if another conductor has taken
+        over.
+        """
         values = {
             "b_id": workflow,
             "me": self.me,
@@ -252,16 +268,16 @@ class Journal:
         return None if row is None else Row(*row)
 
     def list_events(self, connection: Connection, subject: str) -> list[StoredEvent]:
-        """Return the stored events of a subject, oldest first."""
+        """Return the events stored for the workflows of `subject` (usually a server), oldest first."""
         return [StoredEvent(*row) for row in connection.execute(self._statements.events, {"b_subject": subject})]
 
     def consume(self, connection: Connection, ids: Sequence[int]) -> None:
-        """Delete events by id."""
+        """Delete stored workflow events by id, once a workflow has handled them."""
         if ids:
             connection.execute(self._statements.consume, {"ids": list(ids)})
 
     def delete_events(self, connection: Connection, subject: str, *, keep: Iterable[str] = ()) -> None:
-        """Delete the subject's events, except those whose name is in `keep`."""
+        """Delete the workflow events stored for `subject` (usually a server), except those named in `keep`."""
         kept_names = list(keep)
         values: dict[str, Any] = {"b_subject": subject} | ({"keep": kept_names} if kept_names else {})
         connection.execute(self._statements.forget_but if kept_names else self._statements.forget, values)
@@ -279,7 +295,7 @@ class Journal:
         return int(remaining_ms)
 
     def list_orphans(self, connection: Connection, limit: int) -> list[str]:
-        """Return the ids of workflows without a live owner, and of held ones whose deadline has passed."""
+        """Return the ids of workflows that need a conductor: no live one owns them, or their delayed start is due."""
         statements = (self._statements.unowned, self._statements.of_dead, self._statements.overdue)
         return [row[0] for statement in statements for row in connection.execute(statement, {"most": limit})]
 
@@ -288,13 +304,16 @@ class Journal:
         return [row[0] for row in connection.execute(self._statements.mine, {"me": self.me})]
 
     def list_parked_with_events(self, connection: Connection) -> list[str]:
-        """Return the ids of this conductor's parked workflows whose subject has events, to detect lost wake-ups."""
+        """Return the ids of this conductor's waiting (parked) workflows for which events are stored.
+
+        This detects lost wake-up messages.
+        """
         return [row[0] for row in connection.execute(self._statements.eventful, {"me": self.me})]
 
     def prune(self, connection: Connection, older_s: float, limit: int = 500) -> int:
         """Delete up to `limit` workflows that ended more than `older_s` seconds ago. Returns their number.
 
-        Also deletes events of the same age whose subject has no unfinished workflow.
+        Also deletes events of the same age, unless their subject (usually a server) has an unfinished workflow.
         """
         cutoff = clock.after(-older_s)
         connection.execute(self._statements.prune_events, {"cutoff": cutoff})

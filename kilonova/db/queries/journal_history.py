@@ -25,7 +25,7 @@ class WorkflowRecord(NamedTuple):
 
 
 def list_latest(database: Database, tables: JournalTables, subject: str, limit: int) -> list[WorkflowRecord]:
-    """Return the latest workflows of a subject, newest first."""
+    """Return up to `limit` of the latest workflows of `subject` (usually a server uuid), newest first."""
     with database.read() as connection:
         rows = connection.execute(_build_statement(tables.workflows), {"b_subject": subject, "most": limit})
         return [WorkflowRecord(*row) for row in rows]

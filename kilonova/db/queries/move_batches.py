@@ -17,10 +17,11 @@ UNFINISHED: Final = ("running", "paused", "cancelling")
 
 
 class Member(msgspec.Struct, frozen=True):
-    """A server in a move batch. Its status is "gone" if it was deleted or moved by someone else.
+    """One server in a batch migration off a host, such as a drain.
 
-    way: live or cold. destination: the target host, once known. reason: why the server waits or stays. busy_since: when
-    the batch began to wait for another action on the server to finish.
+    status: "gone" if the server was deleted or moved outside the batch. way: live or cold migration. destination: the
+    target host, once known. reason: why the server is waiting or was not moved. busy_since: when the batch began to
+    wait for another action on the server to finish.
     """
 
     server: str
@@ -71,27 +72,27 @@ def _encode(members: Sequence[Member]) -> str:
 
 
 def insert(connection: Connection, batch: Batch) -> None:
-    """Insert a batch."""
+    """Insert a move batch: the record of an operation that migrates all servers off a host."""
     connection.execute(_INSERT, msgspec.structs.asdict(batch) | {"servers": _encode(batch.servers)})
 
 
 def read(connection: Connection, uuid: str, *, lock: bool = False) -> Batch:
-    """Return a batch, which must exist. lock: lock its row until the transaction ends."""
+    """Return a move batch (such as a host drain), which must exist. lock: lock its row until the commit."""
     return _from_row(connection.execute(_LOCKED if lock else _BY_UUID, {"b_uuid": uuid}).first())
 
 
 def list_for_host(connection: Connection, host: str) -> list[Batch]:
-    """Return the batches of a host, oldest first."""
+    """Return the move batches (such as drains) of a host, oldest first."""
     return [_from_row(row) for row in connection.execute(_BY_HOST, {"b_host": host})]
 
 
 def delete_for_host(connection: Connection, host: str) -> None:
-    """Delete the batches of a host."""
+    """Delete the records of a host's move batches (such as drains)."""
     connection.execute(_DELETE, {"b_host": host})
 
 
 def set_members(connection: Connection, uuid: str, members: Sequence[Member]) -> None:
-    """Replace the servers of a batch."""
+    """Replace the list of servers that a move batch (such as a host drain) migrates."""
     connection.execute(_SET_MEMBERS, {"b_uuid": uuid, "v_servers": _encode(members)})
 
 

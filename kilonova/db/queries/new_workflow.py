@@ -13,12 +13,14 @@ class NoParams(msgspec.Struct, frozen=True):
 
 
 class ActionRecord(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The server action that a workflow carries out, stored in the journal with the workflow's parameters.
+    """The server action, such as a reboot, that a workflow carries out. It is stored with the workflow's parameters.
 
-    row: the action's name in the table of server actions. action, event: names of the instance action and its event.
-    host: the server's host when the action began. overrides: ids of the workflows that this one cancelled; None in
-    journals of release 0.1.0. answered: False until the API request has the response of the external service that it
-    calls (`compute.crash_safe_call`). sealed_token: the user's encrypted token (`workflows.steps.user_token`).
+    row: the action's name in the declarations of server actions. action, event: names of the instance action and its
+    event. host: the server's host when the action began.
+
+    overrides: ids of the workflows that this action cancelled; None if written by release 0.1.0. answered: False while
+    the API request still waits for an external service's response (`compute.journaled_call`). sealed_token: the user's
+    encrypted token (`workflows.steps.user_token`).
     """
 
     row: str = ""

@@ -39,7 +39,7 @@ class Usage(NamedTuple):
 
 
 class UsageDrift(NamedTuple):
-    """The amount to add to a usage row so that it matches the instance mappings.
+    """The correction to add to a stored quota usage, so that it matches the servers in the instance mappings.
 
     user_id: ALL_USERS for the project's total.
     """

@@ -185,7 +185,10 @@ def list_idle_on_hosts(connection: Connection, hosts: Sequence[str]) -> list[Idl
 
 
 def list_idle_page(connection: Connection, after: ServerUsageRow | None) -> list[ServerUsageRow]:
-    """Return the next page of idle servers after `after`, in the order of creation."""
+    """Return the next page of idle servers (no task_state, no unfinished workflow), in the order of creation.
+
+    after: the paging marker.
+    """
     created, id_ = (datetime(1970, 1, 1), 0) if after is None else (after.created_at, after.id)
     return [ServerUsageRow(*row) for row in connection.execute(_IDLE_PAGE, {"b_created": created, "b_id": id_})]
 
@@ -239,9 +242,10 @@ def list_rescued_since(connection: Connection, before: datetime) -> list[str]:
 
 
 def list_held_workflows(connection: Connection, before: datetime) -> list[tuple[str, str]]:
-    """Return (workflow, server) for workflows created before `before` and still held without a deadline.
+    """Return (workflow, server) for workflows created before `before` that still wait to be started.
 
-    Held workflows with a deadline are omitted, because the engine runs them when it passes.
+    Only workflows in the state `held` without a deadline count; the engine starts the others when their deadline
+    passes.
     """
     return [(row.id, row.subject) for row in connection.execute(_HELD, {"b_before": before})]
 
