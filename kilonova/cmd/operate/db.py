@@ -232,17 +232,17 @@ def _check_api(conf: Any, api: Database, repair: bool) -> list[TableCheck]:
 
 
 def _check_cell(database: Database, repair: bool) -> list[TableCheck]:
-    from kilonova.cells import denormalized_tables as cells_denormalized_tables
+    from kilonova.cells import denormalized_tables
     from kilonova.sql import denormalized_table_checks as derived
 
-    return derived.check(cells_denormalized_tables.list_cell_tables(database), repair=repair)
+    return derived.check(denormalized_tables.list_cell_tables(database), repair=repair)
 
 
 def _check_placement(database: Database, repair: bool) -> list[TableCheck]:
     from kilonova.placement.store import project_usages
-    from kilonova.sql import denormalized_table_checks as sql_denormalized_table_checks
+    from kilonova.sql import denormalized_table_checks
 
-    return sql_denormalized_table_checks.check(project_usages.derived_tables(database), repair=repair)
+    return denormalized_table_checks.check(project_usages.derived_tables(database), repair=repair)
 
 
 def _describe_revision(revision: str | None, known: list[str]) -> str:

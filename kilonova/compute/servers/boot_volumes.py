@@ -24,7 +24,7 @@ from kilonova.core import ids
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError, Unavailable
 from kilonova.core.server import BlockDevice, Server
-from kilonova.db.queries import build_requests as queries_build_requests
+from kilonova.db.queries import build_requests as request_queries
 from kilonova.db.queries import journal
 from kilonova.db.queries.build_requests import BuildRequest
 from kilonova.db.queries.new_workflow import NewWorkflow
@@ -56,15 +56,15 @@ def prepare(call: JournaledCall, build_requests: Sequence[BuildRequest], *, crea
     api, ctx = call.api, call.ctx
 
     def release_for_deleted(connection: Connection) -> None:
-        existing = queries_build_requests.get_mappings(connection, [request.server.uuid for request in build_requests])
+        existing = request_queries.get_mappings(connection, [request.server.uuid for request in build_requests])
         for request in build_requests:
             if request.server.uuid not in existing:
                 release_volumes_later(connection, api, ctx, request.server, request.devices, deleted=True)
 
     def remove(connection: Connection) -> None:
         for request in build_requests:
-            if queries_build_requests.delete_request(connection, request.server.uuid):
-                queries_build_requests.delete_unscheduled(connection, request.server.uuid)
+            if request_queries.delete_request(connection, request.server.uuid):
+                request_queries.delete_unscheduled(connection, request.server.uuid)
             release_volumes_later(connection, api, ctx, request.server, request.devices)
 
     try:

@@ -36,7 +36,7 @@ from kilonova.core.errors import Forbidden, Invalid, OverQuota
 from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
 from kilonova.core.server import BlockDevice, Server, ServerExtra
-from kilonova.db.queries import build_requests as queries_build_requests
+from kilonova.db.queries import build_requests as request_queries
 from kilonova.db.queries import journal
 from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 
@@ -349,10 +349,10 @@ def _store(
         if spec.group is not None and read_limits is not None:
             join(connection, read_limits, spec.group.uuid, [build_requests.uuid for build_requests in servers])
         build_requests = [
-            queries_build_requests.BuildRequest(item, extra, _copy_devices(devices.devices), list(request.tags))
+            request_queries.BuildRequest(item, extra, _copy_devices(devices.devices), list(request.tags))
             for item in servers
         ]
-        queries_build_requests.insert(connection, build_requests, msgspec.structs.replace(spec, num_instances=count))
+        request_queries.insert(connection, build_requests, msgspec.structs.replace(spec, num_instances=count))
         params = BootParams(tuple(item.uuid for item in servers), sealed_password=sealed)
         row = NewWorkflow(workflow, "boot", servers[0].uuid, params, ctx.to_message(), order)
         if calls_cinder:

@@ -28,7 +28,7 @@ from kilonova.conductor.reconcilers.idle_servers import find_idle_servers
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core.errors import KilonovaError
 from kilonova.db.queries import build_requests, reconciliation
-from kilonova.db.queries import leak_evidence as queries_leak_evidence
+from kilonova.db.queries import leak_evidence as evidence_queries
 
 LOG = logging.getLogger(__name__)
 
@@ -106,11 +106,11 @@ def _find_unknown(api: ApiContext, consumers: list[str]) -> set[str]:
     unknown = {uuid for uuid, row in find_idle_servers(api, consumers).items() if row is None}
     for cell in api.cells.list_all():
         with cell.database.read() as connection:
-            unknown -= queries_leak_evidence.find_migrations(connection, sorted(unknown))
+            unknown -= evidence_queries.find_migrations(connection, sorted(unknown))
     if not unknown:
         return unknown
     with api.cells.api.read() as connection:
-        requested = queries_leak_evidence.find_in_failed_boots(connection, unknown)
+        requested = evidence_queries.find_in_failed_boots(connection, unknown)
     return unknown - (requested - leak_evidence.filter_mapped(api, requested))
 
 

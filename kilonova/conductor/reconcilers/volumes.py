@@ -25,7 +25,7 @@ from kilonova.conductor.reconcilers.idle_servers import find_idle_servers, is_de
 from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 from kilonova.core import states
 from kilonova.db.queries import block_devices, hosts, reconciliation
-from kilonova.db.queries import leak_evidence as queries_leak_evidence
+from kilonova.db.queries import leak_evidence as evidence_queries
 from kilonova.db.queries.reconciliation import ServerStateRow, VolumeAttachmentRow
 
 _INCOMPLETE_STATUSES = ("reserved", "attaching")
@@ -130,7 +130,7 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
     server, own = attachment["instance"], set[tuple[str, str]]()
     for cell in api.cells:
         with cell.database.read() as connection:
-            if queries_leak_evidence.get_last_migration_hosts(connection, server):
+            if evidence_queries.get_last_migration_hosts(connection, server):
                 own |= reconciliation.get_attachments(connection, [server])
     listed = api.volumes.list_attachments(None, all_tenants=True, volume_id=attachment["volume_id"]) if own else []
     return any((server, entry["id"]) in own and entry["status"] == "attached" for entry in listed)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from kilonova.db.api_schema.aggregates import aggregate_hosts, aggregate_metadata, aggregates
 from kilonova.db.api_schema.api_transport_url import region
-from kilonova.db.api_schema.build_requests import build_requests, request_specs
 from kilonova.db.api_schema.decisions import scheduler_decision_servers, scheduler_decisions
 from kilonova.db.api_schema.flavors import flavor_extra_specs, flavor_projects, flavors
 from kilonova.db.api_schema.keypairs import key_pairs
 from kilonova.db.api_schema.mappings import cell_mappings, host_mappings, instance_mappings
 from kilonova.db.api_schema.metadata import metadata
 from kilonova.db.api_schema.quotas import project_user_quotas, quota_classes, quota_locks, quota_usages, quotas
+from kilonova.db.api_schema.scheduling_requests import build_requests, request_specs
 from kilonova.db.api_schema.server_groups import (
     instance_group_host,
     instance_group_member,

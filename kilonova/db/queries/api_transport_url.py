@@ -5,14 +5,14 @@ from __future__ import annotations
 import sqlalchemy as sa
 
 from kilonova.core import clock
-from kilonova.db.api_schema import api_transport_url
+from kilonova.db.api_schema import region
 from kilonova.sql.engine import Database
 
 _ROW = 1
-_READ = sa.select(api_transport_url.c.transport_url).where(api_transport_url.c.id == _ROW)
+_READ = sa.select(region.c.transport_url).where(region.c.id == _ROW)
 _CHANGE = (
-    api_transport_url.update()
-    .where(api_transport_url.c.id == _ROW)
+    region.update()
+    .where(region.c.id == _ROW)
     .values(transport_url=sa.bindparam("b_url"), updated_at=sa.bindparam("b_now"))
 )
 
@@ -33,7 +33,7 @@ def publish_transport_url(db: Database, url: str) -> None:
         with db.write() as connection:
             if not connection.execute(_CHANGE, values).rowcount:
                 row = {"id": _ROW, "transport_url": url, "created_at": clock.utcnow()}
-                connection.execute(api_transport_url.insert(), row)
+                connection.execute(region.insert(), row)
     except sa.exc.IntegrityError:  # another process has inserted the row at the same time
         with db.write() as connection:
             connection.execute(_CHANGE, values)

@@ -40,7 +40,7 @@ from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.request_spec import GroupSpec, RequestSpec, Selection
 from kilonova.core.server import Server
 from kilonova.db.queries import actions, block_devices, journal, servers
-from kilonova.db.queries import build_requests as queries_build_requests
+from kilonova.db.queries import build_requests as request_queries
 from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.workflows.create.build_parameters import Build
@@ -111,16 +111,14 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
     if not run.order.answered:
         return Done(BootState(fault={"code": 500, "text": RequestLost().text}))
     run.on_fenced(lambda: _release_unused_claims(api, uuids), at_end=True)
-    pending = queries_build_requests.get_many(api.cells.api, uuids)
+    pending = request_queries.get_many(api.cells.api, uuids)
     placed = _find_in_cells(api, pending)
     if run.epoch > 1 or run.tries:  # an earlier call may have claimed hosts without storing them
         _release_claims(api, [uuid for uuid in uuids if uuid not in placed])
     unplaced = [uuid for uuid in uuids if uuid in pending and uuid not in placed]
     if not unplaced:
         return Done(BootState(placed))
-    specs = queries_build_requests.get_specs(api.cells.api, unplaced[:1]) or queries_build_requests.get_specs(
-        api.cells.api, unplaced
-    )
+    specs = request_queries.get_specs(api.cells.api, unplaced[:1]) or request_queries.get_specs(api.cells.api, unplaced)
     if not specs:  # all servers were deleted meanwhile
         return Done(BootState(placed))
     spec = next(iter(specs.values()))
@@ -149,7 +147,7 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
 
 
 def _find_in_cells(
-    api: ApiContext, pending: Mapping[str, queries_build_requests.BuildRequest]
+    api: ApiContext, pending: Mapping[str, request_queries.BuildRequest]
 ) -> dict[str, tuple[Selection, ...]]:
     """Return the hosts of servers that already exist in a cell, even as deleted, although a build request remains.
 
@@ -180,9 +178,9 @@ def _add_member_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
 def hand_over(api: ApiContext, run: BootRun) -> Done[BootState]:
     """Move every server to its host's cell, or to cell0 when it has no host. Servers deleted meanwhile are removed."""
     selections, fault = run.state.selections, run.state.fault
-    pending = queries_build_requests.get_many(api.cells.api, run.params.servers)
-    specs = queries_build_requests.get_specs(api.cells.api, list(pending))
-    by_cell: dict[str, list[queries_build_requests.BuildRequest]] = {}
+    pending = request_queries.get_many(api.cells.api, run.params.servers)
+    specs = request_queries.get_specs(api.cells.api, list(pending))
+    by_cell: dict[str, list[request_queries.BuildRequest]] = {}
     for uuid, request in pending.items():
         if uuid in specs and (uuid in selections or fault is not None):  # else deleted meanwhile
             by_cell.setdefault(_get_cell(selections.get(uuid)), []).append(request)
@@ -210,7 +208,7 @@ def _insert_servers(
     api: ApiContext,
     run: BootRun,
     cell: str,
-    build_requests: list[queries_build_requests.BuildRequest],
+    build_requests: list[request_queries.BuildRequest],
     selections: Mapping[str, tuple[Selection, ...]],
     specs: dict[str, RequestSpec],
     fault: dict[str, Any] | None,
@@ -306,7 +304,7 @@ def _get_sealed_password(api: ApiContext, run: BootRun) -> str | None:
 
 
 def _insert_failed(
-    connection: Connection, ctx: Context, request: queries_build_requests.BuildRequest, fault: dict[str, Any]
+    connection: Connection, ctx: Context, request: request_queries.BuildRequest, fault: dict[str, Any]
 ) -> None:
     """Insert a server without a host, in ERROR, with a fault and a failed instance action."""
     server = msgspec.structs.replace(request.server, vm_state=states.ERROR, task_state=None)
@@ -338,7 +336,7 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
     uuids = run.params.servers
     mapped: set[str] = set()
     with api.cells.api.write() as connection:
-        mappings = queries_build_requests.get_mappings(connection, uuids)
+        mappings = request_queries.get_mappings(connection, uuids)
         for uuid in uuids:
             mapping = mappings.get(uuid)
             if mapping is None:
@@ -347,8 +345,8 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
             if mapping.cell_uuid is not None:
                 if mapping.cell_uuid == cell:  # set by an earlier try
                     mapped.add(uuid)
-            elif queries_build_requests.delete_request(connection, uuid):
-                queries_build_requests.set_cell(connection, uuid, cell)
+            elif request_queries.delete_request(connection, uuid):
+                request_queries.set_cell(connection, uuid, cell)
                 mapped.add(uuid)
                 if cell == CELL0:
                     connection.announce(uuid)
@@ -396,7 +394,7 @@ def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
     fault = {"code": 500, "text": failure.text}
     uuids = run.params.servers
     LOG.error("Failed to schedule instances %s: %s", ", ".join(uuids), failure.text)
-    pending = queries_build_requests.get_many(api.cells.api, uuids)
+    pending = request_queries.get_many(api.cells.api, uuids)
     selections = run.state.selections
     if pending:
         _insert_servers(api, run, CELL0, list(pending.values()), {}, {}, fault)
@@ -416,7 +414,7 @@ def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
 def _get_mapped_cells(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
     """Return the cell uuid by server uuid, for the servers that are mapped to a cell other than cell0."""
     with api.cells.api.read() as connection:
-        mappings = queries_build_requests.get_mappings(connection, uuids)
+        mappings = request_queries.get_mappings(connection, uuids)
     return {uuid: row.cell_uuid for uuid, row in mappings.items() if row.cell_uuid and row.cell_uuid != CELL0}
 
 

@@ -33,8 +33,8 @@ def list_service_addresses(network: Network) -> tuple[Interface, ...]:
         for address in ipv6
         if address.network.num_addresses > 2 and not (address.is_multicast or address.ip.is_unspecified)
     ]
-    return (ip_interface(device_names.SERVICE_IPV4),)
-    *([ip_interface(f"{device_names.SERVICE_IPV6}/64")] if ipv6 else []), *usable
+    link_local = [ip_interface(f"{device_names.SERVICE_IPV6}/64")] if ipv6 else []
+    return ip_interface(device_names.SERVICE_IPV4), *link_local, *usable
 
 
 def describe(network: Network) -> Namespace:
