@@ -31,10 +31,12 @@ class SupervisorUnreachable(NamespaceError):
 
 
 class RootlessNamespace:
-    """A client for the rootless namespace that belongs to a state directory.
+    """A client for the rootless (user) namespace in which a cloud runs its networks, libvirt and guests.
 
-    In its methods, `netns` names a network namespace created inside with `ip netns add`; None is the outer one. Each
-    operation restarts the supervisor if it has died, and raises NamespaceError if it fails.
+    There is one namespace per state directory. The methods' parameter `netns` names a network namespace created inside
+    it with `ip netns add`; None means its main network namespace.
+
+    Each operation restarts the namespace's supervisor process if that has died, and raises NamespaceError on failure.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -55,7 +57,7 @@ class RootlessNamespace:
         return self
 
     def repair(self) -> None:
-        """Start the supervisor and the uplink unless they are running. The supervisor starts the other daemons."""
+        """Start the namespace's supervisor and uplink (slirp4netns) if needed. The supervisor starts other daemons."""
         if self._destroyed or not self.directory.exists():
             raise NamespaceError(f"The namespace of the guests in {self.directory} has been removed.")
         processes.reap()
@@ -105,7 +107,7 @@ class RootlessNamespace:
         return dict(self._request("daemons"))
 
     def get_pids(self) -> dict[str, int]:
-        """Return the process ids of all daemons, the supervisor (as "keeper") and the uplink, by name."""
+        """Return process ids by name: of all daemons, the supervisor (key "keeper") and the slirp4netns uplink."""
         return self.list_daemons() | {
             name: process.pid for name in ("keeper", "uplink") if (process := self._find_process(name))
         }
@@ -124,7 +126,7 @@ class RootlessNamespace:
         return socket.socket(fileno=self._request("connect", host=host, port=port, netns=netns, timeout=timeout))
 
     def open_link_events(self) -> socket.socket:
-        """Return a netlink socket that reports added, changed and deleted links of the outer network namespace."""
+        """Return a netlink socket that reports link changes in the rootless namespace's main network namespace."""
         return socket.socket(fileno=self._request("link_events"))
 
     def build_start_error(self, name: str) -> NamespaceError:

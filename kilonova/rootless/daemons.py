@@ -1,4 +1,4 @@
-"""Starts and restarts the daemons of the rootless namespace. Their state is in files, for the next supervisor."""
+"""Starts and restarts the daemons of the rootless namespace. Their state is in files, to survive a crash."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _RESTART_INTERVAL = 1.0  # seconds from one start of a daemon to the next, at le
 
 
 def get_namespace_file(netns: str | None) -> Path:
-    """Return the file of a named network namespace, or of the outer network namespace for None."""
+    """Return the file of a named network namespace; for None, that of the rootless namespace's main one."""
     return Path("/run/netns", netns) if netns else OUTER_NETWORK
 
 
@@ -29,7 +29,7 @@ def _get_record_path(name: str) -> Path:
 
 
 class Daemons:
-    """The supervised daemons of the rootless namespace, each with a spec file and a process record."""
+    """The supervised daemons of the rootless namespace. Files hold each daemon's command and process id."""
 
     def __init__(self, layout: Layout) -> None:
         self._layout = layout

@@ -61,9 +61,10 @@ class Libvirtd:
 
 
 def start(namespace: RootlessNamespace, name: str, number: int, home: Path, *, kvm: bool = False) -> Libvirtd:
-    """Start the daemon of the host with this name and number (from 1), unless it runs, and wait for its socket.
+    """Start a compute host's libvirt daemon in the rootless namespace if needed, and wait for its socket.
 
-    `home` gets the folders `libvirt`, with the definitions and saved states of guests, and `cache`, with QEMU's logs.
+    name, number: the host's name and its index, counted from 1. home: the directory for the subdirectories `libvirt`
+    (definitions and saved states of guests) and `cache` (QEMU's logs).
     """
     config, runtime, sockets = _get_folders(namespace, number)
     if not runtime.exists() and not count_guests(
@@ -173,9 +174,10 @@ def _restrict_drivers(folder: Path) -> dict[str, Path]:
 
 
 def _list_files_to_hide(kvm: bool) -> list[str]:
-    """List the unused emulators and devices to hide from libvirt, which takes seconds to probe each emulator.
+    """List the unused emulators to hide from libvirt, plus /dev/kvm if `kvm` is false.
 
-    With a /dev/kvm that opens but does not work, it would even discard the result at every use.
+    libvirt takes seconds to probe each emulator. If /dev/kvm opens but does not work, libvirt even repeats the probe at
+    every use.
     """
     emulators = {
         file.resolve() for folder in get_search_path().split(":") for file in Path(folder).glob("qemu-system-*")

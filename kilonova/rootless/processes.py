@@ -52,7 +52,7 @@ def find(pid: int) -> Process | None:
 
 
 def read_record(record: Path) -> Process | None:
-    """Return the process in a record file that `start` wrote, whether or not it is still running."""
+    """Return the process named in a PID file written by `start`, whether or not it is still running."""
     try:
         return Process(*json.loads(record.read_text()))
     except (FileNotFoundError, ValueError, TypeError):
@@ -60,15 +60,15 @@ def read_record(record: Path) -> Process | None:
 
 
 def find_running(record: Path) -> Process | None:
-    """Return the process in a record file that `start` wrote, or None if it is no longer running."""
+    """Return the process named in a PID file written by `start`, or None if it is no longer running."""
     process = read_record(record)
     return process if process and process.is_running() else None
 
 
 def start(argv: Sequence[str], record: Path, log: Path, env: Mapping[str, str], fds: Sequence[int] = ()) -> None:
-    """Start a program in a session of its own.
+    """Start a program in a new session, and write its PID file to the path `record`.
 
-    A shell holds the program back until the record is written, so a caller that is killed leaves no unknown process.
+    The program does not run until that file is written, so killing the caller leaves no untracked process.
     """
     with log.open("ab") as output:
         child = subprocess.Popen(

@@ -38,7 +38,7 @@ _IPV4_SWITCHES = ("ip_forward", "conf/all/route_localnet", "conf/default/route_l
 
 
 def _enter(netns: str | None) -> None:
-    """Move the calling thread, which ends with its request, to a named network namespace."""
+    """Move the calling thread into a named network namespace. The thread exits after its request."""
     if netns:
         with get_namespace_file(netns).open("rb") as namespace:
             if _LIBC.setns(namespace.fileno(), _CLONE_NEWNET):
@@ -73,7 +73,10 @@ def _open_link_events() -> socket.socket:
 
 
 def _prepare(layout: Layout) -> None:
-    """Set up newly created namespaces. If the supervisor dies before the last line, they are destroyed."""
+    """Set up the mounts and networking of a newly created rootless namespace, and mark it as ready.
+
+    If the supervisor dies before that, the namespace is destroyed.
+    """
     _run(["mount", "-n", "-t", "tmpfs", "-o", "mode=755", "yard", "/run"])
     for folder in (PRIVATE, Path("/run/netns"), Path("/run/lock")):
         folder.mkdir()

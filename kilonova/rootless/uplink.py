@@ -1,7 +1,8 @@
-"""Outbound connectivity for the rootless namespace: slirp4netns turns its packets into ordinary connections.
+"""Outbound connectivity for the rootless namespace, through the user-mode network stack slirp4netns.
 
-It takes no address or route from the machine and keeps rereading /etc/resolv.conf. So it can start offline, and follows
-a laptop to another network. Its tap device belongs to the namespace and keeps its routes if the process dies.
+slirp4netns needs no address or route from the machine and keeps rereading /etc/resolv.conf. So it can start offline,
+and keeps working when a laptop changes networks. The tap device belongs to the namespace and keeps its routes if
+slirp4netns dies.
 """
 
 from __future__ import annotations

@@ -1,11 +1,14 @@
-"""The change log: the providers that each write transaction changed, from which readers update their snapshots.
+"""The change log: a table of the resource providers that each transaction changed, for updating caches.
 
-The log has 64 slots, each with a revision counter (the table `change_heads`). A connection always writes to the same
-slot. As its last statement, a transaction increments the slot's counter and appends its changes under the new revision.
-The lock on the counter's row serializes the transactions of a slot, so they commit in the order of their revisions, and
-a reader that remembers the revision of each slot cannot miss a transaction that commits late. Readers compare the sum
-of all counters, with one cheap query, and read the log only if it has changed. Old entries are deleted; a reader that
-would need them reads everything again.
+The log is split into 64 partitions, called slots, each with a revision counter (the table `change_heads`). A connection
+always writes to the same slot.
+
+As its last statement, a transaction increments the slot's counter and appends its changes under the new revision. The
+counter's row lock makes the transactions of a slot commit in revision order. So a reader that remembers the revision of
+each slot cannot miss a transaction that commits late.
+
+Readers poll the sum of all counters with one cheap query, and read the log only if the sum has changed. Old log entries
+are deleted; a reader that still needs them reloads all providers.
 """
 
 from __future__ import annotations
@@ -31,9 +34,10 @@ _PRUNE_EVERY = 500  # transactions of a connection
 
 
 class ChangeKind(enum.IntEnum):
-    """The data that readers must reload after a change: a provider's usage, the whole provider, or the names.
+    """The kind of a logged change, which tells readers which cached data to reload.
 
-    USAGE covers the provider's `used` values and its generation.
+    USAGE: a provider's used amounts and generation. PROVIDER: the whole provider. NAMES: the names of traits, resource
+    classes and consumer types.
     """
 
     USAGE = 1
@@ -43,10 +47,12 @@ class ChangeKind(enum.IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Delta:
-    """The changes since an earlier position in the log. revisions: the current revision of each slot.
+    """The provider changes logged since a reader last read the change log.
 
-    complete: False if older entries that would be needed are deleted, or if a counter went back because the database
-    was restored. The reader then has to read everything.
+    revisions: the current revision of each slot (partition) of the log.
+
+    complete: False if the reader must reload everything, because log entries were deleted or the database was restored
+    from a backup.
     """
 
     revisions: dict[int, int]
@@ -81,12 +87,16 @@ _SINCE = sa.select(changes.c.revision, changes.c.provider_id, changes.c.what).wh
 
 
 def create_counters(connection: Connection) -> None:
-    """Insert the change log's revision counters, one per slot, into a new database."""
+    """Insert the change log's revision counters, one per slot (log partition), into a new database."""
     connection.execute(sa.insert(change_heads), [{"slot": slot, "revision": 0} for slot in range(SLOTS)])
 
 
 def append(connection: Connection, touched: Mapping[int, ChangeKind], *, keep: int = KEPT_REVISIONS) -> int:
-    """Append a transaction's changes to the log as its last step, and return the slot, locked until the commit."""
+    """Append the providers that a transaction changed to the change log, just before the commit.
+
+    Returns the number of the slot (log partition) used, which stays locked until the commit. keep: the number of
+    revisions that remain when the slot is pruned.
+    """
     info = connection.info
     slot = info.get("slot")
     if slot is None:
@@ -110,7 +120,7 @@ def read_total(connection: Connection) -> int:
 
 
 def read_revisions(connection: Connection) -> dict[int, int]:
-    """Return the current revision of each slot, read in one statement."""
+    """Return the current revision of each slot (partition) of the change log, read in one statement."""
     return {row.slot: row.revision for row in connection.execute(_REVISIONS)}
 
 

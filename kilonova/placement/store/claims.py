@@ -37,10 +37,11 @@ from kilonova.placement.store.transactions import Transaction, TransactionRace, 
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The requested allocations of a consumer, by provider uuid and class name, which replace its current ones.
+    """The new allocations of one consumer, by provider uuid and resource class, which replace its current ones.
 
-    compare: require that the consumer has this `generation`, or that it does not exist if `generation` is None. A
-    project, user or type of None keeps the value of an existing consumer.
+    compare: if true, the consumer must have the given `generation`, or must not exist if `generation` is None.
+
+    If the project, user or consumer type is None, an existing consumer keeps its value.
     """
 
     consumer: str
@@ -175,9 +176,11 @@ def write(
 ) -> None:
     """Replace the allocations of several consumers in one transaction.
 
-    `names` and `known` (provider ids by uuid) may be stale. Raises BadRequest for an unknown provider or class,
-    ConsumerGenerationConflict for a stale generation, and StateConflict if an inventory is missing, too small, or does
-    not allow the amount.
+    known: cached provider ids by uuid; like `names`, they may be stale. incomplete: the placeholder project and user
+    for consumers without them.
+
+    Raises BadRequest for an unknown provider or class, ConsumerGenerationConflict for a stale generation, and
+    StateConflict if an inventory is missing, too small, or does not allow the amount.
     """
     attempts = 0
 
@@ -219,8 +222,10 @@ def apply(
 ) -> None:
     """Replace the allocations of several consumers within an existing transaction.
 
-    The transaction must do nothing else, or already hold all locks. assume_new: insert consumers that must not exist
-    without looking them up; raises _ConsumerExists if one does.
+    To keep the lock order, the transaction must do nothing else, or already hold all locks.
+
+    known: cached provider ids by uuid. assume_new: insert consumers that are expected to be new without looking them up
+    first; raises _ConsumerExists if such a consumer exists.
     """
     ids = _Ids(
         _look_up_providers(transaction, claims, known), _look_up_classes(transaction, claims, names), names.type_ids
@@ -311,7 +316,7 @@ def _compute_usage_changes(locked: Sequence[LockedConsumer], ids: _Ids) -> dict[
 
 
 def _change_usage(transaction: Transaction, provider_id: int, changes: Mapping[int, _UsageChange]) -> None:
-    """Update `used` in a provider's inventories. Raises StateConflict or TransactionRace if one rejects it."""
+    """Update a provider's used amounts. Raises StateConflict or TransactionRace if an inventory rejects that."""
     parameters: dict[str, object] = {"p": provider_id}
     for n, (class_id, change) in enumerate(sorted(changes.items())):
         parameters |= {f"c{n}": class_id, f"d{n}": change.delta}

@@ -114,7 +114,7 @@ def replace(
 
 
 def add(transaction: Transaction, uuid: str, name: str, inventory: Inventory) -> int:
-    """Add an inventory. Returns the new generation.
+    """Add an inventory of the resource class `name` to a provider, and return the provider's new generation.
 
     Raises BadRequest for an unknown class and ConcurrentUpdate if the provider already has an inventory of it.
     """

@@ -1,8 +1,8 @@
-"""Traits, resource classes and consumer types: their names and ids.
+"""Lookups between the names and database ids of traits, resource classes and consumer types.
 
-All of them, some four hundred rows, are kept in memory as one immutable object, which is reloaded when the change log
-says so. Reads use that object. Writes look up custom names in their own transaction, because another process may have
-deleted or renamed one in the meantime.
+All names (about 400) are cached in one immutable object, which is reloaded when any of them changes. Read requests use
+the cache. Write requests look up custom names in their own transaction, because another process may have deleted or
+renamed them.
 """
 
 from __future__ import annotations
@@ -74,9 +74,9 @@ def read_trait_ids(connection: Connection, requested: Collection[str]) -> dict[s
 
 
 def ensure_consumer_type(transaction: Transaction, known: Mapping[str, int], name: str) -> int:
-    """Return the id of a consumer type, which is created if it is missing.
+    """Return the id of a consumer type, creating the type if it is missing.
 
-    known: ids by name; they may be outdated, since consumer types are never deleted.
+    known: cached consumer type ids by name. An old cache is safe, since consumer types are never deleted.
     """
     type_id = known.get(name)
     if type_id is None:
@@ -110,7 +110,10 @@ def list_standard_classes() -> list[str]:
 
 
 def list_standard_traits() -> list[str]:
-    """Return the traits of os-traits, sorted. Imported here only, because the package has a hundred modules."""
+    """Return the standard traits of os-traits, sorted.
+
+    os-traits is imported lazily, because it has a hundred modules.
+    """
     import os_traits
 
     return sorted(os_traits.get_traits())

@@ -1,8 +1,8 @@
 """Running totals of each project's resource usage, updated by every claim so that reads need not sum allocations.
 
-Each slot of the change log has its own sums, which may be negative: a project's usage is the total over all slots. A
-transaction changes the sums of its slot after it has locked the slot, so that claims of one project do not wait for
-each other.
+The totals are sharded, so that concurrent claims of one project do not wait for each other. There is one shard per slot
+(partition) of the change log, and a transaction updates only the shard of the slot that it has locked. A shard's value
+may be negative; a project's usage is the sum over all shards.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ Changes = Mapping[tuple[Owner, int], int]
 
 
 def add(connection: Connection, slot: int, changed: Changes) -> None:
-    """Add usage changes to the sums of a change log slot, which the transaction must have locked."""
+    """Add a transaction's usage changes to the running totals of project usage.
+
+    slot: the shard of the totals to update; the transaction must have locked the change log slot of that number.
+    """
     rows = [
         {"slot": slot, **owner._asdict(), "class_id": class_id, "used": amount}
         for (owner, class_id), amount in sorted(changed.items())
@@ -51,7 +54,7 @@ def add(connection: Connection, slot: int, changed: Changes) -> None:
 
 
 def _build_sums_query() -> sa.Select[Any]:
-    """Build the query that sums all allocations and counts their consumers, by owner."""
+    """Build the query that sums all allocations and counts their consumers, by project, user and consumer type."""
     owner = (
         consumers.c.project_id,
         consumers.c.user_id,
@@ -80,12 +83,12 @@ _FILL = sa.insert(project_usages).from_select(
 
 
 def find_differences(connection: Connection) -> list[Any]:
-    """Return the stored sums that disagree with the allocations, each with the difference as `missing`."""
+    """Return the project usage totals that disagree with the allocations; `missing` holds each difference."""
     return connection.execute(_DIFFERENCES).all()
 
 
 def recompute(connection: Connection) -> None:
-    """Recompute all sums from the allocations. Uncommitted claims wait, and add their changes afterwards."""
+    """Recompute all project usage totals from the allocations. Concurrent claims wait, and are added afterwards."""
     connection.execute(_LOCK)
     connection.execute(_DELETE)
     connection.execute(_FILL)

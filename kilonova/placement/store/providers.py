@@ -210,10 +210,11 @@ def create(transaction: Transaction, uuid: str, name: str, parent_uuid: str | No
 def update(
     transaction: Transaction, uuid: str, name: str, *, parent: tuple[str | None] | None, reparenting: bool
 ) -> Provider:
-    """Rename a provider and change its parent.
+    """Rename a resource provider and optionally change its parent.
 
-    parent: a tuple with the new parent, or with None to become a root; None keeps the parent. reparenting: False before
-    microversion 1.37, when a parent could only be set if there was none.
+    parent: None keeps the parent, `(uuid,)` sets a new parent, and `(None,)` makes the provider a root.
+
+    reparenting: whether an existing parent may be changed; False before microversion 1.37.
     """
     row = lock(transaction, uuid)
     connection = transaction.connection
@@ -246,7 +247,7 @@ def delete(transaction: Transaction, uuid: str) -> None:
 
 
 def _lock_parent(transaction: Transaction, uuid: str) -> ProviderRow:
-    """Lock the tree of a new parent against changes of its shape, and read the parent. Raises BadRequest."""
+    """Return a provider's new parent, and lock its tree against concurrent restructuring. Raises BadRequest."""
     row = transaction.connection.execute(_ROW, {"u": uuid}).first()
     if row is None:
         raise BadRequest(f"parent provider UUID does not exist: {uuid}")

@@ -14,24 +14,29 @@ MAX_CHANGED_TREES = 200
 
 @dataclass(frozen=True, slots=True)
 class RecentChanges:
-    """The recently changed provider trees, in the order in which the changes were applied to the snapshot.
+    """The history of recently changed provider trees, oldest first.
 
-    since: the change log position from which the history is complete. steps: the position after each update, and the
-    root UUIDs of the trees that it changed. A position is the sum of the log's counters.
+    Points in the history are change log positions: the number of transactions logged so far.
+
+    since: the position from which the history is complete. steps: for each update of the provider cache, the position
+    reached and the root UUIDs of the changed trees.
     """
 
     since: int
     steps: tuple[tuple[int, frozenset[str]], ...] = ()
 
     def with_step(self, position: int, roots: Iterable[str]) -> RecentChanges:
-        """Return the history with one more update, which changed these trees and ended at `position`."""
+        """Return a copy of the history with one more update appended.
+
+        position: the change log position after the update. roots: the root UUIDs of the changed provider trees.
+        """
         steps = (*self.steps, (position, frozenset(roots)))
         if len(steps) <= MAX_STEPS:
             return RecentChanges(self.since, steps)
         return RecentChanges(steps[0][0], steps[1:])
 
     def find_changed_after(self, position: int) -> frozenset[str] | None:
-        """Return the root UUIDs of all trees that changed after this position, and possibly of some that did not.
+        """Return the root UUIDs of the provider trees changed after a change log position, possibly with extra ones.
 
         Returns None if the history does not cover the position, or if too many trees changed.
         """

@@ -1,10 +1,11 @@
-"""Keeps the process's snapshot of all resource providers up to date.
+"""Keeps the process's in-memory snapshot of all resource providers up to date.
 
-Each read first compares the counters of the change log, and applies new changes. For changes that this process has
-committed itself it need not read the log, only the changed rows. A stale snapshot cannot cause over-commit, because
-claims are checked by the database. Checksums are compared from time to time; if the snapshot has drifted, it is rebuilt
-and the drift is counted. A snapshot that cannot be updated or makes a request fail is rebuilt too, because it would
-fail all later requests.
+Each read first checks the database's change log and applies new changes. For changes that this process committed
+itself, only the changed rows are read. A stale snapshot cannot cause over-commit, because the database checks every
+claim.
+
+The snapshot is rebuilt if a periodic checksum shows that it differs from the database, which is counted in a metric. It
+is also rebuilt if it cannot be updated or makes a request fail, because all later requests would fail too.
 """
 
 from __future__ import annotations
@@ -53,10 +54,13 @@ _REBUILD_SHARE = 4
 
 @dataclass(frozen=True, slots=True)
 class PlacementView:
-    """The data for one request: the names and the providers as of one position of the change log.
+    """A consistent in-memory view of all resource providers, traits and resource classes, for one request.
 
-    revisions, total: that position, by slot and as a sum. build: the number of the rebuild that the snapshot stems
-    from. recent: the changes since that rebuild, as far as they are remembered.
+    revisions: the revision of each change log slot (partition) that the view reflects. total: the sum of these
+    revisions.
+
+    build: a counter that identifies the snapshot's last full rebuild. recent: the provider trees that changed recently,
+    since that rebuild.
     """
 
     names: NameTables
@@ -84,13 +88,14 @@ class SnapshotCache:
 
     @property
     def latest(self) -> PlacementView:
-        """The view as of its last update, without checking the change log."""
+        """The cached view of all providers, possibly stale: the database is not checked for changes."""
         return self._view or self.get_current()
 
     def run(self, work: Callable[[PlacementView], T], *, latest: bool = False) -> T:
-        """Call `work` with the current view. If it fails, rebuild the snapshot and call it once more.
+        """Call `work` with a view of all providers; after an unexpected error, rebuild the cache and retry once.
 
-        Domain and database errors are raised at once. latest: use `latest`, which may be outdated.
+        KilonovaError and database errors are raised without a retry. latest: use the cached view, which may be stale,
+        without checking the database for changes.
         """
         view = self.latest if latest else self.get_current()
         try:
@@ -104,7 +109,7 @@ class SnapshotCache:
         return work(self.get_current())
 
     def get_current(self) -> PlacementView:
-        """Return a view that includes all changes committed before the call."""
+        """Return a view of all providers that includes every change committed before the call."""
         with self._lock, self._writer.database.read() as connection:
             before, rebuilds, started = self._view, self.rebuilds, clock.monotonic()
             view = self._refresh(connection)
@@ -116,9 +121,10 @@ class SnapshotCache:
             return view
 
     def _discard(self, view: PlacementView) -> bool:
-        """Discard the snapshot, so that the next read rebuilds it, unless that has happened since this view was taken.
+        """Discard the snapshot with which a request failed, so that the next read rebuilds it.
 
-        Returns False if another request has caused a rebuild a moment ago: then the request itself is at fault.
+        Does nothing if the snapshot was discarded after `view` was taken. Returns whether the request should be
+        retried: False if the snapshot was rebuilt only a moment ago, which means that the request itself is at fault.
         """
         self._meters.record(FAILURES, 1, "answer")
         with self._lock:
@@ -130,7 +136,7 @@ class SnapshotCache:
             return True
 
     def _iter_gauges(self) -> Iterator[tuple[Metric, float]]:
-        """Yield the gauges. They are read without the lock, because a rebuild holds it for seconds."""
+        """Yield the cache's gauge metrics, without taking the lock, which a rebuild holds for seconds."""
         view = self._view
         if view is not None:
             yield PROVIDERS, view.snapshot.provider_count
@@ -174,7 +180,7 @@ class SnapshotCache:
         return self._apply(connection, view, advanced, delta.touched)
 
     def _rebuild(self, connection: Connection) -> PlacementView:
-        """Read all providers. Changes committed meanwhile are in the log after `revisions`, for the next read."""
+        """Reload all providers from the database. The next read applies any changes committed meanwhile."""
         revisions = change_log.read_revisions(connection)
         self._writer.local_commits.clear()
         self.rebuilds += 1
@@ -191,7 +197,10 @@ class SnapshotCache:
     def _apply(
         self, connection: Connection, view: PlacementView, advanced: PlacementView, touched: Mapping[int, ChangeKind]
     ) -> PlacementView:
-        """Apply changes to the snapshot. `advanced` is the old view with the new change log position."""
+        """Return a new view in which the changed (`touched`) providers are reloaded from the database.
+
+        advanced: a copy of `view` that already has the new change log position.
+        """
         providers = [id_ for id_, kind in touched.items() if kind is ChangeKind.PROVIDER]
         usage = [id_ for id_, kind in touched.items() if kind is ChangeKind.USAGE]
         snapshot = view.snapshot
@@ -213,7 +222,10 @@ class SnapshotCache:
         )
 
     def _verify(self, connection: Connection, view: PlacementView) -> PlacementView:
-        """Compare the checksum with the database's, unless something is committed meanwhile; rebuild if they differ."""
+        """Rebuild the snapshot if its checksum differs from the database's.
+
+        The check is skipped if a transaction commits concurrently.
+        """
         self._verified_at = clock.monotonic()
         sums = snapshot_queries.read_checksum(connection)
         if change_log.read_total(connection) != view.total or sums == snapshots.compute_checksum(view.snapshot):
@@ -251,7 +263,7 @@ def _lacks_names(view: PlacementView, snapshot: ProviderSnapshot) -> bool:
 
 
 def _reload_trees(connection: Connection, snapshot: ProviderSnapshot, touched: list[int]) -> ProviderSnapshot:
-    """Reload the trees that contain the changed providers, and those that contained them before."""
+    """Reload the provider trees to which the changed providers belong now, or belonged before the change."""
     rows = [snapshot.row_of[id_] for id_ in touched if id_ in snapshot.row_of]
     roots = {info.id for row in rows if (info := snapshot.info[int(snapshot.root[row])]) is not None}
     records = snapshot_queries.read_trees(connection, touched, roots)

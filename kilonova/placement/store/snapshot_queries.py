@@ -65,7 +65,7 @@ def read_all_providers(connection: Connection) -> list[ProviderRecord]:
 
 
 def read_trees(connection: Connection, touched: Collection[int], roots: Collection[int]) -> list[ProviderRecord]:
-    """Read the complete current trees of the providers in `touched` and of the roots in `roots`."""
+    """Read every provider tree that contains a provider id in `touched` or has a root id in `roots`."""
     root_ids = set(roots)
     for ids in _iter_chunks(touched):
         root_ids.update(connection.execute(_ROOTS_OF, {"ids": ids}).scalars())

@@ -45,7 +45,8 @@ class TransactionRace(Exception):
 class Transaction:
     """A write transaction: its connection, and the providers that it has changed so far.
 
-    used: its changes to project usage. Code that changes project usage must also touch a provider.
+    used: the transaction's changes to project usage totals. Code that adds to `used` must also call `touch` for a
+    provider.
     """
 
     __slots__ = ("connection", "touched", "used")
@@ -67,19 +68,21 @@ class Transaction:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class LocalCommit:
-    """The changes of one transaction of this process, and its slot in the change log."""
+    """The provider changes of one transaction of this process, and the change log slot (partition) that it used."""
 
     slot: int
     touched: dict[int, ChangeKind]
 
 
 class LocalCommits:
-    """The transactions of this process that its snapshot has not applied yet.
+    """A queue of this process's transactions that are not yet applied to its in-memory provider snapshot.
 
-    A transaction is announced before its commit and confirmed after it. A reader that has read the change log instead
-    calls `clear`, since it cannot tell which of the announced transactions the log contained. These are then never
-    confirmed; if the reader has missed one, the counters show it. So a confirmed transaction is always visible and not
-    yet applied.
+    A transaction is added (`announce`) before its commit, and marked (`confirm`) after it. A confirmed transaction is
+    always visible in the database and not yet applied.
+
+    If the snapshot is updated from the database's change log instead, `clear` empties the queue, since it is unknown
+    which queued transactions the log contained. These are never confirmed; if one was missed, the log's counters reveal
+    that at the next read.
     """
 
     def __init__(self) -> None:
@@ -111,7 +114,7 @@ class LocalCommits:
         return commits
 
     def clear(self) -> None:
-        """Forget all announced and confirmed transactions, because the reader has read the change log instead."""
+        """Forget all queued transactions, because the snapshot was updated from the database's change log instead."""
         with self._lock:
             self._announced.clear()
             self._confirmed.clear()
