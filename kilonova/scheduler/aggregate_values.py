@@ -15,10 +15,10 @@ LOG = logging.getLogger(__name__)
 
 
 def cached_by_aggregates(check: Check) -> Check:
-    """Cache the verdicts of a check that depends only on the host's aggregates (a decorator).
+    """Decorate a filter's host check that depends only on the host's aggregates, to cache its results.
 
-    Hosts in the same aggregates share one tuple, whose id is the cache key. The cache also holds the tuple, so that its
-    id is not reused.
+    The cache key is the `id()` of the host's tuple of aggregates, which hosts in the same aggregates share. The cache
+    keeps a reference to the tuple, so that its id is not reused.
     """
     cache: dict[int, tuple[tuple[AggregateRow, ...], Verdict]] = {}
 

@@ -40,7 +40,7 @@ def find_candidate_hosts(
 ) -> tuple[Request, Candidates, list[HostState]]:
     """Run the request filters, query Placement and build the state of each candidate host.
 
-    Returns the request with an up-to-date snapshot, the allocation candidates and the host states.
+    Returns the request (with an up-to-date snapshot of all hosts), the allocation candidates and the host states.
     """
     if _uses_pci_in_placement(request):
         request = replace(request, spec=with_devices(request.spec))
@@ -131,7 +131,7 @@ def _parse_candidates(request: Request, response: Answer, trace: Trace) -> Candi
 
 
 def _load_missing_hosts(pipeline: Pipeline, request: Request, usages: Mapping[str, object]) -> Request:
-    """Return the request with a snapshot that includes every compute node among the given providers."""
+    """Return the request with its host snapshot extended to every compute node among the providers in `usages`."""
     if usages.keys() <= request.snapshot.hosts.keys():
         return request
     unknown = [uuid for uuid in usages if uuid not in request.snapshot.hosts]
@@ -159,10 +159,12 @@ def _build_host_states(
 def get_host_list(
     pipeline: Pipeline, lists: HostListCache, request: Request, activity: HostActivity, trace: Trace, *, renew: bool
 ) -> tuple[Request, HostList]:
-    """Return the filtered and weighed hosts for a request, reusing the cached list of identical requests.
+    """Return the filtered and weighed hosts for a request, reusing the cached result of an identical request.
 
-    Returns the request with an up-to-date snapshot, and the updated host list. renew: rebuild the list even if one is
-    cached. Raises NoValidHost if there are no candidates.
+    The result is a pair: the request with an up-to-date snapshot of all hosts, and the host list. Raises NoValidHost if
+    there are no candidates.
+
+    lists: the cache of host lists. renew: rebuild the list even if it is cached.
     """
     with trace.timed("request filters"):
         additions = _run_request_filters(pipeline, request, trace)

@@ -60,7 +60,10 @@ class Candidates:
         }
 
     def with_changes(self, changed: Iterable[str], newer: Candidates) -> Candidates:
-        """Return a copy in which the provider trees with the `changed` roots are replaced by the data in `newer`."""
+        """Return a copy of the candidates in which some provider trees are updated.
+
+        changed: the root providers of those trees. newer: the candidates that hold their new data.
+        """
         merged = copy(self)
         requests, usages = dict(self._first), dict(self.usages)
         for root in changed:
@@ -87,6 +90,6 @@ class Candidates:
     def list_mappings(self, provider: str) -> list[Mapping[str, list[str]]]:
         """Return the mapping from request group to providers for each allocation request of the provider.
 
-        Empty unless `keep_all` was set.
+        Empty unless the object was created with `keep_all`, which stores all allocation requests.
         """
         return [_decode_mappings(request).mappings for request in self._all.get(provider, ())]

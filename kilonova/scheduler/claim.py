@@ -77,7 +77,7 @@ def release(client: PlacementClient, servers: Iterable[str]) -> None:
 
 
 class Claims:
-    """The resource claims of one scheduling decision, which can be rolled back together.
+    """The Placement claims made for one scheduling request, which can be rolled back together.
 
     moving: the servers are being moved and have allocations on their source hosts. A claim adds to those allocations,
     and `undo` restores them.

@@ -16,7 +16,7 @@ from kilonova.scheduler.request import GroupState
 
 @dataclass(frozen=True)
 class Group(metaclass=ABCMeta):
-    """`GroupState` with the constructor of release 66f92a6, for the tests of plug-ins."""
+    """A server group's state (`GroupState`) with the old constructor, which tests of older plug-ins still call."""
 
     uuid: str
     policy: str
@@ -44,7 +44,7 @@ def states_of(
     *,
     consumed: Mapping[str, UnreportedClaims] | None = None,
 ) -> list[HostState]:
-    """Call `build_states`, also accepting the arguments `consumed` and `is_fresh` of release 66f92a6."""
+    """Build host states for older plug-ins: `build_states` plus its former arguments `consumed` and `is_fresh`."""
     if not isinstance(activity, HostActivity):
         if is_fresh is None:
             raise TypeError("states_of() needs either activity, or consumed and is_fresh")

@@ -43,7 +43,7 @@ class FilterResult:
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """The filter results for one server of a request. The fields mean the same as in `Trace`."""
+    """The filter results for one server of a scheduling request, which may ask for several servers."""
 
     server: str
     filters: list[FilterResult]
@@ -54,11 +54,14 @@ class Round:
 class Trace:
     """The record of one scheduling decision, filled in by each pipeline stage.
 
-    filters, dropped_by: filter results for `server`, the server placed last. dropped_by has a byte per host in `hosts`:
-    0 if it passed, else the number (from 1) of the filter that rejected it. first: the results for the first server,
-    once a second one follows. scores: host, total, and each weigher's share. seconds: duration by stage. shortage:
-    missing resources by host, if Placement has no candidates. listed_at: when the cached host list was built, if the
-    decision used one. looked_at: number of that list's hosts that were re-evaluated.
+    filters: each filter's result for `server`, the server placed last. dropped_by: for each host in `hosts`, the number
+    (from 1) of the filter that rejected it, or 0. first: the filter results for the first server, if there are several.
+
+    scores: the best hosts, each with its total score and each weigher's share. seconds: the duration of each stage.
+
+    shortage: the resources that each host lacks, if Placement returned no candidates.
+
+    listed_at: when the cached host list was built, if one was used. looked_at: how many of its hosts were re-evaluated.
     """
 
     request_id: str | None
@@ -89,13 +92,13 @@ class Trace:
     owner_cause: str = ""
 
     def restart(self) -> None:
-        """Reset everything except the timings, before the decision is retried."""
+        """Reset the trace except for its timings, before scheduling is retried."""
         fresh = Trace(self.request_id, self.servers, self.spec, seconds=self.seconds)
         for trace_field in fields(fresh):
             setattr(self, trace_field.name, getattr(fresh, trace_field.name))
 
     def next_round(self, server: str) -> None:
-        """Start the filter results of another server. Of the earlier ones only the first server's are kept."""
+        """Begin recording filter results for the request's next server; only the first server's are also kept."""
         if self.server:
             if self.first is None:
                 self.first = Round(self.server, self.filters, self.dropped_by)
@@ -103,7 +106,7 @@ class Trace:
         self.server = server
 
     def drop(self, result: FilterResult, dropped: Iterable[tuple[int, str, Verdict]]) -> None:
-        """Record the hosts that a filter dropped: (index in `hosts`, name, verdict)."""
+        """Record the hosts that a filter rejected. `dropped` has (host index, host name, verdict) for each."""
         number, verdicts = min(self.filters.index(result) + 1, 255), result.verdicts
         for index, host, verdict in dropped:
             self.dropped_by[index] = number
@@ -144,7 +147,7 @@ _OUTCOMES = {NoValidHost: Outcome.NO_VALID_HOST, HostRefused: Outcome.OUTDATED}
 
 
 def record_failure(trace: Trace, error: BaseException) -> None:
-    """Record the error that ended the decision, as text: the exception would keep its stack frames in memory."""
+    """Record in the trace why scheduling failed, as text: the exception would keep its stack frames in memory."""
     trace.failure = str(error) or type(error).__name__
     trace.outcome = next((outcome for kind, outcome in _OUTCOMES.items() if isinstance(error, kind)), Outcome.FAILED)
     if isinstance(error, NoValidHost):
@@ -153,7 +156,7 @@ def record_failure(trace: Trace, error: BaseException) -> None:
 
 
 class TraceSink(Protocol):
-    """A receiver of decision traces. `add` is called before the reply is sent, so it must not block or raise."""
+    """A receiver of scheduling traces. `add` runs before the RPC reply is sent, so it must not block or raise."""
 
     def add(self, trace: Trace) -> None: ...
 

@@ -21,10 +21,10 @@ _decode_request = msgspec.json.Decoder(_AllocationRequest).decode
 
 
 class FreeAmounts:
-    """Free capacity by provider and resource class, minus the reservations for servers that already have a host.
+    """The free capacity by provider and resource class that remains while hosts are chosen for a batch of servers.
 
-    usage: returns a provider's usage by resource class. A class that it omits counts as unlimited, because Placement
-    checks that class at claim time.
+    usage: a function that returns a provider's usage by resource class. An omitted class counts as unlimited, because
+    Placement checks that class at claim time.
     """
 
     def __init__(self, usage: Callable[[str], Mapping[str, ProviderUsage]]) -> None:

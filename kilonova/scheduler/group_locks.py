@@ -1,7 +1,7 @@
 """Per-group locks that serialise the scheduling of a server group's members within one process.
 
-Concurrent decisions would choose the same host, and all but one would be rejected and retried. These locks do not cover
-other processes; between processes, `cells.group_hosts` rejects the later decision.
+Without them, concurrent scheduling requests would choose the same host, and all but one would be rejected and retried.
+Between processes, `cells.group_hosts` rejects the later host choice instead.
 """
 
 from __future__ import annotations

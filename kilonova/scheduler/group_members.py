@@ -1,7 +1,7 @@
-"""The type of `GroupState.placed`: a set of (member, host) pairs that can also be read as a mapping.
+"""The hosts of a server group's members, as a set of (member, host) pairs that can also be read as a mapping.
 
-Plug-ins written for release 66f92a6 expect a mapping from member to host; later plug-ins expect a set of pairs. Both
-must work.
+This is the type of `GroupState.placed`. Plug-ins written for release 66f92a6 expect a mapping from member to host;
+later plug-ins expect a set of pairs. Both must work.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class PlacedMember(tuple[str, str]):
 
 
 class PlacedMembers(frozenset[tuple[str, str]]):
-    """A set of (member, host) pairs that also works as a mapping from member to host.
+    """The hosts of a server group's members: a set of (member, host) pairs that also works as a mapping.
 
     A member that is being moved has two hosts; the mapping returns the first in alphabetical order.
     """

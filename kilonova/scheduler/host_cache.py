@@ -52,10 +52,11 @@ class _CellCache:
         self.seen: dict[str, datetime] = {}  # agent to last heartbeat
 
     def update(self, rows: Sequence[HostRow], read: Iterable[str]) -> bool:
-        """Add or replace host rows, and return whether anything changed.
+        """Add or replace the cached database rows of hosts, and return whether anything changed.
 
-        An unchanged row keeps its object, because callers compare rows by identity. read: names of all hosts that were
-        queried; any of them without a row is removed.
+        read: the names of all hosts that were queried; those missing from `rows` are removed from the cache.
+
+        The cached object of an unchanged row is kept, because callers compare rows by identity.
         """
         new = [row for row in rows if self.hosts.get(row.uuid) != row]
         names = (*read, *(row.host for row in new))  # includes new rows: a host may have a new node
@@ -144,14 +145,15 @@ class HostCache:
             return self._snapshot
 
     def get_unreported_claims(self) -> Mapping[str, UnreportedClaims]:
-        """Return the claims that the compute node rows do not reflect yet, by provider uuid."""
+        """Return the recent resource claims that compute nodes have not yet reported as used, by provider uuid."""
         with self._lock:
             return dict(self._unreported)
 
     def add_claims(self, providers: Iterable[str], flavor: FlavorSpec, guest: HardwareRequest = NO_HARDWARE) -> None:
-        """Record one claimed server of this flavor for each entry in `providers`, which may contain duplicates.
+        """Remember new resource claims until the compute nodes report them as used.
 
-        guest: NUMA topology and PCI requests of each server.
+        providers: the provider uuid of each claimed server's host; may contain duplicates. flavor, guest: the flavor,
+        and the NUMA topology and PCI requests, that all these servers have.
         """
         now = clock.utcnow()
         with self._lock:
@@ -243,7 +245,7 @@ class HostCache:
         return changed
 
     def _expire_unreported(self) -> None:
-        """Drop claims that have expired or that the compute node row now reflects."""
+        """Forget the resource claims that have expired or that the compute node has now reported as used."""
         oldest, hosts = clock.utcnow() - UNREPORTED_CLAIM_TTL, self._snapshot.hosts
         self._unreported = {
             uuid: claims
@@ -284,5 +286,5 @@ def skip_unreadable_cell(cell: str) -> Iterator[None]:
 
 
 def _get_row_counts(mark: queries.ChangeMarker) -> tuple[object, ...]:
-    """Return the row counts in a change marker from `queries.host_mark`, which are every third value."""
+    """Return the table row counts (every third value) from the tuple that detects changes to a cell's hosts."""
     return tuple(mark[::3])

@@ -83,9 +83,10 @@ class HostSelector:
         return True
 
     def _claim_best(self, server: str, request: Request, passing: list[int]) -> int | None:
-        """Claim the best host for which Placement accepts the claim; None when it refuses all of them.
+        """Claim the best host that Placement accepts; return None if Placement rejects every host.
 
-        After a refusal the other hosts are ranked again only if other decisions changed host states in the meantime.
+        After a rejection the other hosts are ranked again only if concurrent scheduling requests have changed host
+        states.
         """
         trace, tried = self._trace, set[int]()
         while True:
@@ -108,10 +109,12 @@ class HostSelector:
     def _choose_host(
         self, request: Request, passing: list[int], tried: Container[int], free_amounts: FreeAmounts | None = None
     ) -> int | None:
-        """Rank the hosts, and add the best one that has an allocation candidate to the in-flight claims.
+        """Rank the hosts, choose the best that has an allocation candidate, and publish the choice.
 
-        Other decisions are locked out meanwhile. tried: hosts to skip. free_amounts: the capacity from which the
-        candidate's amounts are reserved; a host without enough is skipped.
+        Concurrent scheduling requests are locked out meanwhile, and then count the choice as a claim.
+
+        tried: hosts to skip. free_amounts: the free capacity from which the server's resources are reserved; a host
+        without enough is skipped.
         """
         if not passing:
             return None
@@ -142,7 +145,7 @@ class HostSelector:
         return sorted(order, key=self._refused.__contains__) if self._refused else order
 
     def _apply_changes(self, changes: Sequence[ClaimChange]) -> bool:
-        """Apply the claims of other decisions to the host states and ranking; return whether a host changed."""
+        """Apply concurrent requests' claims to the host states and ranking; return whether a host changed."""
         if not changes:
             return False
         self._applied += changes
@@ -157,11 +160,10 @@ class HostSelector:
         return changed
 
     def place_batch(self, servers: Sequence[str]) -> bool:
-        """Choose hosts for several new servers and claim them all in one call.
+        """Choose hosts for several new servers and claim them all in one Placement call.
 
-        Returns False if a server finds no host or Placement rejects the claim. The selection state is then restored,
-        and every later call returns False at once: Placement's usages are stale, so the servers must be placed one at a
-        time.
+        Returns False, with the host states restored, if a server finds no host or Placement rejects the claim. The
+        known usages are then stale, so later calls return False at once and the servers must be placed one at a time.
         """
         if self._free_amounts is None:
             return False
@@ -200,7 +202,10 @@ class HostSelector:
         return True
 
     def _filter(self, request: Request) -> list[int]:
-        """Return the hosts that pass the filters. After the first server, only filters with `once=False` run again."""
+        """Return the hosts that pass the filters.
+
+        For a request's second and later servers, only the filters whose result can change (`once=False`) run again.
+        """
         if self._cached_hosts is not None and not self._winners:
             self._cached_hosts.record_in(self._trace)
             passing = self._cached_hosts.filtered.passing
@@ -283,7 +288,10 @@ class HostSelector:
         return tuple(selections)
 
     def _order_for_alternates(self, last: str) -> list[int]:
-        """Return the hosts, best first; after several servers they are filtered and weighed once more."""
+        """Return the hosts from which alternates are chosen, best first.
+
+        If the request had several servers, the hosts are filtered and weighed again first.
+        """
         if len(self._winners) == 1:
             return self._order
         self._trace.next_round(last)

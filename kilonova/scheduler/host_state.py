@@ -28,10 +28,12 @@ from kilonova.db.queries.host_states import AggregateRow, HostRow
 class HostState(msgspec.Struct, frozen=True, gc=False):
     """The state of one hypervisor during one request. Memory and disk in MiB; free values may be negative.
 
-    num_io_ops: servers that are building, resizing or being snapshotted. left: the NUMA cells and PCI devices that
-    remain free after servers of this request or unreported claims took some; None until then. offers: for each
-    allocation candidate of the host, the device providers by PCI request id; empty unless devices are tracked in
-    Placement.
+    num_io_ops: the number of servers that are building, resizing or being snapshotted.
+
+    left: the NUMA cells and PCI devices still free after recent claims; None if no claim has taken any.
+
+    offers: for each allocation candidate of the host, the device providers by PCI request id; empty unless devices are
+    tracked in Placement.
     """
 
     row: HostRow
@@ -74,7 +76,7 @@ class HostState(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def room(self) -> FreeHardware:
-        """The free NUMA cells and PCI devices; parsed from the row on first use."""
+        """The host's free NUMA cells and PCI devices; parsed from its compute node record on first use."""
         if self.left is not None:
             return self.left
         return read_room(self.row.numa_topology, self.row.pci_stats)
@@ -124,10 +126,10 @@ class UnreportedClaims(msgspec.Struct, frozen=True):
 
 
 class HostActivity(msgspec.Struct, frozen=True):
-    """Host data that is newer than the snapshot: unreported claims and the service liveness check.
+    """Host data that is newer than the cached compute node records: recent claims and service liveness.
 
-    unreported: claims that are not in the compute node's row yet, by provider. is_fresh: returns whether a service with
-    the given last heartbeat counts as up.
+    unreported: resource claims that the compute node has not yet reported as used, by provider. is_fresh: a function
+    that tells from a service's last heartbeat time whether the service is up.
     """
 
     unreported: Mapping[str, UnreportedClaims]
@@ -158,7 +160,7 @@ class Aggregates:
 class HostSnapshot:
     """All hosts and aggregates at one moment; immutable.
 
-    hosts: by provider uuid. seen: time of the last heartbeat, by agent.
+    hosts: each host's database row, by provider uuid. seen: the time of each compute agent's last heartbeat.
     """
 
     def __init__(self, hosts: Mapping[str, HostRow], seen: Mapping[str, datetime], aggregates: Aggregates) -> None:
@@ -263,7 +265,10 @@ def _build_state(
 
 
 def _subtract_claims(state: HostState, usage: Mapping[str, ProviderUsage], unreported: UnreportedClaims) -> HostState:
-    """Subtract unreported claims from the values that come from the row; Placement's usage includes them already."""
+    """Subtract from a host state the resource claims that its compute node has not yet reported.
+
+    Values that come from Placement's usage are left alone, because they already include those claims.
+    """
     if unreported.at < state.row.changed_at:
         return state
     cpus_from_placement = "VCPU" in usage or "PCPU" in usage
@@ -314,8 +319,8 @@ def fit_guest(
 ) -> tuple[Fitted | Misfit | NoDevice, int]:
     """Fit the guest's NUMA topology and PCI devices to the host.
 
-    Returns the result, or the reason why they do not fit, and the number of the allocation candidate. With PCI devices
-    in Placement, the first candidate of the host whose devices fit is chosen.
+    Returns a pair: the assignment or the reason for the failure, and the index of the chosen allocation candidate. If
+    PCI devices are tracked in Placement, the host's first candidate whose devices fit is chosen.
     """
     room = state.room
     if not state.offers:

@@ -26,9 +26,9 @@ class InFlightClaims:
 
     @contextmanager
     def track_decision(self) -> Iterator[DecisionClaims]:
-        """Register a decision for the duration of the block, and yield its claims.
+        """Register a running scheduling request during the block, and yield the object that tracks its claims.
 
-        Enter the block before querying Placement. An exception withdraws all claims of the decision.
+        Enter the block before querying Placement. An exception withdraws all claims of the request.
         """
         claims = DecisionClaims(self)
         with self.lock:
@@ -46,10 +46,10 @@ class InFlightClaims:
 
 
 class DecisionClaims:
-    """The in-flight claims of one scheduling decision, which are published to concurrent decisions.
+    """The in-flight claims of one scheduling request, which concurrent requests in this process can see.
 
-    changes: claims and withdrawals by other decisions that this decision has not applied yet. pending: claims added
-    here that are not in Placement yet.
+    changes: claims and withdrawals by other requests that this request has not applied yet. pending: this request's
+    claims that are not in Placement yet.
     """
 
     def __init__(self, in_flight: InFlightClaims) -> None:
@@ -60,18 +60,18 @@ class DecisionClaims:
 
     @contextmanager
     def exclusive(self) -> Iterator[list[ClaimChange]]:
-        """Lock out the other decisions for the block, and yield the changes they made since the previous call."""
+        """Lock out concurrent scheduling requests, and yield their claims and withdrawals since the previous call."""
         with self._in_flight.lock:
             changes, self.changes = self.changes, []
             yield changes
 
     def add(self, provider: str, flavor: FlavorSpec) -> None:
-        """Publish a claim that is about to be sent to Placement. Call only inside `exclusive`."""
+        """Show concurrent requests a claim that is about to be sent to Placement. Call only inside `exclusive`."""
         self.pending.append((provider, flavor))
         self._publish([(provider, flavor, 1)])
 
     def confirm(self) -> None:
-        """Mark the pending claims as stored in Placement, where later decisions will see them."""
+        """Mark the pending claims as stored in Placement, where later scheduling requests will see them."""
         with self._in_flight.lock:
             self._confirmed += self.pending
             self.pending = []
@@ -83,7 +83,7 @@ class DecisionClaims:
             self.pending = []
 
     def withdraw_all(self) -> None:
-        """Withdraw all claims, confirmed ones too."""
+        """Withdraw all in-flight claims of this scheduling request, even those that Placement has accepted."""
         with self._in_flight.lock:
             self._publish([(provider, flavor, -1) for provider, flavor in (*self.pending, *self._confirmed)])
             self.pending, self._confirmed = [], []

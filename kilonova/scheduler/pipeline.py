@@ -44,13 +44,13 @@ def select_destinations(
     moving: bool = False,
     renew: bool = False,
 ) -> Selections:
-    """Choose and claim a host for every server. Each selection is the host, followed by its alternates.
+    """Choose and claim a host for every server, and return for each its host followed by its alternates.
 
-    in_flight: shares claims with concurrent decisions; None if there are none. moving: the servers keep their current
-    allocations in addition to the new ones. renew: evaluate all hosts even if a cached host list exists.
+    in_flight: shares claims with concurrent scheduling requests; None if there are none. moving: the servers keep their
+    current allocations in addition to the new ones. renew: evaluate all hosts even if a cached host list exists.
 
-    Raises NoValidHost if a server finds no host, HostRefused if other members of the group were placed concurrently,
-    and any error of the claim. All claims are then rolled back.
+    Raises NoValidHost if a server finds no host, HostRefused if other members of the server group were placed
+    concurrently, and any error of the claim. All claims are then rolled back.
     """
     trace.all_hosts = len(request.snapshot.hosts)
     cached_hosts: HostList | None = None

@@ -16,17 +16,20 @@ TakeGroupHosts = Callable[[str, Mapping[str, str]], None]
 
 
 def ignore_group_hosts(_group: str, _hosts: Mapping[str, str]) -> None:
-    """Do nothing; replaces `Pipeline.take_group_hosts` in dry runs."""
+    """Do nothing: in dry runs, this replaces the callback that stores the hosts of server group members."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pipeline:
-    """The enabled plug-ins, Placement client and callbacks with which scheduling decisions run.
+    """The enabled plug-ins, Placement client and callbacks with which the scheduler selects hosts.
 
-    find_hosts: reloads hosts when Placement names providers that the snapshot lacks; returns the new snapshot.
-    take_group_hosts: records the hosts of a server group's members (server to host); raises HostRefused if the group's
-    policy forbids a host. lists: the cache of host lists for identical requests; None if each decision evaluates all
-    hosts.
+    find_hosts: a callback that reloads the cached hosts when Placement names unknown providers, and returns the new
+    snapshot.
+
+    take_group_hosts: a callback that stores the host of each server group member; raises HostRefused if the group's
+    policy forbids a host.
+
+    lists: the cache of filtered and weighed hosts for identical requests; None disables caching.
     """
 
     request_filters: tuple[RequestFilter, ...]

@@ -72,9 +72,11 @@ class Filter:
 class Weigher:
     """A host weigher plug-in.
 
-    multiplier: a number, or the name of the option that has it; it is multiplied by `sign`. key: aggregate metadata key
-    that overrides the multiplier, by default the option's name. minimum, maximum: fixed ends of the scale; weights
-    outside are clamped.
+    multiplier: a number, or the name of the config option that holds it. sign: a factor applied to the multiplier.
+
+    key: the aggregate metadata key that overrides the multiplier; by default the option's name.
+
+    minimum, maximum: fixed bounds for normalising the weights; weights outside them are clamped.
     """
 
     name: str

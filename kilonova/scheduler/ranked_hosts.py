@@ -1,11 +1,11 @@
 """A cached list of filtered and weighed hosts, which later identical requests update incrementally.
 
-A list is immutable. `HostList.refresh` returns its successor, in which only changed hosts are filtered and weighed
-again: those whose provider tree in Placement, compute node row, service liveness or unreported claims have changed. It
-gives up if too many hosts have changed, or if a change affects all hosts. The list is then rebuilt from all hosts.
+A list is immutable. `HostList.refresh` returns a new list in which only changed hosts are filtered and weighed again. A
+host has changed if its provider tree in Placement, compute node row, service liveness or recent claims have. If too
+many hosts have changed, or a change affects all hosts, the list is rebuilt from scratch.
 
-If the number of candidates is limited, a list can have fewer of them than Placement's full response would: hosts that
-have filled up keep their places until they make up a tenth of the list.
+If the number of candidates is limited, a list can offer fewer than a new Placement query would: hosts that have filled
+up stay in the list until they make up a tenth of it.
 """
 
 from __future__ import annotations
@@ -45,9 +45,10 @@ FilterRejection = tuple[int, Verdict]
 
 @dataclass(frozen=True, slots=True)
 class FilterResults:
-    """The results of all filters, in the form that a `Trace` records them.
+    """The results of running all filters over the hosts of a cached host list.
 
-    passing: indices of the hosts that passed. The other fields mean the same as in `Trace`.
+    hosts: the host names. passing: indices of the hosts that passed. filters: each filter's result. dropped_by: for
+    each host, the number (from 1) of the filter that rejected it, or 0.
     """
 
     hosts: tuple[str, ...]
@@ -58,12 +59,18 @@ class FilterResults:
 
 @dataclass(frozen=True, slots=True)
 class HostList:
-    """The filtered and weighed hosts shared by identical requests. Hosts are identified by index in `states`.
+    """A cached list of filtered and weighed hosts, shared by identical scheduling requests.
 
-    made_at: when the list was built from all hosts. looked_at: number of hosts that the last update re-evaluated.
-    position: change position of Placement's response; None if the list cannot be updated. limit: maximum number of
-    candidates. snapshot, around, activity: the data that the hosts were last compared with. compared: monotonic time of
-    that comparison. index_of: host index by provider uuid. refusals: rejections by host index.
+    Hosts are identified by their index in `states`. index_of: that index by provider uuid. refusals: filter rejections
+    by that index.
+
+    made_at: when the list was built from scratch. looked_at: the number of hosts that the last update re-evaluated.
+    limit: the maximum number of allocation candidates.
+
+    position: the position in Placement's change log that the list reflects; None if the list cannot be updated.
+
+    snapshot, around, activity: the host rows, data from other services and recent claims at the last update, kept to
+    detect changes. compared: the monotonic time of that update.
     """
 
     made_at: datetime
@@ -82,7 +89,7 @@ class HostList:
     ranking: Ranking
 
     def record_in(self, trace: Trace) -> None:
-        """Copy the list's filter results into the trace of a decision that uses the list."""
+        """Copy the cached filter results into the trace of a scheduling request that reuses this host list."""
         filtered = self.filtered
         trace.hosts, trace.filters = filtered.hosts, list(filtered.filters)
         trace.dropped_by = bytearray(filtered.dropped_by)
@@ -96,9 +103,10 @@ class HostList:
         response: placement.Candidates,
         candidates: Candidates,
     ) -> HostList | None:
-        """Return the list with all changes applied, or None if it must be rebuilt.
+        """Return a new host list in which changed hosts are filtered and weighed again; None if it must be rebuilt.
 
-        response: Placement's changes since `position`. candidates: the candidates parsed from that response.
+        response: Placement's changes since the list's last update. candidates: the allocation candidates parsed from
+        that response.
         """
         snapshot = request.snapshot
         if snapshot.aggregates is not self.snapshot.aggregates or request.around != self.around:
@@ -158,7 +166,10 @@ class HostList:
     def _append_hosts(
         self, weighers: Sequence[Weigher], request: Request, checks: Checks, new_hosts: Sequence[HostState]
     ) -> HostList | None:
-        """Return the list with more hosts appended; None if a different set of weighers applies to them."""
+        """Return a copy of the list with `new_hosts` filtered, weighed and appended.
+
+        Returns None if a different set of weighers applies to the new hosts.
+        """
         first, ranking = len(self.states), Ranking(weighers, request, new_hosts)
         if ranking.weighers != self.ranking.weighers:
             return None
@@ -205,7 +216,7 @@ def find_first_rejection(checks: Checks, state: HostState) -> FilterRejection | 
 
 
 class HostRechecker:
-    """A final check of hosts from a cached list before they are claimed: all filters, with current liveness."""
+    """A final check of a host from a cached list just before it is claimed: all filters run on it again."""
 
     def __init__(self, filters: Iterable[Filter], request: Request, activity: HostActivity, trace: Trace) -> None:
         self._checks, self._trace = prepare_checks(filters, request), trace
@@ -237,9 +248,10 @@ def build(
     position: int | None,
     trace: Trace,
 ) -> HostList:
-    """Build a host list by filtering and weighing all hosts.
+    """Build a cacheable host list by filtering and weighing all hosts.
 
-    position: change position of Placement's response; None if the list cannot be updated later.
+    position: the position in Placement's change log that the candidates reflect; None if the list cannot be updated
+    later.
     """
     trace.hosts, trace.dropped_by = tuple([state.row.host for state in states]), bytearray(len(states))
     passing = run_filters(filters, request, states, list(range(len(states))), trace)
@@ -288,7 +300,7 @@ def _list_rejected_by(dropped_by: bytearray, number: int) -> Iterable[int]:
 
 
 def _find_changed_claims(before: HostActivity, now: HostActivity) -> Iterable[str]:
-    """Return the providers whose unreported claims have changed."""
+    """Return the providers whose recent, not yet reported resource claims differ between `before` and `now`."""
     old, new = before.unreported, now.unreported
     return [uuid for uuid in {**old, **new} if old.get(uuid) is not new.get(uuid)]
 

@@ -30,8 +30,9 @@ _OLD_NAMES = {
 class GroupState:
     """The policy of the request's server group and the hosts of its members.
 
-    placed: (member, host) pairs; a member that is being moved has two hosts, and `placed.get(member)` returns one of
-    them. count: number of members by host, omitting hosts without members. hosts: the hosts that have a member.
+    placed: (member, host) pairs. A member that is being moved has two hosts; `placed.get(member)` returns one of them.
+
+    count: the number of members on each host that has any. hosts: the hosts that have a member.
     """
 
     uuid: str
@@ -56,12 +57,17 @@ class GroupState:
 
 @dataclass(frozen=True, slots=True)
 class SchedulingContext:
-    """Data from other services and tables that some plug-ins need. A field is empty if no enabled plug-in reads it.
+    """Data from other services and tables that some scheduler plug-ins need; unneeded fields stay empty.
 
-    project_tags: tags of the caller's project. compute_zones: availability zones to which that project is restricted;
-    empty for no restriction. interfaces: for each requested network interface, the aggregates whose hosts reach its
-    segment. bad_segment: a network segment without an aggregate. lowest_compute: lowest version of all compute
-    services. alike: for each host, the number of servers with each image property (name, value).
+    project_tags: the tags of the caller's project. compute_zones: the availability zones to which that project is
+    restricted; empty for no restriction.
+
+    interfaces: for each requested network interface, the aggregates whose hosts reach its segment. bad_segment: the id
+    of a network segment that has no aggregate.
+
+    lowest_compute: the lowest version of all compute services.
+
+    alike: for each host, the number of servers with each image property (name, value).
     """
 
     project_tags: frozenset[str] = frozenset()
@@ -77,7 +83,7 @@ class Request:
     """A scheduling request, as filters and weighers see it.
 
     server: uuid of the server that is being placed; a request may have several identical servers. hosts_of: the host of
-    each server named in scheduler hints. around: data from other services.
+    each server named in scheduler hints. around: data from other services, such as project tags and network segments.
     """
 
     spec: RequestSpec

@@ -57,11 +57,13 @@ GROUP_ATTEMPTS = 100
 
 
 class Scheduler:
-    """The RPC handlers for the topic `scheduler` (see `bus/calls.py`). Thread-safe.
+    """The scheduler service's RPC handlers, for the topic `scheduler` (see `bus/calls.py`). Thread-safe.
 
-    find_deleted: returns the given servers that are deleted or being deleted, whose claims are then released. A server
-    can be deleted during a decision if this process is suspended and its caller asks another scheduler. traces:
-    receives the trace of every decision. services: clients of the services whose data some filters need.
+    find_deleted: a callback that returns which of the given servers are deleted or being deleted, so that their claims
+    are released. That can happen if this process stalls and its caller asks another scheduler.
+
+    traces: receives the trace of every scheduling decision. services: clients of the services whose data some filters
+    need.
     """
 
     def __init__(
@@ -165,7 +167,7 @@ class Scheduler:
             return selections
 
     def _release_deleted(self, message: SelectDestinations) -> None:
-        """Release the claims for servers that were deleted during the decision."""
+        """Release the Placement claims of servers that were deleted while they were being scheduled."""
         deleted = list(self._find_deleted(message.servers))
         if deleted:
             LOG.warning("Servers %s were deleted while they were being scheduled", ", ".join(deleted))
@@ -237,11 +239,11 @@ class Scheduler:
         return FilterList(filter_overrides.list_switches(self._pipeline, self._settings))
 
     def reload(self) -> None:
-        """Read every host of every cell again before the next decision."""
+        """Make the scheduler reload all hosts of all cells before the next scheduling request."""
         self._hosts.invalidate(())
 
     def hosts_changed(self, _ctx: Context, changed: HostsChanged) -> None:
-        """Mark the named hosts for reloading before the next decision; an empty list means all hosts."""
+        """Mark the named hosts for reloading before the next scheduling request; an empty list means all hosts."""
         self._hosts.invalidate(changed.hosts)
 
     def _load_group(self, spec: RequestSpec) -> GroupState | None:

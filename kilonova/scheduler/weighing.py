@@ -46,10 +46,10 @@ def _scale(raw: Floats, low: Floats, high: Floats) -> Floats:
 
 
 class Ranking:
-    """The weights of one request's hosts, identified by their index in `states`.
+    """The weigher results for the hosts of one scheduling request. Hosts are identified by index in `states`.
 
-    They are cached between the servers of the request: after a server is placed, only its host is weighed again, and
-    only weighers whose minimum or maximum changed are scaled again for all hosts.
+    Weights are reused between the request's servers. After a server is placed, only its host is weighed again, and a
+    weigher's weights are normalised again only if their minimum or maximum changed.
     """
 
     def __init__(self, weighers: Sequence[Weigher], request: Request, states: Sequence[HostState]) -> None:
@@ -75,13 +75,13 @@ class Ranking:
         self._changed: set[int] = set()  # hosts that are not scaled yet
 
     def copy(self) -> Ranking:
-        """Return an independent copy, for a decision that changes it."""
+        """Return an independent copy, which a scheduling request can modify without affecting the cached ranking."""
         other = copy(self)
         other.raw, other._weighted, other._changed = self.raw.copy(), self._weighted.copy(), set(self._changed)
         return other
 
     def concatenate(self, more: Ranking) -> Ranking:
-        """Return a ranking of this ranking's hosts followed by the hosts of `more`, for an identical request."""
+        """Return a ranking of this ranking's hosts followed by those of `more`. Both must be for identical requests."""
         other = copy(self)
         other.raw = np.concatenate([self.raw, more.raw], axis=1)
         if self.multipliers.shape[1] > 1 or more.multipliers.shape[1] > 1:
@@ -108,7 +108,7 @@ class Ranking:
         return np.asarray(parts.sum(axis=0)), parts
 
     def _rescale(self, picked: Indices) -> None:
-        """Update the weighted values, with the minimum and maximum of the picked hosts."""
+        """Normalise the weights again, between the minimum and maximum weight of the hosts in `picked`."""
         raw = self.raw if len(picked) == self.raw.shape[1] else self.raw[:, picked]
         low, high = _compute_bounds(raw, self.minimum, self.maximum)
         stale = ((low != self._scaled_between[0]) | (high != self._scaled_between[1])).nonzero()[0]

@@ -85,8 +85,10 @@ class Connection:
     """A pooled database connection, for use by one thread.
 
     driver: the DB-API connection. info: a dictionary that persists with the connection across pool checkouts.
-    announced: the ids passed to `announce`. after_commit: callbacks that `Database.write` runs once the transaction is
-    committed and closed. added: the pending increments from `add`, by table and key.
+
+    Three fields collect work for the end of the transaction. added: counter increments to write before the commit, by
+    table and key. announced: uuids of objects whose task has ended, for `Database.on_announced`. after_commit:
+    callbacks that `Database.write` runs once the transaction is committed and closed.
     """
 
     __slots__ = (
@@ -112,7 +114,10 @@ class Connection:
         self._statements: StatementCache = get_statement_cache(dialect)
 
     def announce(self, uuid: str) -> None:
-        """Signal that a task on an object has ended: `Database.on_announced` gets its uuid after the commit."""
+        """Notify listeners, after the commit, that a task on the object with this uuid (such as a server) has ended.
+
+        The uuid is passed to the callback `Database.on_announced`.
+        """
         self.announced.append(uuid)
 
     def add(self, table: sa.Table, key: tuple[Any, ...], amount: int) -> None:

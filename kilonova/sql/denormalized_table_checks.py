@@ -1,9 +1,8 @@
 """Consistency checks of tables whose rows are computed from other tables, such as sums.
 
-A migration populates such a table, and each write updates it. During a rolling upgrade, processes of a release older
-than the table do not update it. Therefore `kilonova db sync` repairs it, and so does each writing process at startup:
-the successor of the last old process starts after that process has stopped. A repair is safe while other processes
-write.
+A migration populates such a table, and each write updates it. During a rolling upgrade, old processes that do not know
+the table leave it out of date. So `kilonova db sync` repairs it, and so does each writing process at startup, which
+ensures a repair after the last old process has been replaced. A repair is safe while other processes write.
 """
 
 from __future__ import annotations
@@ -20,7 +19,10 @@ LOG = logging.getLogger(__name__)
 
 
 class DerivedTable(NamedTuple):
-    """A table computed from other tables. find: returns its wrong entries. repair: corrects the given entries."""
+    """A table computed from other tables, with the functions that check and repair it.
+
+    find: returns the rows that disagree with the source tables. repair: corrects the given rows.
+    """
 
     name: str
     find: Callable[[], Collection[Any]]

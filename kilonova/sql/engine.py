@@ -86,9 +86,11 @@ class Database:
     ) -> None:
         """Set up the connection pools without connecting. Raises DatabaseUrlInvalid.
 
-        pool_size: connections that stay open. max_overflow: additional ones under load. pool_timeout: seconds to wait
-        for a free one. synchronous: SQLite's PRAGMA, `normal` or `full`. small: for an SQLite file, use little memory
-        and few descriptors at the cost of speed: reads and writes share their connections, whose caches are small.
+        pool_size: connections that stay open. max_overflow: additional connections under load. pool_timeout: seconds to
+        wait for a free connection.
+
+        For SQLite only: `synchronous` sets that PRAGMA to `normal` or `full`. `small` saves memory and file descriptors
+        at the cost of speed: reads and writes share connections, which have small caches.
         """
         self.url: URL = parse(url)
         self.dialect: str = self.url.get_backend_name()
@@ -189,7 +191,10 @@ class Database:
         self._reader.dispose()
 
     def retire(self) -> None:
-        """Close all connections and refuse new ones, so that a late thread cannot open a new file of the same name."""
+        """Close all connections and refuse new ones.
+
+        A thread that still holds this object then cannot open a new database file of the same name.
+        """
 
         def refuse(*_: object) -> None:
             raise sa.exc.TimeoutError("the database is closed")

@@ -36,10 +36,12 @@ class FileNewer(Conflict):
 class LocalStore:
     """An SQLite file with one connection. Thread-safe; a committed write survives a crash of the process.
 
-    synchronous: SQLite's PRAGMA, `normal` or `full`. version: the format of the content, stored in the table
-    `file_format`; a file without it has format 1. The constructor raises FileUnusable if the file cannot be opened or
-    is damaged, and FileNewer, which leaves it unchanged. Later, temporary faults (full disk, file locked by another
-    process) raise `errors.TryAgain`.
+    synchronous: SQLite's PRAGMA, `normal` or `full`. version: the content's format version, stored in the table
+    `file_format`; a file without that table has version 1.
+
+    The constructor raises FileUnusable if the file cannot be opened or is damaged, and FileNewer, without changing the
+    file, if its format is newer. Methods raise `errors.TryAgain` for temporary faults, such as a full disk or a lock
+    held by another process.
     """
 
     def __init__(self, path: str | Path, schema: str, synchronous: str = "normal", *, version: int = 1) -> None:

@@ -81,10 +81,13 @@ def prepare(
     seed: Callable[[own.Connection], None] | None = None,
     unstamped: str | None = None,
 ) -> None:
-    """Create the tables of `metadata`, or upgrade them with the revisions of the package `scripts`.
+    """Create the tables of `metadata`, or upgrade them with the Alembic revisions of the package `scripts`.
 
-    seed: inserts required rows in the transaction that creates the tables. unstamped: the revision to assume for a
-    database that has some of the tables but no stamp, made by a release that had no revisions yet.
+    seed: a function that inserts the initial rows, in the transaction that creates the tables.
+
+    unstamped: the revision to assume for a database that has tables but no Alembic version, because it predates the
+    first revision.
+
     Raises DatabaseNewer, DatabaseForeign and DatabaseBusy, which leave the database unchanged.
     """
     known = list_revisions(scripts)

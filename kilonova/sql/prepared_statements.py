@@ -42,7 +42,10 @@ class PreparedStatement:
     )
 
     def __init__(self, statement: Any, dialect: sa.Dialect, names: Sequence[str] | None, *, many: bool) -> None:
-        """Compile a statement. names: for an INSERT or UPDATE, the parameters, which name the columns to set."""
+        """Compile a SQLAlchemy statement to SQL text for a dialect.
+
+        names: the columns that an INSERT or UPDATE sets, which are also the names of its parameters.
+        """
         compiled: Any = statement.compile(dialect=dialect, column_keys=names, for_executemany=many)
         binds = {name: bind for bind, name in compiled.bind_names.items()}
         self._compiled, self.text = compiled, compiled.string

@@ -1,9 +1,10 @@
 """A lock that serializes this process's writes to an SQLite file and limits the wait for other processes.
 
-A writer waits as long as the writers before it make progress. It gives up after LOCK_TIMEOUT without a new write if
-another process has the file locked (a backup, a shell), and after WRITE_TIMEOUT if a write of this process is slow, as
-on a busy disk. Only a few threads may wait for another process; further writes fail at once, so that the other threads
-can serve reads.
+A writer keeps waiting as long as the writers ahead of it make progress. Without progress, it gives up after
+LOCK_TIMEOUT if another process (a backup, a shell) has locked the file, and after WRITE_TIMEOUT if a write of this
+process is slow.
+
+Only a few threads may wait for another process. Further writes fail at once, which leaves threads free to serve reads.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class DatabaseLocked(sa.exc.TimeoutError):
 
 
 class WriteLock:
-    """The write lock of one file. Write connections have a busy_timeout of 0, because this class waits instead."""
+    """The in-process lock for writes to one SQLite file. It does all waiting, so SQLite's busy_timeout is 0."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -71,7 +72,7 @@ class WriteLock:
         self._last_begin = clock.monotonic()
 
     def _wait(self) -> float:
-        """Wait for the lock and take it. Returns the seconds that remain to wait for other processes."""
+        """Acquire the lock, and return how many seconds remain for waiting on another process's file lock."""
         start, counted = clock.monotonic(), False
         try:
             while not self._lock.acquire(timeout=_POLL_INTERVAL):

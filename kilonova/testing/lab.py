@@ -82,7 +82,7 @@ class Lab:
 
     @contextmanager
     def new_cloud(self, **options: Any) -> Iterator[Lab]:
-        """Create an extra lab cloud in this main cloud's process, and delete it at the end of the block.
+        """Create an extra test cloud in the process that runs this cloud, and delete it at the end of the block.
 
         options: `hosts` and `seed`.
         """

@@ -53,9 +53,9 @@ class Packages:
         (self.files / "usr").symlink_to(".")
 
     def fetch(self, choices: Iterable[Sequence[str]]) -> None:
-        """Download and unpack packages with their libraries.
+        """Download and unpack Debian packages with the libraries that they need.
 
-        Of each list of alternatives, the first available is used.
+        choices: lists of alternative package names; the first available package of each list is used.
         """
         try:
             self._download(choices)

@@ -99,7 +99,7 @@ Changed = Callable[[str, GuestState, str], None]
 
 
 class Sources(Protocol):
-    """The agent's services for a driver: image download, image upload and config drive contents."""
+    """The callbacks that the compute agent gives a driver: image download and upload, config drive contents."""
 
     def image(self, image: str) -> ImageData:
         """Download an image from the image service. Raises ImageNotFound, ImageNotActive or Unavailable."""
@@ -399,28 +399,28 @@ class ColdMigration(Protocol):
     """
 
     def pack(self, host: str, server: str, migration: str) -> Mapping[str, Any]:
-        """Mark a stopped guest as the original of a migration, and return JSON data for `unpack` to fetch it.
+        """Mark a stopped guest as a migration's source; return JSON data with which the destination fetches it.
 
         Raises GuestNotFound.
         """
         ...
 
     def unpack(self, host: str, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
-        """Create the resized copy on the destination, shut off, and make it the current version.
+        """Create the resized copy of a guest on the destination, shut off; later calls act on this copy.
 
         Replaces a stale guest of the same server. Raises GuestFailed.
         """
         ...
 
     def activate(self, host: str, server: str, migration: str, version: Version) -> None:
-        """Make the original or the copy the guest's current version. Idempotent.
+        """Select which `version` of a resized guest, the original or the copy, later calls act on. Idempotent.
 
         Raises GuestNotFound if the host does not have that version.
         """
         ...
 
     def discard(self, host: str, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
-        """Delete the original or the copy of this migration as `remove` would, and make the other current.
+        """Delete one `version` of a resized guest, the original or the copy; later calls act on the other.
 
         Deletes no other guest. Succeeds if the version does not exist.
         """

@@ -49,13 +49,17 @@ class CellFacts:
 
 @dataclass(frozen=True, slots=True)
 class HostState:
-    """The current capacity and traits of a host, read anew for each report. Memory in MiB, disk in GiB.
+    """The current capacity and traits of a host, as its driver reports them. Memory in MiB, disk in GiB.
 
-    free_disk_gb: free space on the guests' disk; None if the driver does not measure it. traits: the standard traits
-    that the driver manages, and whether the host has each; other traits are left to operators. cells: the NUMA nodes;
-    empty if unknown. devices: all PCI devices, whether or not guests may use them. full: the host cannot take another
-    guest, regardless of claims. overhead_mb: the hypervisor's memory overhead for the present guests plus one, which is
-    reserved in Placement. guest_overhead_mb: the overhead of one guest.
+    free_disk_gb: free space on the guests' disk; None if the driver does not measure it. full: the host cannot take
+    another guest, regardless of claims.
+
+    traits: whether the host has each standard trait that the driver manages; other traits are left to operators.
+
+    cells: the NUMA nodes; empty if unknown. devices: all PCI devices, whether or not guests may use them.
+
+    guest_overhead_mb: the hypervisor's memory overhead for one guest. overhead_mb: the overhead for all existing guests
+    and one more, which is reserved in Placement.
     """
 
     vcpus: int

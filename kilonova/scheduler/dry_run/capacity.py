@@ -51,7 +51,10 @@ def remove_candidate_limit(request: Request) -> Request:
 
 
 def measure(live: Pipeline, request: Request, activity: HostActivity) -> Capacity:
-    """Return how many more servers with this request spec fit. Nothing is claimed."""
+    """Return how many more servers with this request spec fit in the cloud. Nothing is claimed.
+
+    live: the scheduler's real pipeline of filters and weighers.
+    """
     placement = DryRunPlacement(live.client)
     request = remove_candidate_limit(request)
     trace = Trace(None, (_PLACEHOLDER_SERVER,), request.spec)
@@ -116,7 +119,7 @@ def _fill_host(
 
 
 def _count_free_group_slots(request: Request, host: str) -> int | None:
-    """Return how many more group members anti-affinity allows on a host; None for any other policy."""
+    """Return how many more server group members anti-affinity allows on a host; None for any other policy."""
     group = request.group
     if group is None or group.policy != ANTI_AFFINITY:
         return None

@@ -41,7 +41,7 @@ Columns = Sequence[tuple[Column, Sequence[str]]]
 
 
 def build_columns(snapshot: HostSnapshot, names: Sequence[str] | None) -> tuple[Columns, int]:
-    """Return the columns of the matrix, and the number of aggregates omitted because of the column limit.
+    """Return the eligibility matrix's columns (host aggregates), and how many were omitted as too many.
 
     There is a column for each named aggregate (each aggregate if `names` is None), and a last one for the hosts outside
     all aggregates. Raises UnknownAggregate if a name does not exist.
@@ -61,16 +61,20 @@ def build_columns(snapshot: HostSnapshot, names: Sequence[str] | None) -> tuple[
 
 @dataclass(frozen=True)
 class RowCalculator:
-    """The calculator of eligibility matrix rows, which allows only one computation at a time."""
+    """The calculator of the eligibility matrix, which shows the hosts of each aggregate that accept a request.
+
+    Only one computation may run at a time.
+    """
 
     _busy: threading.Lock = field(default_factory=threading.Lock)
 
     def compute(
         self, subjects: Sequence[Subject], columns: Columns, check: Callable[[RequestSpec], HostRejections]
     ) -> tuple[Row, ...]:
-        """Compute rows until the time limit is reached, but at least one.
+        """Compute one row of the eligibility matrix per request in `subjects`, stopping at the time limit.
 
-        Raises BoardBusy if another computation is running.
+        At least one row is computed. check: returns the hosts that reject a request spec. Raises EligibilityBusy if
+        another computation is running.
         """
         if not self._busy.acquire(blocking=False):
             raise EligibilityBusy
@@ -116,7 +120,7 @@ def find_rejected_hosts(pipeline: Pipeline, request: Request, activity: HostActi
 
 
 def _find_excluded_hosts(added: Additions, states: Sequence[HostState], snapshot: HostSnapshot) -> dict[str, Verdict]:
-    """Return a verdict for each host that is excluded by the aggregates a request filter added to the query."""
+    """Return a rejection reason for each host that a request filter's aggregate constraints (`added`) exclude."""
     aggregates = snapshot.aggregates.rows
     verdicts: dict[str, Verdict] = {}
     for uuids in added.aggregates:

@@ -46,7 +46,11 @@ class _PlannedPlacement(DryRunPlacement):
 def plan(
     live: Pipeline, specs: Mapping[str, RequestSpec], request_of: Callable[[RequestSpec], Request], now: HostActivity
 ) -> PlannedMoves:
-    """Choose a destination host for each server, in the given order. Nothing is claimed."""
+    """Choose a destination host for each server to be moved, in the given order. Nothing is claimed.
+
+    live: the scheduler's real pipeline. specs: the request specs by server. request_of: builds the scheduling request
+    for a spec. now: the hosts' current claims and liveness.
+    """
     client, unreported = _PlannedPlacement(live.client), dict(now.unreported)
     dry = dataclasses.replace(live, client=client, take_group_hosts=ignore_group_hosts, lists=None)
     activity, moves = replace(now, unreported=unreported), PlannedMoves({}, {})
@@ -65,7 +69,7 @@ def plan(
 
 
 def _apply_planned_moves(moved: Mapping[str, str], request: Request) -> Request:
-    """Return the request with its group members and hinted servers moved to their planned hosts."""
+    """Return the request with servers of its group and scheduler hints placed on their planned hosts (`moved`)."""
     placed = [(member, moved.get(member, host)) for member, host in (request.group.placed if request.group else ())]
     hinted = {server: moved.get(server, host) for server, host in request.hosts_of.items()}
     return dataclasses.replace(request, group=group_of(request.spec, placed), hosts_of=hinted)

@@ -85,7 +85,7 @@ class DryRunPlacement:
         return True
 
     def take_all(self, requested: Mapping[tuple[str, str], int]) -> int:
-        """Subtract the amounts as many times as they fit, and return that count."""
+        """Subtract the requested amounts from the simulated free capacity as often as they fit; return that count."""
         times = max(0, min(self._free.get(key, 0) // amount for key, amount in requested.items()))
         if times:
             self.take({key: times * amount for key, amount in requested.items()})

@@ -29,7 +29,7 @@ _MAX_QUERY, _MAX_TEXT = 4000, 1000  # characters
 
 
 def build_decision(trace: Trace, at: datetime, scheduler: str = "") -> Decision:
-    """Build the `Decision` record from a trace.
+    """Build the stored record of a scheduling decision from the trace collected during scheduling.
 
     scheduler: name of the scheduler that made the decision.
     """
@@ -83,7 +83,7 @@ def group_reasons(result: FilterResult) -> tuple[Reason, ...]:
 
 
 def _build_rounds(trace: Trace) -> tuple[FilterRound, ...]:
-    """Return the filter results for the first server and, if the decision failed, for the last one."""
+    """Return the filter results for the request's first server and, if scheduling failed, for the last one tried."""
     last = FilterRound(trace.server, tuple(map(summarise_filter, trace.filters)), bytes(trace.dropped_by))
     if trace.first is None:
         return (last,)
@@ -98,7 +98,7 @@ def _build_attempts(attempts: Sequence[ClaimAttempt]) -> tuple[ClaimSummary, ...
 
 
 def explain_failure(trace: Trace, requested: int, placed: int) -> str:
-    """Explain briefly why no host was found: the stage or filter responsible, its reasons and the nearest miss.
+    """Explain briefly why no host was found: the responsible stage or filter, its reasons and the closest host.
 
     requested: number of servers in the request. placed: number of them that have a host.
     """

@@ -45,7 +45,7 @@ _OWNER_TEXTS: Final = {
 
 
 class Cause(NamedTuple):
-    """The reason for a scheduling failure, worded for administrators and for the owner; "it" means the server."""
+    """The reason for a scheduling failure, as one text for administrators and one for the server's owner."""
 
     for_admin: str
     for_owner: str

@@ -39,7 +39,7 @@ CLAIMED: Final = "the room in its last report is claimed or reserved"
 
 
 def lacks_room(verdict: Verdict) -> bool:
-    """Return whether the host lacks CPUs, memory or disk."""
+    """Return whether a host was rejected for lack of CPUs, memory or disk."""
     return verdict.reason in AMOUNTS or verdict.reason == CLAIMED
 
 

@@ -29,7 +29,7 @@ _PRUNE_EVERY: Final = 60.0  # seconds
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """The retention limits for stored decisions: a maximum number, and an age in seconds (0: unlimited)."""
+    """The retention limits for stored scheduling decisions: a maximum number, and an age in seconds (0: none)."""
 
     number: int = 10000
     seconds: int = 604800
@@ -58,16 +58,16 @@ class Recorder:
 
     @property
     def dropped(self) -> int:
-        """Number of decisions that did not fit into the queue or could not be written."""
+        """Number of scheduling decisions not stored, because the queue was full or the database write failed."""
         return self._queue.dropped
 
     @property
     def written(self) -> int:
-        """Number of decisions written."""
+        """Number of scheduling decisions written to the database."""
         return self._queue.done
 
     def add(self, trace: Trace) -> None:
-        """Queue the decision. Does not block or raise."""
+        """Queue the trace of a scheduling decision for writing to the database. Does not block or raise."""
         self._queue.add((trace, clock.utcnow()))
 
     def _write(self, batch: Sequence[tuple[Trace, datetime]]) -> int:

@@ -1,4 +1,4 @@
-"""Groups the verdicts of a filter by reason, and merges the numbers of each group into ranges.
+"""Groups a filter's host rejections (verdicts) by reason, and merges the numbers of each group into ranges.
 
 For example, 112 rejections become "112 hosts: it has 50 to 63 servers, the limit is 50".
 """
@@ -21,7 +21,7 @@ _PLAIN_TYPES = frozenset({int, str, datetime, type(None)})
 
 
 def group_verdicts(verdicts: Iterable[Verdict]) -> tuple[Reason, ...]:
-    """Group verdicts by reason, largest group first. Groups beyond `MAX_GROUPS` are merged into one."""
+    """Group a filter's host rejections by reason, largest group first. Groups beyond `MAX_GROUPS` are merged."""
     numbers: dict[str, list[tuple[Any, ...]]] = {}
     for verdict in verdicts:
         numbers.setdefault(verdict.reason, []).append(verdict.numbers)
@@ -33,7 +33,10 @@ def group_verdicts(verdicts: Iterable[Verdict]) -> tuple[Reason, ...]:
 
 
 def format_sentence(template: str, rows: Sequence[tuple[Any, ...]]) -> str:
-    """Fill the template with the values of all rows: equal values once, numbers as a range, texts as a list."""
+    """Format one rejection reason for several hosts, given a tuple of template values per host in `rows`.
+
+    Equal values appear once, differing numbers as a range, and differing texts as a list.
+    """
     shown = [_format_values(column) for column in zip(*rows, strict=False)]
     return truncate((template or "it does not pass").format(*shown))
 
@@ -46,8 +49,8 @@ def truncate(text: str, longest: int = MAX_SENTENCE_LENGTH) -> str:
 def find_nearest_miss(rejected: Sequence[tuple[str, Verdict]]) -> tuple[str, str] | None:
     """Return the rejected host that came closest to passing, with its reason; None if no host was rejected.
 
-    Closest means the smallest relative difference between the two numbers of a verdict. If no verdict has two numbers,
-    the first host is returned.
+    A rejection reason may hold two numbers, such as the free and the requested memory. The closest host has the
+    smallest relative difference between them. If no reason has two numbers, the first host is returned.
     """
     if not rejected:
         return None

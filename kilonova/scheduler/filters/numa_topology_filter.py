@@ -25,7 +25,10 @@ _CACHE_SIZE = 16384
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _CacheKey:
-    """The request's part of the cache key. Compared by identity, because hashing its parts for each host is slow."""
+    """The requested hardware and packing strategy, as part of the key under which NUMA fitting results are cached.
+
+    Compared by identity, because hashing the fields for each host is slow.
+    """
 
     wanted: HardwareRequest
     pack: bool
@@ -56,7 +59,7 @@ def _get_shared_key(topology: GuestTopology, pack: bool) -> _CacheKey:
 def _fit_reported(
     key: _CacheKey, topology: str | None, pools: str | None, cpu_ratio: float, ram_ratio: float
 ) -> Verdict:
-    """Return the verdict for a host whose free NUMA cells and devices are as its compute node last reported."""
+    """Return the filter's result for a host, based on the free NUMA cells and PCI devices that it last reported."""
     return _to_verdict(fit(read_room(topology, pools), key.wanted, Limits(cpu_ratio, ram_ratio), pack=key.pack))
 
 

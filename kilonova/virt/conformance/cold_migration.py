@@ -28,7 +28,7 @@ def a_guest_goes_back_to_its_original(harness: DriverHarness) -> None:
 def a_copy_outlives_its_original(harness: DriverHarness) -> None:
     """Check that confirming a resize leaves only the resized guest.
 
-    A late `discard` for another migration must delete nothing.
+    A delayed cleanup call (`discard`) for a different migration must delete nothing.
     """
     migrator = need(harness.driver, ColdMigration)
     for spec, destination, migration in _resize_guests(harness):

@@ -24,14 +24,18 @@ class Skipped(Exception):
 
 @dataclass(frozen=True, slots=True)
 class DriverHarness:
-    """A driver under test, and the fixtures that the conformance rules need.
+    """A hypervisor driver under test, and the fixtures that the conformance rules need.
 
-    guest: builds the spec of a new guest that boots within `patience` seconds. reopen: returns a second driver object
-    for the same hypervisor without closing the first, as after the agent was killed. disk, vif, share, rescue_image:
-    existing resources that may be attached. moved_disk: the same volume as `disk` at another location. pinned: a spec
-    with a numa_topology or pci_devices. shut_down: makes a guest shut down from inside. peer: a second host and its
-    driver. empty_image: creates an image without data in the image service of the driver's `Sources`, and returns its
-    id. booted: waits until a started guest has booted.
+    guest: builds the spec of a new guest that boots within `patience` seconds. booted: waits until a started guest has
+    booted. shut_down: makes a guest shut down from inside. pinned: a guest spec with a NUMA topology or PCI devices.
+
+    disk, vif, share, rescue_image: existing resources that may be attached. moved_disk: the same volume as `disk` at
+    another location. empty_image: creates an image without data in the driver's image service, and returns its id.
+
+    peer: a second host and its driver.
+
+    reopen: returns a second driver object for the same hypervisor without closing the first, as after a crash of the
+    compute agent.
     """
 
     driver: Driver
@@ -52,7 +56,7 @@ class DriverHarness:
 
     @property
     def lifecycle(self) -> Lifecycle:
-        """The driver's lifecycle, which nearly every rule uses."""
+        """The driver as its `Lifecycle` protocol (start, remove, power), which nearly every conformance rule uses."""
         return need(self.driver, Lifecycle)
 
     def started(self, **changes: Any) -> GuestSpec:

@@ -44,7 +44,7 @@ def _wrap_call(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Co
 def _wrap_change(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
     """Wrap a function that changes a guest as a driver method.
 
-    `Watch` does not report the power states that the guest passes through during the call.
+    Power state changes during the call are expected, so they are not reported to the `Watch` callback.
     """
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:

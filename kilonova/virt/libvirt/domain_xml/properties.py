@@ -50,7 +50,7 @@ class Property:
 
 
 def apply(rows: Iterable[Property], spec: GuestSpec, element: ET.Element) -> None:
-    """Write the guest's value of each property to the property's XPath below `element`."""
+    """Write the guest's value of each hardware property in `rows` to the property's XPath below `element`."""
     for row in rows:
         put(element, row.becomes, row.get_value(spec))
 

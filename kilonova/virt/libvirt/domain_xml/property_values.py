@@ -25,13 +25,19 @@ class Values:
 
 
 def one_of(*same: str, **renamed: Any) -> Values:
-    """Return an enum type. `same` values go to libvirt unchanged; `renamed` maps others to libvirt's names."""
+    """Return a value type for an extra spec or image property that accepts a fixed set of values.
+
+    same: the values that libvirt gets unchanged. renamed: maps the remaining values to libvirt's names.
+    """
     choices = {word: word for word in same} | renamed
     return Values(", ".join(choices), lambda text: choices[text.lower()], choices)
 
 
 def flag(true: Any = True, false: Any = False) -> Values:
-    """Return a boolean type whose values are converted to `true` and `false`."""
+    """Return a value type for a boolean extra spec or image property.
+
+    true, false: the texts to write into the domain XML for each case.
+    """
     words = dict.fromkeys(_TRUE, true) | dict.fromkeys(_FALSE, false)
     return Values("true, false", lambda text: words[text.lower()], {"true": true, "false": false})
 

@@ -41,7 +41,7 @@ def add_disks(devices: ET.Element, host: Hypervisor, spec: GuestSpec, drives: Se
 
 
 def add_shares(domain: ET.Element, mounts: Mapping[str, Path]) -> None:
-    """Export directories of the host under their tags. virtiofsd must be able to map the guest's memory."""
+    """Add virtiofs shares to the domain, with the shared memory that virtiofsd needs. mounts: host paths by tag."""
     for tag, directory in mounts.items():
         share = add(domain, "devices/filesystem", type="mount", accessmode="passthrough")
         add(share, "driver", type="virtiofs")

@@ -1,7 +1,8 @@
 """Attaches volumes and ports to guests, and detaches them.
 
-A device is added to the guest's record before anything is connected, and removed from it last. The live domain and its
-persistent definition are checked separately, because a killed agent may have changed only one of them.
+A device is listed in Kilonova's metadata in the domain before anything is connected, and is removed from that list
+last. The live domain and its persistent definition are checked separately, because a killed agent may have changed only
+one of them.
 """
 
 from __future__ import annotations
@@ -94,7 +95,7 @@ def _request_detach(domain: Domain, device: Device, xml: str) -> None:
 
 
 def _clean_up(host: Hypervisor, domain: Domain, device: Device) -> None:
-    """Remove an unused device from the domain's definition, the host and the guest's record."""
+    """Remove an unused device from the domain's definition, from the host, and from Kilonova's domain metadata."""
     if (defined := _find(domain, device, inactive=True)) is not None:
         domain.detachDeviceFlags(defined, libvirt.VIR_DOMAIN_AFFECT_CONFIG)
     spec = domains.read_record(domain).spec

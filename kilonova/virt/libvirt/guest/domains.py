@@ -65,7 +65,7 @@ def get(host: Hypervisor, server: str) -> Domain:
 
 
 def list_with_records(host: Hypervisor) -> list[tuple[Domain, Record]]:
-    """Return the domains of all guests of a host, with their records."""
+    """Return the libvirt domain of each guest on a host, with the record that Kilonova keeps in its metadata."""
     guests = []
     for domain in host.connection.get().listAllDomains():
         with ignore(libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_DOMAIN_METADATA):
@@ -74,14 +74,14 @@ def list_with_records(host: Hypervisor) -> list[tuple[Domain, Record]]:
 
 
 def read_record(domain: Domain) -> Record:
-    """Read Kilonova's record from the domain's metadata."""
+    """Read the record of the guest's spec that Kilonova keeps in the domain's metadata."""
     return domain_metadata.from_element(
         ET.fromstring(domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, domain_metadata.NAMESPACE))
     )
 
 
 def write_record(domain: Domain, changed: Record) -> None:
-    """Replace the record in the running domain and in its definition."""
+    """Replace Kilonova's metadata record with `changed`, in the running domain and in its definition."""
     text = ET.tostring(domain_metadata.to_element(changed, qualified=False), encoding="unicode")
     domain.setMetadata(
         libvirt.VIR_DOMAIN_METADATA_ELEMENT,

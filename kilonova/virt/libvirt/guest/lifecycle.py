@@ -1,7 +1,8 @@
 """Creates, starts and removes libvirt guests.
 
-The agent may be killed after any step. So a domain is defined before its taps are created, and undefined after its taps
-and volume connections are removed: a retry reads from its record what to clean up.
+The compute agent may be killed after any step. So a domain is defined before its tap devices are created, and undefined
+after its tap devices and volume connections are removed. A retry can then read from the domain's metadata what is left
+to clean up.
 """
 
 from __future__ import annotations
