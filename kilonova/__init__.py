@@ -7,7 +7,10 @@ __version__ = "0.2.0"
 
 
 class _MovedModuleFinder:
-    """The last entry of `sys.meta_path`. It finds released modules that have moved (`core.aliases`)."""
+    """An import hook that keeps the old names of moved modules importable (see `core.aliases`).
+
+    It is the last entry of `sys.meta_path`.
+    """
 
     def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
         if not name.startswith("kilonova."):

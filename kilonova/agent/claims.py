@@ -81,10 +81,13 @@ class Claims:
         *,
         beside: bool = False,
     ) -> Iterator[GuestSpec]:
-        """Claim a guest's dedicated resources, and yield its spec with them while the block creates the guest.
+        """Reserve a guest's dedicated CPUs, pages and PCI devices while the `with` block creates the guest.
 
-        A guest that is already on the host keeps its resources, unless `beside` is set for a second copy, as in a
-        resize. limits, providers: as in `Spawn`. Raises ClaimRefused.
+        Yields the guest's spec with these resources filled in. A guest that is already on the host keeps its resources.
+        Raises ClaimRefused.
+
+        limits: the scheduler's allocation ratios. providers: the resource providers claimed for each PCI request.
+        beside: claim new resources for a second copy of the guest, as in a resize.
         """
         request = _build_request(guest)
         if not request:
@@ -134,7 +137,7 @@ class Claims:
         return DedicatedResources(server, topology, self._choose_devices(offered_hardware.devices, fitted, others))
 
     def _get_hardware(self, host: str) -> _Hardware:
-        """Return the hardware that a host offers, cached across identical hosts, which most in a process are."""
+        """Return a host's NUMA topology and PCI devices. Identical hosts, the usual case, share a cache entry."""
         state = self._inventory.state(host)
         kind = (state.vcpus, state.cells, state.devices)
         offered_hardware = self._hardware_cache.get(kind)

@@ -1,7 +1,7 @@
 """The agent's handlers for the commands in `bus.guest_commands`, each a thin layer over the driver.
 
-A handler returns the small, serializable result for the command's report. It must use only the host and server of the
-command id, and must not know how reports are sent.
+A handler returns a small, serializable result, which the dispatcher sends to the conductor. It must act only on the
+host and server that the command names, and must not know how results are sent.
 """
 
 from __future__ import annotations
@@ -62,11 +62,15 @@ class DiskRemovalFailed(KilonovaError):
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A command's RPC declaration and its handler, which takes the driver, the claims and the request.
+    """A command that the agent can run: its RPC method, its handler and flags for the dispatcher.
 
-    build: it may take long, and counts against `max_concurrent_builds`. moves_usage: the host's usage must be reported
-    afterwards. removes: it is repeated when a command that it overtook ends later, because that may have created a
-    guest. upload: it counts against `max_concurrent_snapshots`.
+    The handler takes the driver, the claims and the request.
+
+    build: the command may take long, and counts against `max_concurrent_builds`. upload: it counts against
+    `max_concurrent_snapshots`. moves_usage: it changes the host's resource usage, which must be reported.
+
+    removes: it deletes a guest, and is run again if an earlier command, which may have created the guest, finishes
+    after it.
     """
 
     row: Call[Any, Any]
@@ -217,7 +221,7 @@ def unpack(driver: Driver, claims: Claims, request: guest_commands.FinishMigrati
 
 
 def activate(driver: Driver, claims: Claims, request: guest_commands.ActivateGuestVersion) -> Result:
-    """Make a resized guest's original or copy the current version, and optionally start it.
+    """Make either the original or the resized copy of a guest the active one, and optionally start it.
 
     Raises GuestNotFound.
     """
@@ -235,7 +239,7 @@ def activate(driver: Driver, claims: Claims, request: guest_commands.ActivateGue
 
 
 def discard(driver: Driver, _claims: Claims, request: guest_commands.DiscardGuestVersion) -> Result:
-    """Delete a resized guest's original or copy."""
+    """Delete the original guest or its resized copy, whichever the request names, at the end of a resize."""
     if offers(driver, ColdMigration):  # else the host has no version
         need(driver, ColdMigration).discard(
             request.ticket.host, request.ticket.server, request.migration, request.version, request.disks
@@ -322,7 +326,7 @@ COMMANDS: Final = (
 
 
 def check_complete(rows: Iterable[str], commands: Iterable[Command]) -> None:
-    """Raise TypeError if a command in `bus.guest_commands` has no function in this table."""
+    """Raise TypeError if one of the declared RPC commands (`rows`) has no handler in `commands`."""
     missing = sorted(set(rows) - {command.row.name for command in commands})
     if missing:
         raise TypeError(
@@ -346,9 +350,9 @@ def get_console_output(driver: Driver, request: GetConsoleOutput) -> ConsoleText
 
 
 def list_guests(driver: Driver, request: ListGuests, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
-    """List the guests on those of the requested hosts that this agent serves and can reach.
+    """List the guests on the requested hosts, skipping hosts that this agent does not serve or cannot reach.
 
-    handled: maps each of the given servers that has had a command to the number of its last workflow.
+    handled: a function that returns, for the given servers, the number of the last workflow that sent each a command.
     """
     reachable, lifecycle = set(need(driver, Inventory).hosts()) - silent_hosts(driver), need(driver, Lifecycle)
     hosts = tuple(host for host in request.hosts if host in reachable)

@@ -1,11 +1,12 @@
-"""Dispatches commands to their handlers, with fencing, deduplication, per-server ordering and limits.
+"""Runs the commands that workflows send to an agent: in order for each server, deduplicated, within limits.
 
-Commands for one server run one at a time. An urgent command overtakes the running one, and the queued commands move
-behind it. A duplicate command runs once and is reported twice.
+Commands for one server run one at a time. An urgent command starts without waiting for the running one, and the queued
+commands then wait for it. A duplicate command runs once, but its result is reported to the conductor twice. After a
+transient error (`errors.TryAgain`), a command is retried instead of reported.
 
-A command with an older epoch than one already seen is dropped without a report: its sender no longer owns the workflow,
-and a report would confuse the new owner. A command of an overridden workflow is reported as failed. After a transient
-error (`errors.TryAgain`), a command is retried instead of reported. This module knows no command by name.
+A workflow's epoch rises when a conductor takes it over. A command with an outdated epoch is dropped silently: its
+sender no longer owns the workflow, and a result would confuse the new owner. A command of a workflow that a later
+workflow has cancelled is reported as failed. This module knows no command by name.
 """
 
 from __future__ import annotations
@@ -52,8 +53,8 @@ class _Job:
 class _ServerQueue:
     """The queue of commands for one server.
 
-    running: the first job has started. passed: an urgent command has overtaken it with a new queue, so this queue ends
-    after its running job.
+    running: the first command has started. passed: an urgent command has replaced this queue with a new one, so this
+    queue ends after its running command.
     """
 
     jobs: deque[_Job] = field(default_factory=deque)
@@ -111,7 +112,7 @@ class Dispatcher:
             return tuple(self._in_flight)
 
     def resume(self) -> None:
-        """Retry the deferred commands."""
+        """Retry the commands that were deferred because they were unfinished or hit a transient error."""
         for _ in range(len(self._deferred)):
             self._deferred.popleft()()
 
@@ -150,7 +151,7 @@ class Dispatcher:
         self._run_queue(queue)
 
     def _refuse_overridden(self, job: _Job) -> None:
-        """Report a command of an overridden workflow as failed.
+        """Report a command as failed, because a later workflow has cancelled the workflow that sent it.
 
         Usually it is a late duplicate, but a workflow in a restored database waits for this report.
         """
@@ -161,9 +162,10 @@ class Dispatcher:
         self._report(report, job.ctx)
 
     def _create_queue(self, job: _Job, passed: _ServerQueue | None) -> _ServerQueue:
-        """Create a queue that starts with `job` and overtakes the queue `passed`. The caller holds the lock.
+        """Create a server's command queue that starts with `job`. The caller holds the lock.
 
-        Waiting commands move behind the job, except those of its own workflow, which has abandoned them.
+        passed: the server's previous queue, which an urgent job bypasses. Its waiting commands move to the new queue,
+        except for commands of the job's own workflow, which has abandoned them.
         """
         queue = _ServerQueue(deque([job]))
         if passed is None:
@@ -180,7 +182,7 @@ class Dispatcher:
         return queue
 
     def _run_queue(self, queue: _ServerQueue) -> None:
-        """Process a server's queue: on this thread if the driver is `quick`, else each job in its thread pool."""
+        """Run a server's queued commands: on this thread if the driver is `quick`, otherwise in thread pools."""
         if not self._pools:
             while self._run_first(queue):
                 pass
@@ -224,7 +226,7 @@ class Dispatcher:
         return bool(queue.jobs)
 
     def _remove_again(self, job: _Job) -> None:
-        """Repeat a removal that overtook this finished job, which may have recreated the guest."""
+        """Repeat a guest deletion that ran during this job, because the job may have recreated the guest."""
         ticket = job.asked.ticket
         with self._lock:
             removal = None if job.command.removes else self._removals.pop((ticket.server, ticket.host), None)

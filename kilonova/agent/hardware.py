@@ -1,4 +1,4 @@
-"""The CPUs, huge pages and PCI devices that a host offers to guests, as its driver and the options allow."""
+"""Computes which CPUs, huge pages and PCI devices a host offers to guests, from driver data and options."""
 
 from __future__ import annotations
 

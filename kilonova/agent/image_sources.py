@@ -14,7 +14,7 @@ from kilonova.virt.driver import ImageData
 
 
 class AgentSources:
-    """The agent's implementation of `virt.driver.Sources`.
+    """The driver's access to image downloads, uploads and config drives (implements `virt.driver.Sources`).
 
     images: an image service client with the service user's credentials, which may read every image.
     """

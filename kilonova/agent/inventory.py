@@ -37,10 +37,10 @@ class CardSpecInvalid(Invalid):
 
 @dataclass(frozen=True, slots=True)
 class Provider:
-    """The desired state of a resource provider.
+    """The desired state of a host's resource provider in Placement.
 
-    A resource class whose allocation_ratio is None keeps its ratio in Placement. children: the providers of its PCI
-    cards. absent: standard traits that the host lacks, which are removed from its provider.
+    An allocation_ratio of None keeps the ratio that Placement has. children: the providers of the host's PCI cards.
+    absent: standard traits that the host lacks, and that must be removed from the provider.
     """
 
     uuid: str
@@ -63,7 +63,7 @@ class Provider:
 def build_provider(
     identity: HostIdentity, state: HostState, settings: AgentSettings, capabilities: frozenset[str], *, disabled: bool
 ) -> Provider:
-    """Build a host's desired resource provider: its node's UUID and name, inventory and agent-managed traits."""
+    """Build the resource provider that Placement should have for a host: UUID, name, inventory and traits."""
     disk_reserved = state.local_gb if state.full else -(-settings.reserved_host_disk_mb // 1024)
     memory_reserved = state.memory_mb if state.full else settings.reserved_host_memory_mb + state.overhead_mb
     shared, dedicated = get_cpu_sets(state, settings)
@@ -140,7 +140,7 @@ def merge_inventory(desired: Provider, existing: Mapping[str, Mapping[str, Any]]
 
 
 def merge_traits(desired: Provider, existing: Iterable[str]) -> frozenset[str]:
-    """Merge a provider's desired traits with those existing traits that the agent does not manage."""
+    """Return a provider's desired traits, plus the existing traits that the agent does not manage."""
     return desired.traits | {name for name in existing if not _is_managed(name) and name not in desired.absent}
 
 
@@ -187,7 +187,7 @@ def build_host_report(
 
 
 def fingerprint_report(report: HostReport) -> bytes:
-    """Return a hash of a host report, which is stable across restarts."""
+    """Return a hash of a host's resource report, to detect changes. The hash is stable across restarts."""
     return _digest(_encode(report))
 
 

@@ -35,7 +35,7 @@ _GIB: Final = 2**30
 
 @dataclass(slots=True)
 class _QueueEntry:
-    """A migration's entry in its host's queue. Times are monotonic. phase: the last reported phase."""
+    """A live migration in its source host's queue, with monotonic timestamps and its last reported phase."""
 
     asked_at: float
     steering: Steering | None = None
@@ -110,7 +110,10 @@ class LiveMigrations:
         raise CommandUnfinished
 
     def _enqueue(self, host: str, migration: str, begun: Mapping[str, Phase]) -> tuple[_QueueEntry, bool]:
-        """Return a migration's queue entry, and whether it may start. Migrations from before a restart go first."""
+        """Add a live migration to its host's queue; return its entry, and whether the concurrency limit lets it run.
+
+        begun: the phase of each migration that the driver has already started. After an agent restart, these go first.
+        """
         now, limit = clock.monotonic(), self._settings.max_concurrent_live_migrations
         with self._lock:
             queue = self._queues.setdefault(host, {key: _QueueEntry(now) for key in begun if begun[key] != "left"})
@@ -155,14 +158,17 @@ def _describe(driver: Driver, _claims: Claims, request: live.Describe) -> Result
 
 
 def _offer(driver: Driver, claims: Claims, request: live.PreLiveMigration) -> Result:
-    """Claim resources and prepare the destination. Return its `offer`, `numa_topology` and `pci_devices`."""
+    """Claim resources on a live migration's destination host, and prepare that host to receive the guest.
+
+    Returns `offer` (the driver's data for the source host), `numa_topology` and `pci_devices`.
+    """
     with claims.claim(request.ticket.host, request.guest, request.limits, request.devices_from) as guest:
         offer = need(driver, LiveMigration).offer(request.ticket.host, request.migration, guest, request.description)
     return {"offer": offer, "numa_topology": guest.numa_topology, "pci_devices": list(guest.pci_devices)}
 
 
 def _check(driver: Driver, _claims: Claims, request: live.Check) -> Result:
-    """Check the destination's offer on the source, and return the migration `Plan`."""
+    """Check on the source host that the prepared destination can take the guest; return the migration `Plan`."""
     ticket = request.ticket
     plan = need(driver, LiveMigration).check(
         ticket.host, ticket.server, request.migration, request.offer, request.block
@@ -179,7 +185,7 @@ def _land(driver: Driver, _claims: Claims, request: live.PostLiveMigrationAtDest
 
 
 def _withdraw(driver: Driver, _claims: Claims, request: live.CleanupLiveMigration) -> Result:
-    """Clean up a migration on this host. Return `withdrawn`, which is false if the guest runs here."""
+    """Clean up after a live migration on this host. The result's `withdrawn` is false if the guest runs here."""
     ticket = request.ticket
     if not offers(driver, LiveMigration):  # its offer has failed for the same reason
         return {"withdrawn": True}

@@ -1,6 +1,7 @@
 """Rejects a new guest if the host lacks memory for it once the hypervisor's overhead is counted.
 
-Placement reserves that overhead only for the present guests plus one, so it admits too many concurrent builds.
+In Placement, the overhead is reserved only for the existing guests and one more, so Placement alone would allow too
+many concurrent builds.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The agent's persistent state: its epoch, fencing epochs, command results and report fingerprints.
+"""The state that an agent keeps across restarts, in one SQLite file in the state directory.
 
-It is one SQLite file in the state directory. This module knows neither driver nor bus; the hypervisor stores the
-guests.
+It holds the agent's epoch (which rises at each start), the newest ownership epoch of each workflow, command results,
+and hashes of the host reports sent. This module knows neither driver nor bus; the hypervisor stores the guests.
 """
 
 from __future__ import annotations
@@ -52,7 +52,10 @@ class AgentState:
         self._file = LocalStore(path, _SCHEMA, synchronous, version=FORMAT)
 
     def start_epoch(self) -> int:
-        """Store and return a new agent epoch, higher than all earlier ones even if the state file was lost."""
+        """Store and return a number that identifies this start of the agent (its epoch).
+
+        The number is higher than that of any earlier start, even if the state file was lost.
+        """
         epoch = max(int(self.get_value("epoch") or 0) + 1, int(clock.utcnow().replace(tzinfo=UTC).timestamp()))
         self.set_value("epoch", str(epoch))
         return epoch
@@ -79,9 +82,10 @@ class AgentState:
     # -- fencing and finished commands
 
     def admit(self, ticket: CommandId) -> bool:
-        """Return whether a command's epoch is at least the newest seen for its server and workflow.
+        """Return whether a command may run, that is, whether it comes from its workflow's current owner.
 
-        A newer epoch is stored, and the workflows that this workflow overrides are then fenced off.
+        ticket: the command's id, with the workflow's ownership epoch. An epoch older than the newest seen is rejected.
+        A newer epoch is stored, and from then on the workflows that this workflow has cancelled are rejected too.
         """
         with self._file.connection() as db:
             newest = _get_newest_epoch(db, ticket)
@@ -92,38 +96,44 @@ class AgentState:
         return ticket.epoch >= newest
 
     def is_stale(self, ticket: CommandId) -> bool:
-        """Return whether a newer epoch of the command's workflow has been seen since it was admitted."""
+        """Return whether the workflow that sent a command has a newer owner (a higher epoch) by now.
+
+        ticket: the command's id.
+        """
         with self._file.connection() as db:
             return ticket.epoch < _get_newest_epoch(db, ticket)
 
     def is_overridden(self, ticket: CommandId) -> bool:
-        """Return whether a later workflow has overridden the command's workflow, which fences off all its epochs."""
+        """Return whether a later workflow has cancelled the workflow that sent a command, so it must not run.
+
+        ticket: the command's id.
+        """
         with self._file.connection() as db:
             return _get_newest_epoch(db, ticket) == _OVERRIDDEN_EPOCH
 
     def get_last_workflows(self, servers: Collection[str]) -> dict[str, int]:
-        """Return the sequence number of each server's last workflow, for `Guest.last_workflow`.
+        """Return, by server, the sequence number of the last workflow that sent this agent a command for it.
 
-        Omits servers that have had no command, or whose entries were pruned.
+        Used for `Guest.last_workflow`. Omits servers that have had no command, or whose records were pruned.
         """
         with self._file.connection() as db:
             known = dict(db.execute("SELECT server, max(number) FROM fences GROUP BY server").fetchall())
         return {server: known[server] for server in servers if server in known}
 
     def get_result(self, command_id: str) -> CommandReport | None:
-        """Return the stored report of a finished command, or None if it is unknown or was pruned."""
+        """Return the stored result of a finished command, or None if the command is unknown or was pruned."""
         with self._file.connection() as db:
             row = db.execute("SELECT report FROM verbs WHERE id = ?", (command_id,)).fetchone()
         return None if row is None else _decode(row[0])
 
     def store_result(self, report: CommandReport) -> None:
-        """Store the report of a finished command, so that a duplicate is not run again."""
+        """Store a finished command's result (`report`), so that a duplicate of the command is not run again."""
         with self._file.connection() as db:
             sql = "INSERT OR REPLACE INTO verbs (id, report) VALUES (?, ?)"
             db.execute(sql, (report.ticket.id, _encode(report)))
 
     def prune(self, keep: int = KEPT_COMMANDS) -> None:
-        """Delete all but the newest `keep` command results and fencing epochs."""
+        """Delete all but the newest `keep` stored command results and workflow ownership epochs."""
         with self._file.connection() as db:
             for table in ("verbs", "fences"):
                 db.execute(f"DELETE FROM {table} WHERE number <= (SELECT max(number) FROM {table}) - ?", (keep,))
@@ -131,18 +141,18 @@ class AgentState:
     # -- fingerprints of host reports and resource providers
 
     def get_fingerprints(self, kind: Kind) -> dict[str, bytes]:
-        """Return the fingerprint of each host's last accepted report or resource provider."""
+        """Return, by host, the hash of the data last sent successfully. kind: host reports or resource providers."""
         with self._file.connection() as db:
             return dict(db.execute("SELECT host, print FROM prints WHERE kind = ?", (kind,)).fetchall())
 
     def store_fingerprints(self, kind: Kind, prints: Mapping[str, bytes]) -> None:
-        """Store the fingerprints of accepted host reports or resource providers, by host."""
+        """Store, by host, the hash of the data just sent successfully. kind: host reports or resource providers."""
         with self._file.transaction() as db:
             rows = [(kind, host, value) for host, value in prints.items()]
             db.executemany("INSERT OR REPLACE INTO prints VALUES (?, ?, ?)", rows)
 
     def delete_fingerprints(self, kind: Kind, hosts: Iterable[str]) -> None:
-        """Delete the fingerprints of these hosts, so that their reports or providers are sent again."""
+        """Delete these hosts' stored hashes, so that their data is sent again. kind: host reports or providers."""
         with self._file.transaction() as db:
             db.executemany("DELETE FROM prints WHERE kind = ? AND host = ?", [(kind, host) for host in hosts])
 

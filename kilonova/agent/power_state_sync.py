@@ -1,7 +1,8 @@
-"""Reports unrequested power state changes of guests to the conductor, until their servers are updated.
+"""Reports to the conductor when a guest changes its power state by itself, retrying until that is recorded.
 
-The conductor first responds with the version of the server's row. The agent then reads the guest again, and the row is
-written only if it still has that version. So a late report never overwrites a workflow's newer change.
+The conductor first responds with the version of the server's database row. The agent then reads the guest's state
+again, and the conductor stores it only if the row still has that version. So a late report never overwrites a
+workflow's newer change.
 """
 
 from __future__ import annotations

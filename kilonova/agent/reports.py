@@ -1,7 +1,8 @@
-"""Sends heartbeats and host reports to the conductor: all hosts at the first start, then only changes.
+"""Sends the agent's heartbeats and its hosts' resource reports to the conductor.
 
-A message has at most 500 hosts, and each agent process sends one heartbeat for all its hosts. A fingerprint of each
-host's last accepted report is stored across restarts. Placement is updated by `resource_tracker`, not here.
+All hosts are reported at the first start, and later only changed hosts: a hash of each host's last accepted report is
+stored across restarts. A message has at most 500 hosts, and one heartbeat covers all hosts of an agent process.
+Placement is updated by `resource_tracker`, not here.
 """
 
 from __future__ import annotations
@@ -69,8 +70,8 @@ class Reporter:
     def send_heartbeat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> HeartbeatReply:
         """Send a heartbeat to the conductor, and return its reply.
 
-        in_hand: the ids of unfinished commands. ask: request the list of disabled hosts. first: ask whether the
-        conductor knows this agent's hosts.
+        in_hand: the ids of the commands that the agent is still running. ask: request the list of disabled hosts.
+        first: ask whether the conductor has records of this agent's hosts.
         """
         serving = len(self._inventory.hosts()) - len(self._refused)
         unreachable = silent_hosts(self._driver)
@@ -86,18 +87,18 @@ class Reporter:
         return reply
 
     def reset_fingerprints(self) -> None:
-        """Discard all report fingerprints, so that every host is reported again to a conductor that lost them."""
+        """Forget which host reports were sent, so that all are sent again after the conductor has lost them."""
         self._state.delete_fingerprints("report", list(self._fingerprints))
         self._fingerprints.clear()
 
     def set_muted(self, hosts: Collection[str]) -> frozenset[str]:
-        """Set the hosts to omit from all further reports, and return the hosts that are no longer omitted."""
+        """Stop reporting these hosts to the conductor, resume reporting all others, and return the resumed hosts."""
         with self._sending:
             before, self._muted = self._muted, frozenset(hosts)
             return before - self._muted
 
     def set_full(self, hosts: Collection[str]) -> frozenset[str]:
-        """Set the hosts to report as full, and return the hosts for which that changed."""
+        """Set which hosts are reported as having no free capacity; return the hosts whose status changed."""
         with self._sending:
             before, self._full = self._full, frozenset(hosts)
             return before ^ self._full
@@ -108,7 +109,7 @@ class Reporter:
             self._changed.add(host)
 
     def report_changed(self) -> Iterator[ReportResult]:
-        """Report the hosts that were marked as changed, and yield the result of each batch."""
+        """Send resource reports for the hosts passed to `mark_changed`; yield the conductor's response per batch."""
         with self._lock:
             marked, self._changed = self._changed, set()
         try:
@@ -119,7 +120,10 @@ class Reporter:
             raise
 
     def report(self, hosts: Sequence[str], *, always: bool = False) -> Iterator[ReportResult]:
-        """Report the hosts whose record has changed, or all if `always`. Yield the result of each batch."""
+        """Send the resource reports of these hosts to the conductor, and yield its response to each batch.
+
+        always: also send reports that have not changed.
+        """
         for start in range(0, len(hosts), BATCH_SIZE):
             with self._sending:  # a record must not overtake a newer one of the same host
                 batch = self._build_batch(hosts[start : start + BATCH_SIZE], always=always)

@@ -78,7 +78,7 @@ class ResourceTracker:
             self._build_desired(host)  # fail at startup if the configuration is invalid
 
     def start(self, hosts: Sequence[str]) -> None:
-        """Check the stored fingerprints against Placement, and queue the first batch of hosts.
+        """Detect hosts whose provider is missing from Placement, and queue the first batch of hosts for syncing.
 
         `first_done` is set when that batch is synced. Safe to retry.
         """
@@ -91,7 +91,7 @@ class ResourceTracker:
         self.update(first)
 
     def update(self, hosts: Iterable[str]) -> None:
-        """Queue each of these hosts whose desired provider differs from the last one that Placement accepted."""
+        """Queue a Placement sync for each of these hosts whose resource provider changed since its last sync."""
         with self._lock:
             for host in hosts:
                 if host not in self._queued and self._differs(host):
@@ -118,7 +118,7 @@ class ResourceTracker:
         self.update(sorted(changed))
 
     def set_full(self, hosts: Iterable[str], timeout: float) -> None:
-        """Mark exactly these hosts as full, and wait up to `timeout` seconds until Placement is updated."""
+        """Make Placement show these hosts, and no others, as full. Waits up to `timeout` seconds for the update."""
         before, self._full = self._full, frozenset(hosts)
         changed, deadline = before ^ self._full, clock.monotonic() + timeout
         self.update(sorted(changed))
@@ -128,7 +128,7 @@ class ResourceTracker:
 
     @property
     def idle(self) -> bool:
-        """Whether nothing is queued or being sent."""
+        """Whether no update for Placement is queued or being sent."""
         with self._lock:
             return not self._queued
 
@@ -161,7 +161,7 @@ class ResourceTracker:
         return self._fingerprints.get(host) != known[1]
 
     def _check(self, hosts: Sequence[str]) -> None:
-        """Forget the fingerprint of every host whose provider is not in placement under its name."""
+        """Mark a host as not synced if Placement has no resource provider with the host's name."""
         known = [(host, self._inventory.identity(host)) for host in hosts if host in self._fingerprints]
         if not known:
             return

@@ -160,7 +160,10 @@ class Agent:
         }
 
     def wait_ready(self, timeout: float) -> bool:
-        """Wait until the conductor knows all hosts and Placement the first batch. Return False on a timeout."""
+        """Wait until all hosts are registered with the conductor, and the first batch of them with Placement.
+
+        Returns False on a timeout.
+        """
         begun = clock.monotonic()
         return self._registered.wait(timeout) and self._tracker.first_done.wait(timeout - (clock.monotonic() - begun))
 
@@ -192,22 +195,22 @@ class Agent:
     def intercept(self, before: Callable[[str, Any], float]) -> None:
         """Install a fault injection hook, called as `before(name, request)` before each command runs.
 
-        The hook may raise the command's error, or return seconds to defer the command; it is then called again within
-        that time.
+        The hook can fail the command by raising an error, or defer it by returning a number of seconds. For a deferred
+        command, the hook is called again within that time.
         """
         self._before = before
 
     def resume(self) -> None:
-        """Retry the deferred commands now."""
+        """Retry now the commands that were deferred because they were unfinished or hit a transient error."""
         self._periodic.run_soon("resume")
 
     def set_full(self, hosts: Collection[str]) -> None:
-        """Report exactly these hosts as full, regardless of their capacity, for fault injection."""
+        """Report these hosts, and no others, as full regardless of their capacity. For fault injection."""
         self._tracker.set_full(hosts, _FULL_WAIT)
         self._apply_results(self._reporter.report(sorted(self._reporter.set_full(hosts))))
 
     def set_silent(self, hosts: Collection[str]) -> None:
-        """Stop reporting exactly these hosts, for fault injection. Hosts that are unmuted are reported at once."""
+        """Stop reporting these hosts to the conductor, for fault injection. Hosts no longer listed resume at once."""
         returned = self._reporter.set_muted(hosts)
         if returned:
             self._apply_results(self._reporter.report(sorted(returned), always=True))
@@ -256,7 +259,7 @@ class Agent:
             need(self._driver, Lifecycle).power(guest.host, guest.server, "shutdown", 0)
 
     def _filter_unchanged(self, guests: Sequence[Guest]) -> list[Guest]:
-        """Return those guests for which no workflow has sent a command since they were listed."""
+        """Drop each guest that a workflow has sent a command for since `ListGuests` returned it; return the rest."""
         now = self._state.get_last_workflows([guest.server for guest in guests])
         return [guest for guest in guests if guest.last_workflow in (None, now.get(guest.server, 0))]
 
@@ -279,10 +282,10 @@ class Agent:
         self._periodic.run_soon("refresh")
 
     def _on_usage_changed(self, host: str) -> None:
-        """Schedule a report of a host's changed usage for the next heartbeat.
+        """Schedule a report of a host's changed resource usage for the next heartbeat.
 
-        It is sent at once if the host has dedicated CPUs or devices, which the scheduler knows only from reports. With
-        a random seed it is always sent at once, so that heartbeat timing cannot affect scheduling.
+        The report is sent at once in two cases: the host has dedicated CPUs or devices, which the scheduler knows only
+        from reports; or a random seed is configured, so heartbeat timing must not affect scheduling.
         """
         self._reporter.mark_changed(host)
         if self._registered.is_set() and (self._claims.has_dedicated_hardware(host) or seeded_random.is_seeded()):

@@ -160,8 +160,8 @@ def _check_reachable(addresses: list[tuple[str, int]], brokers: str) -> None:
 class AmqpBus:
     """The `Bus` implementation for RabbitMQ. It connects on first use, or immediately with `connect`.
 
-    for_clients: an API client is waiting during each send, so sending fails after about two seconds without a broker.
-    Otherwise the sender waits until a broker is reachable.
+    for_clients: fail a send after about two seconds without a broker, because an API client is waiting. By default a
+    send waits until a broker is reachable.
     """
 
     def __init__(self, conf: cfg.ConfigOpts, url: str | None = None, *, for_clients: bool = False) -> None:
@@ -196,8 +196,8 @@ class AmqpBus:
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
         """Send an RPC call through the broker and wait for the reply.
 
-        Raises the errors of `Bus.call`, RuntimeError inside a write transaction, and TypeError if the method is
-        declared as a cast.
+        row: the RPC method's declaration. to: the id of the agent to address. Raises the errors of `Bus.call`,
+        RuntimeError inside a write transaction, and TypeError if the method is declared as a cast.
         """
         if row.kind != "call":
             raise TypeError(f"{row.name} is cast, not called")
@@ -221,7 +221,8 @@ class AmqpBus:
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
         """Send an RPC cast, and return once the broker has accepted it.
 
-        Waits for an unreachable broker unless the bus was created with `for_clients`.
+        row: the RPC method's declaration. Waits for an unreachable broker unless the bus was created with
+        `for_clients`.
         """
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
@@ -233,9 +234,11 @@ class AmqpBus:
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
         """Start an RPC server for a topic, waiting for the broker if necessary. Returns a function that stops it.
 
-        The queue of an address outlives its server, so messages sent in the meantime wait there. Raises ValueError for
-        an unknown method name or an address that this bus already serves, and ConfigError if the broker rejects the
-        connection.
+        address: the agent's id, for an RPC server with a queue of its own. That queue keeps its messages while the RPC
+        server is down.
+
+        Raises ValueError for an unknown method name or an address that this bus already serves, and ConfigError if the
+        broker rejects the connection.
         """
         server = _RpcServer(self._transport, topic, check_handlers(topic, handlers), address)
         key: object = (topic, address) if address else server
@@ -256,8 +259,8 @@ class AmqpBus:
     def close(self) -> None:
         """Stop all RPC servers in parallel, let their running handlers finish, and close the connections.
 
-        Messages still in the broker stay there for the next server. Logs a warning and gives up after 30 seconds if a
-        handler does not finish, and after five more seconds if the broker is unreachable.
+        Undelivered messages stay in the broker for the next RPC server. Logs a warning and gives up after 30 seconds if
+        a handler does not finish, and after five more seconds if the broker is unreachable.
         """
         with self._lock:
             servers, self._servers = list(self._servers.values()), {}
@@ -303,7 +306,7 @@ class _RpcServer:
         self._server.start()
 
     def stop(self) -> None:
-        """Stop consuming, and wait for running handlers. Takes about one second, or six if the server was idle."""
+        """Stop consuming messages and wait for running handlers. Takes about 1 s, or 6 s if no messages arrive."""
         try:
             self._server.stop()
             self._server.wait()
@@ -316,7 +319,7 @@ class _RpcServer:
 
 
 class _Endpoint:
-    """The oslo.messaging endpoint. Every public method is callable remotely, so it has only one."""
+    """The oslo.messaging RPC endpoint. It has only one public method, because all are callable remotely."""
 
     def __init__(self, topic: str, handlers: Mapping[str, Handler]) -> None:
         self._topic, self._handlers = topic, handlers

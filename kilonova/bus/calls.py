@@ -1,4 +1,4 @@
-"""The RPC methods between Kilonova's processes, and their messages. Callers and dispatch derive from them.
+"""Declares the RPC methods between Kilonova's processes, with their request and reply messages.
 
 Messages gain only optional fields, so that a rolling upgrade works across one release. The transport may lose or
 duplicate casts, so a sender that needs certainty resends (see `workflows.engine.engine`), and handlers must tolerate
@@ -34,7 +34,7 @@ class WakeWorkflow(msgspec.Struct, frozen=True):
 
 
 class Event(msgspec.Struct, frozen=True):
-    """An event that a parked workflow may wait for, such as `network-vif-plugged` with the port's id as key."""
+    """An event that a waiting workflow may need to continue, such as `network-vif-plugged` keyed by port id."""
 
     database: str
     server: str
@@ -62,9 +62,10 @@ SHARE_FAILED = "share_failed"
 
 
 class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An agent's report of a command's result. retriable: the failure does not rule out trying another host.
+    """The result of a workflow's command, sent by the agent to the conductor.
 
-    phases: the duration in milliseconds of parts of the work, such as an image download (`core.phases`).
+    retriable: the command failed, but may succeed on another host. phases: the duration in milliseconds of parts of the
+    work, such as an image download (`core.phases`).
     """
 
     ticket: CommandId
@@ -77,10 +78,10 @@ class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class GuestChanged(msgspec.Struct, frozen=True):
-    """A report that a guest changed its power state (a `core.states` number) without a command.
+    """An agent's notice that a guest changed its power state by itself, for example by shutting down.
 
-    reason: a short human-readable explanation. version: the version of the server's database row before the guest was
-    read; None requests that version.
+    The state is a `core.states` number. reason: a short explanation for people. version: the version that the server's
+    database row had before the agent read the guest's state; None asks the conductor for that version.
     """
 
     server: str
@@ -95,7 +96,7 @@ CHANGED_WHILE_AGENT_DOWN = "found so when its agent started"
 
 
 class GuestChangedReply(msgspec.Struct, frozen=True):
-    """The conductor's reply to `GuestChanged`.
+    """The conductor's reply to an agent's notice that a guest's power state changed (`GuestChanged`).
 
     settled: the change needs no further action. version: the version of the server's database row; None if the server
     is busy.
@@ -136,7 +137,7 @@ class Connector(msgspec.Struct, frozen=True):
 
 
 class HostReport(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An agent's report of one hypervisor's resources. Only hosts that changed since the last report need one.
+    """An agent's report of one hypervisor's resources, sent only if they changed since the last report.
 
     numa_topology, pci_stats: serialized by `core.numa.serialization` and `core.pci.pools`; None if the host has none.
     """
@@ -166,7 +167,7 @@ class HostReport(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class HostReports(msgspec.Struct, frozen=True):
-    """A batch of up to 500 host reports from one agent process. epoch: increases each time the process starts."""
+    """A batch of up to 500 hosts' resource reports from one agent. epoch: increases each time the agent starts."""
 
     agent: str
     epoch: int
@@ -175,11 +176,13 @@ class HostReports(msgspec.Struct, frozen=True):
 
 
 class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An agent process's heartbeat.
+    """The heartbeat that an agent process sends to the conductor.
 
-    in_hand: the ids of the commands in progress. hosts: the number of hosts that it serves. ask: the reply must list
-    its disabled hosts. first: the process has not reported its hosts since it started, so the reply must say whether
-    exactly these hosts are on record. silent: the hosts whose hypervisor is unreachable; None means unchanged.
+    in_hand: the ids of the commands that the agent is running. hosts: the number of hosts that it serves. silent: the
+    hosts whose hypervisor is unreachable; None means unchanged.
+
+    ask: requests the list of the agent's disabled hosts. first: the agent has not reported its hosts since it started,
+    and asks whether the conductor has records of exactly these hosts.
     """
 
     agent: str
@@ -192,14 +195,15 @@ class AgentHeartbeat(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The conductor's reply to a heartbeat or to host reports.
+    """The conductor's reply to an agent's heartbeat or to its hosts' resource reports.
 
-    unknown: the conductor has no record of this agent's hosts, so the agent must send full reports. disabled: the hosts
-    whose service is disabled, among the reported hosts, or among all if the heartbeat set `ask`; None if not looked up.
-    refused: the hosts that were rejected because their node is registered under another UUID.
+    unknown: the conductor has no record of this agent's hosts, so the agent must report them all. refused: the hosts
+    whose node is registered under another UUID. time: the control plane's clock (heartbeats only).
 
-    time: the control plane's clock, in reply to a heartbeat. evacuated: if the heartbeat set `ask`, (server, host) of
-    the guests that must not run because their servers were evacuated.
+    disabled: the reported hosts whose service is disabled; None if not looked up.
+
+    If the heartbeat set `ask`, `disabled` covers all the agent's hosts, and `evacuated` lists the (server, host) of
+    guests that must not run because their servers were evacuated.
     """
 
     unknown: bool = False
@@ -267,9 +271,9 @@ class MeasureCapacity(msgspec.Struct, frozen=True):
 
 
 class ComputeEligibility(msgspec.Struct, frozen=True):
-    """A request to compute which hosts of the given aggregates accept each subject (flavor, image or project).
+    """A request to compute which hosts of the given aggregates accept each given flavor, image or project.
 
-    aggregates: None selects the first aggregates. filters: the filters to enable or disable for this request only.
+    aggregates: None selects the first few aggregates. filters: the filters to enable or disable for this request only.
     """
 
     subjects: tuple[Subject, ...]
@@ -337,11 +341,12 @@ class ListGuests(msgspec.Struct, frozen=True):
 
 
 class Guest(msgspec.Struct, frozen=True):
-    """A guest on a hypervisor. power_state: a `core.states` number. made: whether the agent created the guest.
+    """A guest on a hypervisor, as listed by an agent.
 
-    last_workflow: a number that changes with each workflow that sends the agent a command for the server. The agent
-    ignores a request to remove or stop the guest that carries an older number, because the server may have moved to
-    this host since.
+    power_state: a `core.states` number. made: whether the agent created the guest.
+
+    last_workflow: a number that changes whenever a new workflow sends the agent a command for this server. A request to
+    remove or stop the guest is ignored if its number is outdated, because the server may have moved to this host since.
     """
 
     server: str
@@ -352,7 +357,7 @@ class Guest(msgspec.Struct, frozen=True):
 
 
 class Guests(msgspec.Struct, frozen=True):
-    """The reply to `ListGuests`: all guests on `hosts`, which are the requested hosts that the agent serves."""
+    """An agent's reply to `ListGuests`. hosts: the requested hosts that it serves, whose guests are all listed."""
 
     guests: tuple[Guest, ...]
     hosts: tuple[str, ...] = ()
@@ -389,10 +394,11 @@ class ReconcilerList(msgspec.Struct, frozen=True):
 
 
 class Reconcile(msgspec.Struct, frozen=True):
-    """A request to run a reconciler now. dry_run: only report the repairs that it would make.
+    """A request to run a reconciler, a task that finds and repairs inconsistencies, now.
 
-    apply: repair only the findings with these ids. apply_all: repair all findings that await an operator. no_limit:
-    repair even if more servers are affected than `[reconcilers] max_affected_servers`.
+    dry_run: only list the repairs. apply: repair only the inconsistencies with these ids. apply_all: repair all that
+    await an operator's approval. no_limit: repair even if more servers are affected than `[reconcilers]
+    max_affected_servers`.
     """
 
     name: str
@@ -403,10 +409,11 @@ class Reconcile(msgspec.Struct, frozen=True):
 
 
 class UnrepairedFinding(msgspec.Struct, frozen=True):
-    """A problem that a reconciler found but did not repair.
+    """An inconsistency that a reconciler found but did not repair.
 
-    text: a one-sentence description. seconds: the time until it may be repaired, if it persists. repairable: whether
-    Kilonova can repair it. id: for `Reconcile.apply`. reason: why it awaits an operator; empty if it does not.
+    text: a one-sentence description. seconds: how much longer it must persist before it may be repaired. repairable:
+    whether Kilonova can repair it. id: identifies it in `Reconcile.apply`. reason: why the repair needs an operator's
+    approval; empty if it does not.
     """
 
     text: str
@@ -417,7 +424,7 @@ class UnrepairedFinding(msgspec.Struct, frozen=True):
 
 
 class ReconcileResult(msgspec.Struct, frozen=True):
-    """The result of a reconciler run: a sentence for each repair made, and the unrepaired findings."""
+    """The result of running a reconciler: a sentence for each repair, and the inconsistencies left unrepaired."""
 
     done: tuple[str, ...]
     left: tuple[UnrepairedFinding, ...]
@@ -431,7 +438,7 @@ class CacheImages(msgspec.Struct, frozen=True):
 
 
 class RefreshHosts(msgspec.Struct, frozen=True):
-    """A request that an agent send full reports for these hosts now; empty means all of its hosts."""
+    """A request that an agent report these hosts' resources now, even if unchanged; empty means all its hosts."""
 
     hosts: tuple[str, ...] = ()
 

@@ -63,7 +63,10 @@ def _get_decoder(type_: Any) -> msgspec.json.Decoder[Any]:
 
 
 def encode_request(row: Call[Any, Any], request: msgspec.Struct, ctx: Context | None) -> bytes:
-    """Encode an RPC request with its context. Raises TypeError if it is not of the method's request type."""
+    """Encode an RPC request with its context.
+
+    row: the RPC method's declaration. Raises TypeError if the request is not of the declared type.
+    """
     if type(request) is not row.request:
         raise TypeError(f"{row.name} takes {row.request.__name__}, not {type(request).__name__}")
     context = None if ctx is None else ctx.to_message()
@@ -89,7 +92,7 @@ def decode_request(data: bytes) -> tuple[Call[Any, Any], Any, dict[str, Any] | N
 
 
 def encode_reply(row: Call[Any, Any], value: Any) -> bytes:
-    """Encode an RPC reply. Raises TypeError if the value is not of the method's reply type."""
+    """Encode an RPC reply. row: the RPC method's declaration. Raises TypeError for a value of the wrong type."""
     if not isinstance(value, row.reply or type(None)):
         raise TypeError(f"{row.name} answers {row.reply.__name__ if row.reply else None}, not {type(value).__name__}")
     return _ENCODER.encode(Reply(msgspec.Raw(_ENCODER.encode(value))))
@@ -104,7 +107,7 @@ def encode_fault(error: Exception) -> bytes:
 
 
 def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
-    """Decode an RPC reply and return its value, or raise the error that it carries."""
+    """Decode an RPC reply and return its value, or raise the error that it carries. row: the RPC method."""
     reply = _REPLY.decode(data)
     if reply.fault is not None:
         raise to_exception(reply.fault)
@@ -112,7 +115,7 @@ def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
 
 
 def to_exception(fault: ErrorMessage) -> KilonovaError:
-    """Rebuild an exception from its wire form, as the class that declares its code or else as its base kind."""
+    """Rebuild an exception received over RPC: the class with its error code, or a base class if none has it."""
     kind = next((kind for kind in KINDS if kind.code == fault.kind), KilonovaError)
     error_class = _find_error_class(kind, fault.code) or kind
     error = error_class.__new__(error_class)  # not through its __init__, which may take other arguments

@@ -1,4 +1,4 @@
-"""Messages that locate a guest's console. The API and the console proxy request it from agents and drivers."""
+"""RPC messages with which the API and the console proxy ask an agent for the address of a guest's console."""
 
 from __future__ import annotations
 

@@ -14,11 +14,12 @@ from kilonova.bus.rpc_method import Call
 
 
 class CommandId(msgspec.Struct, frozen=True):
-    """The identity of a command: the workflow, step and attempt that sent it, and the server and host it is for.
+    """The identity of a command to an agent: the workflow, step and attempt that sent it, its server and host.
 
-    An agent rejects an epoch older than the newest that it has seen for the workflow, and responds to a repeated id
-    with the earlier result. overrides: the server's workflows that this one has cancelled; the agent runs no more of
-    their commands.
+    An agent responds to a repeated id with the earlier result.
+
+    epoch: rises when a conductor takes the workflow over; an agent rejects commands with an outdated epoch. overrides:
+    the server's earlier workflows that this workflow has cancelled; the agent runs no more of their commands.
     """
 
     database: str
@@ -60,11 +61,14 @@ class Destroy(msgspec.Struct, frozen=True):
 
 
 class Power(msgspec.Struct, frozen=True):
-    """A command to bring a guest to a power state. timeout: seconds allowed for a clean shutdown.
+    """A command to bring a guest to a power state.
 
-    guest: with "running", the spec from which a stopped guest is started. Release 0.1.0 omits it, and sends
-    "reboot-hard" instead of `Reboot`. shares, disks: with "shutdown", these are unmounted and disconnected once the
-    guest is off. if_there: succeed even if the guest does not exist.
+    timeout: seconds allowed for a clean shutdown. if_there: succeed even if the guest does not exist.
+
+    For the state "running", `guest` is the spec from which a stopped guest is started. For "shutdown", `shares` are
+    unmounted and `disks` disconnected once the guest is off.
+
+    Release 0.1.0 omits `guest`, and sends the state "reboot-hard" instead of `Reboot`.
     """
 
     ticket: CommandId
@@ -77,7 +81,7 @@ class Power(msgspec.Struct, frozen=True):
 
 
 class Reboot(msgspec.Struct, frozen=True):
-    """A command to hard-reboot a guest: power it off, and start it with the connections in `guest`.
+    """A command to hard-reboot a guest: power it off, and start it with the volumes and ports given in `guest`.
 
     disks: the disks as they are connected before the reboot.
     """
@@ -88,7 +92,7 @@ class Reboot(msgspec.Struct, frozen=True):
 
 
 class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A command to shut a guest down and start it with a new root disk and the connections in `guest`.
+    """A command to restart a guest with a new root disk, and with the volumes and ports given in `guest`.
 
     disks: the disks as they are connected before the rebuild. keep_ephemeral: preserve the contents of ephemeral disks
     and swap. paused: leave the guest paused after it starts. timeout: seconds allowed for a clean shutdown.
@@ -140,7 +144,7 @@ class UploadSnapshot(msgspec.Struct, frozen=True):
 
 
 class MigrateDiskAndPowerOff(msgspec.Struct, frozen=True):
-    """A command that starts a cold migration on the source: shut the guest down and keep it as the original.
+    """A command to the source host of a cold migration: shut the guest down, and keep it for a revert.
 
     Its result is the input of `FinishMigration`.
     """
@@ -167,10 +171,10 @@ class FinishMigration(msgspec.Struct, frozen=True):
 
 
 class ActivateGuestVersion(msgspec.Struct, frozen=True):
-    """A command to make the original or the copy of a cold migration the server's active guest on this host.
+    """A command to choose which guest of a cold migration is active on this host: the original or the copy.
 
-    guest: if given, the guest is started from this spec. if_packed: accept a guest that the migration has not touched
-    yet, as it is.
+    guest: if given, the chosen guest is started from this spec. if_packed: also succeed if the guest exists but the
+    migration has not touched it yet.
     """
 
     ticket: CommandId
@@ -182,9 +186,9 @@ class ActivateGuestVersion(msgspec.Struct, frozen=True):
 
 
 class DiscardGuestVersion(msgspec.Struct, frozen=True):
-    """A command to delete the original or the copy of a cold-migrated guest. Idempotent.
+    """A command to delete one of a cold migration's two guests, the original or the copy. Idempotent.
 
-    disks: the disks that it may still have connected.
+    disks: the disks that may still be connected to that guest.
     """
 
     ticket: CommandId

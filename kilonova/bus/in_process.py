@@ -30,7 +30,7 @@ class _Server:
 
 
 class LocalBus:
-    """The in-process `Bus` implementation. Messages without an address go round-robin to a topic's servers."""
+    """The in-process `Bus` implementation. Unaddressed messages go round-robin to a topic's RPC servers."""
 
     def __init__(self, pool: Executor | None = None) -> None:
         self._pool: Executor = pool or Pool("bus")
@@ -44,7 +44,8 @@ class LocalBus:
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
         """Run the RPC handler in the calling thread and return its reply.
 
-        Raises the handler's domain error, NoConsumer, or RuntimeError inside a write transaction.
+        row: the RPC method's declaration. Raises the handler's domain error, NoConsumer, or RuntimeError inside a write
+        transaction.
         """
         if row.kind != "call":
             raise TypeError(f"{row.name} is cast, not called")
@@ -54,7 +55,7 @@ class LocalBus:
         return cast(Rep, codec.decode_reply(row, handle_message(row.topic, self._find_handlers(row, to), data)))
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
-        """Queue the RPC handler in the thread pool. Raises NoConsumer if no server handles the method."""
+        """Queue the handler of the RPC method `row` in the thread pool. Raises NoConsumer if there is no handler."""
         if row.kind != "cast":
             raise TypeError(f"{row.name} is called, not cast")
         data = codec.encode_request(row, request, ctx or current())
@@ -73,7 +74,7 @@ class LocalBus:
         return lambda: self._unregister(server)
 
     def close(self) -> None:
-        """Wait for running and queued casts to finish, then unregister all servers."""
+        """Wait for running and queued casts to finish, then unregister all RPC handlers."""
         self._pool.close()
         with self._lock:
             self._servers = ()

@@ -25,7 +25,7 @@ class NoConsumer(Unavailable):
 
     @property
     def is_response(self) -> bool:
-        """Whether an RPC server received the call but had no handler, as opposed to no server receiving it."""
+        """Whether the error came from an RPC server that lacks the method, rather than from a failed delivery."""
         return str(self.details["address"]).startswith(self._RECEIVER)
 
 
@@ -58,20 +58,24 @@ class Bus(Protocol):
         ...
 
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
-        """Send an RPC call and wait for its reply. to: the id of the agent to address.
+        """Send an RPC call and wait for its reply.
 
-        Raises the handler's domain error, NoConsumer, RpcTimeout or BrokerUnavailable.
+        row: the RPC method's declaration. to: the id of the agent to address. Raises the handler's domain error,
+        NoConsumer, RpcTimeout or BrokerUnavailable.
         """
         ...
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
-        """Send an RPC message without waiting for a reply. Raises NoConsumer if it is known to be undeliverable."""
+        """Send an RPC message without waiting for a reply.
+
+        row: the RPC method's declaration. Raises NoConsumer if the message is known to be undeliverable.
+        """
         ...
 
     def serve(self, topic: str, handlers: Mapping[str, Handler], *, address: str = "") -> Callable[[], None]:
         """Serve a topic's RPC methods with the given handlers. Returns a function that stops serving.
 
-        address: the agent's id, for servers that are addressed individually.
+        address: an agent's id, so that messages can be sent to this agent alone.
         """
         ...
 

@@ -35,7 +35,10 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Amounts(msgspec.Struct, frozen=True):
-    """The byte counters of a live migration, named as in its database record. Resent pages are counted again."""
+    """The memory and disk byte counters of a live migration. Memory pages that are resent count again.
+
+    The fields are named as in the migration's database record.
+    """
 
     memory_total: int
     memory_processed: int
@@ -97,7 +100,7 @@ class Check(msgspec.Struct, frozen=True):
 
 
 class Migrate(msgspec.Struct, frozen=True):
-    """A command to queue and run the live migration. Its report says whether the guest has left the source.
+    """A command to the source host to queue and run a live migration. Its result says whether the guest moved.
 
     steering: any abort or force-complete requested so far, so that an aborted migration never starts.
     """
@@ -116,9 +119,9 @@ class PostLiveMigrationAtDestination(msgspec.Struct, frozen=True):
 
 
 class CleanupLiveMigration(msgspec.Struct, frozen=True):
-    """A command to clean up the host that does not have the guest after a live migration ends.
+    """A command to clean up after a live migration: on the source after success, else on the destination.
 
-    disks: the disks as they are connected on that host.
+    disks: the guest's disks as they are connected on that host.
     """
 
     ticket: CommandId
@@ -129,7 +132,7 @@ class CleanupLiveMigration(msgspec.Struct, frozen=True):
 class ControlLiveMigration(msgspec.Struct, frozen=True):
     """A request to abort a live migration or force it to complete.
 
-    It does not queue behind running commands. Its outcome appears in the report of `Migrate`.
+    The agent handles it at once, without queueing. The outcome appears in the result of the `Migrate` command.
     """
 
     host: str

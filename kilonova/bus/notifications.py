@@ -32,8 +32,8 @@ class _NullSender:
 class Notifications:
     """A queue that accepts notifications from any thread and sends them in the background once started.
 
-    formats: the enabled formats; True is versioned, False is legacy. sender: creates the sender in the background
-    thread, when the first notification is sent.
+    formats: the enabled notification formats, as a collection of True (versioned) and False (legacy). sender: a factory
+    for the sender, called in the background thread for the first notification.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class Notifications:
         return self._queue.done
 
     def is_enabled(self, *, versioned: bool) -> bool:
-        """Return whether notifications of this format are sent."""
+        """Return whether versioned notifications are enabled, or legacy ones if `versioned` is false."""
         return versioned in self._formats
 
     def send(
@@ -81,7 +81,10 @@ class Notifications:
             self.add(lambda: Notification(event_type, publisher, payload(), versioned, context))
 
     def add(self, build: Callable[[], Notification]) -> None:
-        """Queue a function that builds a notification, of an enabled format, in the sending thread. Never blocks."""
+        """Queue a function that the sending thread calls to build a notification. Never blocks.
+
+        The notification's format must be enabled.
+        """
         self._queue.add(build)
 
     def open_sender(self) -> Sender:

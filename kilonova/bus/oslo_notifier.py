@@ -43,9 +43,10 @@ def build_notifier_options(conf: Any) -> cfg.ConfigOpts:
 
 
 def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:
-    """Switch to quorum queues if the broker rejects transient ones. Raises ConfigError if they are disabled.
+    """Switch to quorum queues if the broker rejects transient queues.
 
-    Queues stay transient by default because listeners declare the same queues.
+    Raises ConfigError if quorum queues are then disabled in the options. Queues stay transient by default because
+    listeners declare the same queues.
     """
     rabbit, retry = options.oslo_messaging_rabbit, options.oslo_messaging_notifications.retry
     if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues or not transient_queues.are_rejected(transport, retry):
@@ -59,7 +60,7 @@ def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:
 
 
 class _ContextSerializer:
-    """A serializer that keeps the request context, which oslo.messaging's own drops but listeners need."""
+    """A serializer that keeps the request context for listeners; oslo.messaging's default serializer drops it."""
 
     def serialize_context(self, context: Any) -> dict[str, Any]:
         """Return the context, as already filtered by oslo.messaging, as a dict."""

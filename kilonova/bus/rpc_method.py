@@ -30,5 +30,8 @@ class Call(Generic[Req, Rep]):
 
     @property
     def is_command(self) -> bool:
-        """Whether this is a workflow command: a cast to an agent with a `CommandId`, reported by `command_report`."""
+        """Whether this method is a command: a cast from a workflow to an agent that carries a `CommandId`.
+
+        The agent sends a command's result back with the method `command_report`.
+        """
         return self.topic == "agent" and "ticket" in self.request.__struct_fields__

@@ -17,11 +17,13 @@ from kilonova.core.context import Context
 
 
 class CellBuses:
-    """A Bus that sends each message on its destination's bus, and serves only on the process's own bus.
+    """A `Bus` that sends each message through the broker of its destination's cell.
 
-    open_bus: opens the bus for a transport URL; if it raises, the next message retries. address_of: returns the
-    transport URL for a cell's UUID, or the region's for `api`; None means the process's own bus. cell_of_agent: returns
-    the UUID of an agent's cell.
+    It receives messages only on this process's own bus.
+
+    open_bus: opens the bus for a transport URL; if it raises, the next message retries. address_of: maps a cell's UUID,
+    or `api` for the region, to a transport URL, or to None for this process's own bus. cell_of_agent: returns the UUID
+    of an agent's cell.
     """
 
     def __init__(
@@ -42,11 +44,11 @@ class CellBuses:
         self._own.connect()
 
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
-        """Make an RPC call on the destination's bus and return the response."""
+        """Call the RPC method `row` on the bus of the destination's cell, and return the response."""
         return self._route(row, request, to).call(row, request, to=to, ctx=ctx)
 
     def cast(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> None:
-        """Send a cast on the destination's bus. Events for several cells are split by cell."""
+        """Cast the RPC method `row` on the bus of the destination's cell. A batch of events is split by cell."""
         if isinstance(request, Events):
             for cell in dict.fromkeys(event.database for event in request.events):
                 cell_events = Events(tuple(event for event in request.events if event.database == cell))

@@ -17,7 +17,7 @@ from kilonova.sql.engine import Database
 
 
 def list_api_tables(cells: Cells) -> list[DerivedTable]:
-    """Return the derived tables of the API database. The hosts of group members are derived from the cells."""
+    """Return the API database's denormalized tables, such as group members' hosts, which mirror the cells."""
     return [
         _build_keyed_table("quota_usages", cells.api, _find_projects_with_wrong_usage, quota_usage.repair),
         DerivedTable(
@@ -43,7 +43,7 @@ def _find_projects_with_wrong_usage(connection: Connection) -> list[str]:
 def _build_keyed_table(
     name: str, database: Database, find: Callable[[Connection], list[str]], correct: Callable[[Connection, str], object]
 ) -> DerivedTable:
-    """Build a DerivedTable that is repaired in one short transaction per incorrect key."""
+    """Build the check and repair of a denormalized table. Each wrong key is fixed in its own short transaction."""
 
     def find_keys() -> list[str]:
         with database.read() as connection:

@@ -36,7 +36,7 @@ def list_member_hosts(databases: Databases, group: str) -> set[MemberHost]:
 
 
 def reserve(databases: Databases, group: str, hosts_by_server: Mapping[str, str]) -> None:
-    """Record additional hosts for members of a group, all or none. hosts_by_server: the hosts to record.
+    """Record new hosts for members of a server group, all or none, if the group's policy allows them.
 
     Does nothing for a host that is already recorded, or for a deleted group. Raises HostRefused if the policy forbids a
     host, and GroupMembersUnavailable.
@@ -61,14 +61,14 @@ def reserve(databases: Databases, group: str, hosts_by_server: Mapping[str, str]
 
 
 def release(api: Database, members: Collection[str]) -> None:
-    """Delete the host records of these servers. Servers that are in no group are ignored."""
+    """Delete the recorded hosts of these server group members. Servers that are in no group are ignored."""
     if members:
         with api.write() as connection:
             queries.release(connection, members)
 
 
 def correct(api: Database, group: str, server: str, hosts: Collection[str]) -> None:
-    """Replace a member's recorded hosts with its actual hosts, without checking the policy."""
+    """Replace a server group member's recorded hosts with its actual hosts, without checking the group's policy."""
     with api.write() as connection:
         row = queries.get_group(connection, group, lock=True)
         queries.release(connection, [server])
@@ -99,9 +99,10 @@ def find_differences(cells: Cells) -> list[Difference]:
 
 
 def compare(cells: Cells, members: Mapping[str, str]) -> list[Difference]:
-    """Compare members' recorded hosts with the cell databases. members: maps each server to its group.
+    """Return the server group members whose recorded hosts differ from their hosts in the cell databases.
 
-    Servers that are being created or moved, or that have a workflow, are left out.
+    members: maps each server to its group. Servers that are being created or moved, or that have a workflow, are
+    skipped.
     """
     uuids = list(members)
     with cells.api.read() as connection:
@@ -121,7 +122,10 @@ def compare(cells: Cells, members: Mapping[str, str]) -> list[Difference]:
 
 
 def apply(api: Database, mismatches: Iterable[Difference]) -> None:
-    """Correct the recorded hosts, without checking the policy. Records changed since the comparison are skipped."""
+    """Correct the recorded hosts of server group members, without checking the groups' policies.
+
+    mismatches: the result of `compare`. Records that have changed since then are skipped.
+    """
     for group, server, recorded, actual in mismatches:
         with api.write() as connection:
             row = queries.get_group(connection, group, lock=True)

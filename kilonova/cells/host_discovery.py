@@ -52,7 +52,7 @@ class HostDiscovery:
             self._thread.join(timeout=10)
 
     def run_once(self) -> None:
-        """Map the hosts that have reported but have no cell mapping, if this scheduler is the leader."""
+        """Map newly registered compute hosts to their cells, if this scheduler is the leader among the schedulers."""
         if not self._is_leader():
             return
         self._cells.refresh()

@@ -77,8 +77,8 @@ class HostHasServers(Conflict):
 class DiscoveredCell:
     """The result of host discovery in one cell.
 
-    hosts: number of hosts that report there. mapped: newly mapped hosts. elsewhere: hosts that are mapped to another
-    cell, with that cell's uuid.
+    hosts: the number of hosts registered in the cell's database. mapped: newly mapped hosts. elsewhere: hosts that are
+    mapped to another cell, with that cell's uuid.
     """
 
     uuid: str
@@ -168,7 +168,7 @@ def list_hosts(api: Database, uuid: str | None = None) -> list[tuple[str | None,
 
 
 def delete_host(api: Database, open_database: Callable[[str], Database], uuid: str, host: str) -> None:
-    """Remove the mapping of a host to its cell. If the host still reports, discovery may map it again.
+    """Remove a host's mapping to its cell. If its agent still runs, host discovery may map it again.
 
     Raises CellNotFound, HostMappingNotFound, HostInOtherCell and HostHasServers.
     """
@@ -193,7 +193,7 @@ def delete_host(api: Database, open_database: Callable[[str], Database], uuid: s
 def discover(
     api: Database, open_database: Callable[[str], Database], uuid: str | None = None, *, by_service: bool = False
 ) -> list[DiscoveredCell]:
-    """Map the hosts that have reported but are not mapped yet, in one cell or all cells.
+    """Map the registered compute hosts that have no cell mapping yet, in one cell or all cells.
 
     by_service: find hosts by their compute service instead of their compute node. Raises CellNotFound.
     """

@@ -62,7 +62,10 @@ class ServiceTokens:
             return self._headers
 
     def renew(self, stale: Mapping[str, str]) -> bool:
-        """Replace a rejected token, unless another thread already has. Always returns True: retry the request."""
+        """Replace the token that was rejected (`stale`), unless another thread already has.
+
+        Always returns True, which tells the caller to retry the request.
+        """
         with self._lock:
             if self._headers is None or stale.get("X-Auth-Token") == self._headers["X-Auth-Token"]:
                 self._plugin.invalidate()
@@ -88,7 +91,7 @@ class ServiceTokens:
         return str(self._get_access().project_id)
 
     def get_role_assignment(self) -> tuple[str, str | None, list[str]]:
-        """Return the names of the token's user, project and roles. Raises RemoteUnavailable."""
+        """Return the names of the service user, and of its project and roles. Raises RemoteUnavailable."""
         access = self._get_access()
         return access.username, access.project_name, access.role_names
 

@@ -21,7 +21,10 @@ PROJECT: Final = "service"
 
 @dataclass(frozen=True)
 class ServiceAccount:
-    """A service's catalog entry, and the roles that its user of the same name has in the project `service`."""
+    """A service to register in Keystone: its catalog entry, and its service user's roles.
+
+    The user has the service's name, and gets the roles in the project `service`.
+    """
 
     type: str
     name: str
@@ -231,7 +234,10 @@ class KeystoneBootstrap:
         return dict(response[noun])
 
     def _send(self, method: str, path: str, body: Any = None, *, what: str, missing: bool = False) -> Doc | None:
-        """Return the JSON document of the response, `{}` if it has none. missing: return None for a 404."""
+        """Send a request to Keystone and return the JSON response, or `{}` for an empty body.
+
+        missing: return None for a 404.
+        """
         response = self._request(method, path, body)
         if response.status_code < 400:
             return dict(response.json()) if response.content else {}

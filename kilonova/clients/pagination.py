@@ -36,7 +36,7 @@ class MarkerLost(ListIncomplete):
 def read_all(
     get: Get, path: str, key: str, filters: Mapping[str, Any] | None = None, *, marker_key: str | None = None
 ) -> list[Doc]:
-    """Return the rows of all pages of a list, starting over if a marker is lost.
+    """Return all items of a paginated list. Starts over if the item used as the page marker was deleted.
 
     The filter `limit` caps the total number of rows. The other arguments are those of `iter_pages`.
     """
@@ -55,10 +55,10 @@ def read_all(
 def iter_pages(
     get: Get, path: str, key: str, filters: Mapping[str, Any] | None = None, *, marker_key: str | None = None
 ) -> Iterator[list[Doc]]:
-    """Yield the pages of a list. Raises ListIncomplete, and the errors of `get`.
+    """Yield the pages of a list from an OpenStack API. Raises ListIncomplete, and the errors of `get`.
 
-    key: the key of the rows in the response body. marker_key: for lists that are truncated without a next link, such as
-    Cinder's attachments, the row key to use as the marker. Such a list ends with an empty page.
+    key: the key of the items in the response body. marker_key: the item field to use as the marker, for APIs that send
+    no link to the next page, such as Cinder's attachments. Such a list ends with an empty page.
     """
     first = dict(filters or {})
     body = get(path + format_query(first))

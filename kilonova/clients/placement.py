@@ -61,11 +61,13 @@ class ProviderSummary(msgspec.Struct, frozen=True, gc=False):
 
 
 class Candidates(msgspec.Struct, frozen=True):
-    """The body of `GET /allocation_candidates`. Allocation requests stay raw JSON, because few are needed.
+    """The response body of `GET /allocation_candidates`.
 
-    position: a cursor for requesting the changes since this response; None if that is not possible. changed: in such an
-    incremental response, the roots of the changed provider trees, which are all that it covers; None in a full
-    response.
+    Allocation requests stay raw JSON, because few are needed. position: a cursor with which to request only later
+    changes; None if that is not possible.
+
+    changed: None in a full response. A response with only the changes lists here the roots of the provider trees that
+    it covers.
     """
 
     allocation_requests: list[msgspec.Raw]
@@ -190,11 +192,11 @@ class HttpPlacement:
     ) -> bool:
         """Claim an allocation candidate for a consumer. Returns False if another host should be tried.
 
-        The candidate replaces the consumer's allocations if their generation is `generation`; None means that there
-        must be none. merge: add it to the current allocations instead, for evacuations and forced moves. Up to four
-        attempts are made if a provider changes concurrently.
+        generation: the consumer's expected generation; None if it must have no allocations yet. merge: add to the
+        consumer's allocations instead of replacing them, for evacuations and forced moves.
 
-        Raises ConsumerConflict if the consumer's allocations changed concurrently, and RemoteUnavailable.
+        Makes up to four attempts if a provider changes concurrently. Raises ConsumerConflict if the consumer's
+        allocations changed concurrently, and RemoteUnavailable.
         """
         body = _build_claim_body(allocation_request, project_id, user_id, generation)
 

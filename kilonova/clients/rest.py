@@ -263,7 +263,10 @@ class RestClient:
         return body
 
     def expect(self, response: Response, errors: Errors | None = None, **details: Any) -> Any:
-        """Return the decoded body of a response, None if it is empty. Raises the errors of `call`."""
+        """Check a response's status and return its decoded body, or None if empty.
+
+        errors: the exceptions to raise by status, as in `call`.
+        """
         if response.status < 300:
             return response.json()
         raise to_exception(self.service, response, errors, **details)
@@ -295,7 +298,7 @@ _BY_STATUS: Errors = {
 
 
 def to_exception(service: str, response: Response, errors: Errors | None = None, **details: Any) -> KilonovaError:
-    """Return the exception for a response with a status of 300 or more.
+    """Return the exception for an HTTP response with a status of 300 or more.
 
     It is looked up in `errors`, then in the defaults by status; the fallback is RemoteUnavailable.
     """

@@ -51,7 +51,7 @@ class Server:
 
     @property
     def settled(self) -> bool:
-        """Whether the server is on a host and has no task in progress. Its allocations must then match its flavor."""
+        """Whether the server is on a host with no task in progress, so that its allocations should match its flavor."""
         return bool(self.node) and not self.busy and self.vm_state not in _UNSETTLED_STATES and self.size is not None
 
 

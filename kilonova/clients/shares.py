@@ -93,7 +93,7 @@ class HttpShares:
         return dict(self._post_action(share, {"allow_access": rule})["access"])
 
     def deny(self, share: str, rule: Doc) -> bool:
-        """Start deleting an access rule that `allow` created. Any other rule is kept, and False is returned."""
+        """Start deleting a share's access rule. Returns False, and keeps the rule, if `allow` did not create it."""
         if not (rule.get("metadata") or {}).items() >= _OWNER_METADATA.items():
             return False
         body = {"deny_access": {"access_id": rule["id"], "unrestrict": True}}

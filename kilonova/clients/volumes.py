@@ -300,7 +300,7 @@ def _scope_path(ctx: Context | None, path: str) -> str:
 
 
 def _scope_filters(ctx: Context | None, filters: Doc) -> Doc:
-    """Limit a list to the context's project if this service's own token is sent, which sees all projects."""
+    """Add the caller's project to a list's filters if the service user's token is used, as it sees all projects."""
     if ctx is None or ctx.auth_token or not ctx.project_id:
         return filters
     return {"all_tenants": True, "project_id": ctx.project_id, **filters}

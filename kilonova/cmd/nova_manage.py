@@ -51,7 +51,7 @@ def script() -> NoReturn:
 
 
 def _split_global_options(words: list[str]) -> tuple[list[str], list[str]]:
-    """Split the arguments into global options (dropping ignored ones) and the rest, from the category on."""
+    """Split the arguments into global options, without the ignored ones, and the command (such as `db sync`)."""
     options: list[str] = []
     while words and words[0].startswith("-"):
         word = words.pop(0)

@@ -174,7 +174,7 @@ def add_host(api: ApiContext, aggregate_id: int, host: str) -> Aggregate:
 
 
 def _journal_mirroring(connection: Connection, api: ApiContext, provider: str, host: str) -> JournaledCall:
-    """Journal a `mirror_aggregates` workflow that completes the Placement update if this request fails."""
+    """Record a `mirror_aggregates` workflow, which updates Placement's aggregates if this request fails to."""
     ctx = service_context(overwrite=False)
     workflow = NewWorkflow(
         ids.new_uuid(), "mirror_aggregates", provider, hosts.MirrorAggregates(host), ctx.to_message()

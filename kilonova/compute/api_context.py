@@ -34,8 +34,9 @@ class ApiContext:
     """The dependencies of API operations, workflow steps and reconcilers; one object per process.
 
     agent_of: finds the agent of a host. resources_of: returns the Placement resources that a request spec needs, by
-    resource class. passwords: encrypts the administrator passwords of new servers. journals: names of the databases
-    whose workflows this process runs; None for all. notifications: sends this process's notifications.
+    resource class. passwords: encrypts the administrator passwords of new servers.
+
+    journals: names of the databases whose workflows this process runs; None for all.
     """
 
     cells: Cells
@@ -60,5 +61,5 @@ class ApiContext:
         return self.cells.names() if self.journals is None else self.journals
 
     def database(self, name: str) -> tuple[Database, JournalTables]:
-        """Return a database and the tables of its workflow journal."""
+        """Return the named database, and the tables in which it stores its workflows (the journal)."""
         return self.cells.database(name), _API_JOURNAL if name == API else _CELL_JOURNAL

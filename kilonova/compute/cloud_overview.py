@@ -32,7 +32,7 @@ _VERSION_SECONDS: Final = 15
 
 @dataclass(frozen=True, slots=True)
 class HostSelection:
-    """The selection of hosts for the map: by zone, by a substring of the name, and from an offset.
+    """The hosts to show on the web UI's map of the cloud: by zone, by part of the name, and from an offset.
 
     If the cloud has more than MAX_HOSTS hosts and neither `zone` nor `search` is given, the map is grouped by zone and
     lists only the hosts in `named`.

@@ -23,11 +23,13 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, Request
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EligibilityRequest:
-    """A request for the eligibility matrix.
+    """A request for a matrix that shows which aggregates accept which flavors, images and projects.
 
-    flavors, images, projects: the rows, by id or name. aggregates: the columns. None selects the first available
-    entries. flavor, image, project_id: the base request, of which each row replaces one part. filters: scheduler
-    filters to enable or disable.
+    flavors, images, projects: the rows, by id or name. aggregates: the columns. For each of these, None selects the
+    first few.
+
+    flavor, image, project_id: a base server request; each row is scheduled as this request with its own flavor, image
+    or project instead. filters: scheduler filters to enable or disable.
     """
 
     flavors: Sequence[str] | None = None
@@ -48,7 +50,7 @@ def list_filter_switches(api: ApiContext, ctx: Context) -> tuple[FilterSwitch, .
 def compute_eligibility(
     api: ApiContext, ctx: Context, request: EligibilityRequest
 ) -> tuple[RequestSpec, EligibilityMatrix]:
-    """Compute the eligibility matrix, and return it with the base request spec.
+    """Compute which aggregates accept each flavor, image and project; return that and the base request spec.
 
     Raises Invalid for an unknown name, and BoardBusy.
     """

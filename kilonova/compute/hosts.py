@@ -28,13 +28,16 @@ class HostNotFound(NotFound):
 
 
 class MirrorAggregates(msgspec.Struct, frozen=True):
-    """Parameters of the workflow `mirror_aggregates`."""
+    """Parameters of the workflow `mirror_aggregates`, which copies a host's aggregate membership to Placement."""
 
     host: str
 
 
 class ForgetHost(msgspec.Struct, frozen=True):
-    """Parameters of the workflow `forget_host`. providers: uuids of the host's resource providers."""
+    """Parameters of the workflow `forget_host`, which cleans up after a deleted host.
+
+    providers: the UUIDs of the host's resource providers.
+    """
 
     host: str
     providers: tuple[str, ...]
@@ -86,7 +89,10 @@ def notify_scheduler(api: ApiContext, names: Sequence[str]) -> None:
 
 
 def request_report(api: ApiContext, host: str) -> None:
-    """Ask a host's agent to report now, so that it learns whether the host is disabled and updates Placement."""
+    """Ask a host's agent to send a resource report now.
+
+    From the reply, the agent learns whether the host is disabled, and updates Placement.
+    """
     host_agent = api.agent_of(host)
     if host_agent is not None:
         try:

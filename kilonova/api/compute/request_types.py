@@ -1,7 +1,7 @@
 """Type aliases for the requests that Compute API handlers receive.
 
-If a handler acts on an object, the request's `target` is that object. The `target=` function of the handler's `Op`
-looks it up.
+A request's `target` is the object that the handler acts on, such as a server. It is looked up by the `target=` function
+in the operation's declaration (`Op`).
 """
 
 from __future__ import annotations

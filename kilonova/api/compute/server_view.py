@@ -1,6 +1,6 @@
-"""The JSON representation of a server: one `Out` entry per key, with the microversions that include it.
+"""The JSON representation of a server in API responses: each key, its getter and its microversions.
 
-The shapes (variants of the representation) are show, detail (in lists), update (PUT) and rebuild. Getters take a
+The representation has four variants (shapes): show, detail (in lists), update (PUT) and rebuild. Getters take a
 `ServerDetail` and do not query the database.
 """
 

@@ -154,7 +154,7 @@ def detail(req: ComputeRequest) -> dict[str, Any]:
 def _format_servers(
     req: ComputeRequest, view: View, records: list[details.ServerDetail], shape: str
 ) -> list[dict[str, Any]]:
-    """Format a list of servers. The partial servers of down cells must come first in the list."""
+    """Format servers for a list response. In `records`, partial records from unreachable cells must be first."""
     partial_count = next((position for position, record in enumerate(records) if not record.partial), len(records))
     return PARTIAL.render_list(records[:partial_count], req, shape) + view.render_list(
         records[partial_count:], req, shape
@@ -230,7 +230,7 @@ def _get_uuid_if_busy(req: ServerRequest) -> str | None:
 
 
 def format_server(req: ComputeRequest, found: FoundServer, shape: str) -> dict[str, Any]:
-    """Load a server's details and return its representation in one of the shapes of `server_view`."""
+    """Load a server's details and return its JSON. shape: the response variant, such as show or update."""
     record = details.load_detail(req.api, req.ctx, found, get_expected_attrs(req.version, shape))
     return (PARTIAL if found.partial else SERVER).render(record, req, shape, record)
 

@@ -14,7 +14,10 @@ _QUERY = Query((*_TEXTS, Param("offset", Int(0, 10**6)), Param("hosts", Str(0, 8
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show zones, hosts and their servers. The map is null if the parameter `known` equals its current version."""
+    """Show a map of the cloud: its zones, hosts and their servers.
+
+    A polling client passes the map version that it already has as `known`, and gets a null map if nothing has changed.
+    """
     version = cloud_overview.get_version(req.api)
     unchanged = req.query.get("known") == version
     return {"version": version, "map": None if unchanged else cloud_overview.read(req.api, _parse_selection(req.query))}

@@ -22,7 +22,7 @@ _OWNER_TEXTS: Final[dict[str, str]] = {
 
 
 def summarize(decision: Decision, server: str | None = None) -> str:
-    """Return a decision's outcome and main reason, in words for an administrator.
+    """Summarize a scheduling decision's outcome and main reason for an administrator.
 
     server: the server to describe, if the request was for several servers.
     """
@@ -43,7 +43,7 @@ def summarize(decision: Decision, server: str | None = None) -> str:
 
 
 def summarize_for_owner(decision: Decision) -> str:
-    """Return a decision's outcome and reason for the server's owner, without any details of hosts."""
+    """Summarize a scheduling decision for the server's owner, without any details of hosts."""
     if decision.owner_cause:
         return _explain_no_host(decision, decision.owner_cause)
     text = _OWNER_TEXTS.get(decision.outcome, "Scheduling failed with an error. An administrator can see it.")
@@ -64,7 +64,10 @@ def _describe_group_policy(decision: Decision) -> str:
 
 
 def explain_choice(decision: Decision) -> str | None:
-    """Explain why the first server's host ranked above the runner-up. Returns None if no host was chosen."""
+    """Explain why the scheduler preferred the chosen host to the second best; None if it chose no host.
+
+    If the request was for several servers, this describes the first.
+    """
     winner = next(iter(decision.winners.values()), None)
     if winner is None:
         return None

@@ -102,7 +102,7 @@ def _format_ranking(decision: Decision) -> list[Doc]:
 
 
 def format_host_names(decision: Decision) -> Doc:
-    """Return the candidate hosts and, for each filtering round, the hosts that each filter rejected."""
+    """Return a scheduling decision's candidate hosts, and the hosts that each filter rejected in each round."""
     dropped = [
         {
             filtered.name: [
@@ -118,7 +118,7 @@ def format_host_names(decision: Decision) -> Doc:
 
 
 def format_host_outcome(decision: Decision, host: str) -> Doc:
-    """Return a decision's outcome for one host, such as chosen, alternate, filtered out or not a candidate."""
+    """Return how one host fared in a scheduling decision: chosen, alternate, filtered out, not a candidate etc."""
     outcome, text = _explain_host_outcome(decision, host)
     return {"host": host, "what": outcome, "text": text}
 

@@ -73,7 +73,10 @@ def _parse_time(text: str | None) -> datetime | None:
 
 
 def show(req: SchedulerRequest) -> dict[str, Any]:
-    """Show a decision with all its stages. `host` adds the outcome for one host, `with_hosts` for all hosts."""
+    """Show a scheduling decision with all its stages.
+
+    The query parameter `host` adds the outcome for that host, and `with_hosts` the outcome for all hosts.
+    """
     record = scheduling_decisions.find(req.api, req.path["reference"])
     document = {
         "id": record.number,
@@ -88,7 +91,7 @@ def show(req: SchedulerRequest) -> dict[str, Any]:
 
 
 def show_summary(req: SchedulerRequest) -> dict[str, Any]:
-    """Show a decision's outcome and reason to the server's owner, without any host details."""
+    """Show a scheduling decision's outcome and reason to the server's owner, without any host details."""
     decision = scheduling_decisions.find_own(req.api, req.ctx, req.path["reference"])
     return {
         "summary": {

@@ -70,7 +70,7 @@ def get_capacity(req: SchedulerRequest) -> dict[str, Any]:
 
 
 def record(req: SchedulerRequest) -> dict[str, Any]:
-    """Export the newest scheduling requests, oldest first, with the present state of all hosts."""
+    """Export the latest scheduling requests, oldest first, and the hosts' current state, for `kilonova replay`."""
     result = scheduling_recording.record(req.api, int(req.query.get("decisions", _DEFAULT_RECORDED)))
     return {"recording": msgspec.to_builtins(result)}
 

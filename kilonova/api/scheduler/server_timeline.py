@@ -36,11 +36,12 @@ _SLOW_S: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One bar on the timeline of a server action.
+    """One bar on the timeline of a server action, such as a workflow step or a wait.
 
-    start: seconds since the action began. kind: "step", "undo", "pause" (between steps), or a part of the preceding
-    step: "decision", "wait", "phase". text: an error message or the outcome of a scheduling decision. decision: the
-    decision's number.
+    start: seconds since the action began. text: an error message, or the outcome of a scheduling decision. decision:
+    the number that identifies the scheduling decision.
+
+    kind: "step", "undo" or "pause" (between steps); "decision", "wait" and "phase" are parts of the preceding step.
     """
 
     kind: str
@@ -55,7 +56,10 @@ class Entry:
 
 
 def format_action(timeline: ActionTimeline, server: str, *, internals: bool) -> dict[str, Any]:
-    """Return the timeline document of one server action. server: the server's UUID."""
+    """Return the timeline of one server action as a JSON document.
+
+    server: the server's UUID. internals: include host names and the messages of internal errors.
+    """
     decisions = [_build_decision_entry(timeline, number, server, internals) for number in timeline.decisions]
     entries = list(_iter_entries(timeline, internals))
     for decision in decisions:
@@ -139,7 +143,7 @@ def _explain_no_host(decision: Decision, internals: bool) -> str | None:
 
 
 def _find_insert_index(decision: Entry, entries: list[Entry]) -> int:
-    """Return the index after the step that requested the scheduling decision, or the end of the list."""
+    """Return where a scheduling decision belongs in a timeline: after the step that requested it, else last."""
     positions = [
         index for index, entry in enumerate(entries, 1) if entry.name == "schedule" and entry.start <= decision.start
     ]
@@ -166,7 +170,7 @@ def _describe_failures(timeline: ActionTimeline, entries: list[Entry], internals
 
 
 def _describe_delays(entries: list[Entry]) -> Iterator[str]:
-    """Yield a summary sentence about the entry that is still running, or else about the slowest entry."""
+    """Yield a summary sentence on the part of a server action that is still running, or else the slowest part."""
     if running := [entry for entry in entries if entry.result == RUNNING]:
         names = ", ".join(entry.name for entry in running)
         yield f"In progress for {running[-1].seconds:.1f} s{_format_hosts(running)}: {names}."

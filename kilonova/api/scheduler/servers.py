@@ -1,4 +1,4 @@
-"""/servers/{id}: a server's timeline and the actions that its state allows. Its project may read both."""
+"""/servers/{id}: a server's timeline, and the actions that its state allows. Open to the server's project."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ServerRequest = Request[ApiContext, FoundServer]
 
 
 def show_timeline(req: ServerRequest) -> dict[str, Any]:
-    """Show a timeline of the latest actions on a server: decisions, steps, waits, retries and undo steps."""
+    """Show a timeline of a server's latest actions: scheduling decisions, steps, waits, retries and rollbacks."""
     server, internals = req.target.server, req.allowed(TIMELINE_INTERNALS, req.target)
     documents = [
         scheduler_server_timeline.format_action(action, server.uuid, internals=internals)

@@ -124,7 +124,7 @@ def _list_external_databases(source: Path) -> list[str]:
 
 
 def _copy_databases(source: Path, draft: Path, databases: list[Path]) -> None:
-    """Copy all databases as of one instant, and the other files.
+    """Copy a cloud's databases, as of one instant, and its other files into the unfinished backup `draft`.
 
     Images are hard-linked at the same instant and copied afterwards.
     """

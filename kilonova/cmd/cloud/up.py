@@ -158,7 +158,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
-    """Check --guests against the stored state and, for real guests, the other options and this machine.
+    """Check that --guests matches the cloud's first start and, for QEMU guests, that they can run as configured.
 
     Raises ImmutableOptionChanged, RealGuestOptionInvalid or MachineNotReady.
     """

@@ -34,7 +34,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the newest decision for the server or request."""
+    """Print the newest scheduling decision for the server or request."""
     from kilonova.clients.rest import RemoteNotFound
     from kilonova.cmd.support import render
 
@@ -66,7 +66,7 @@ def _resolve_reference(arguments: argparse.Namespace) -> str:
 
 
 def _fetch_decision(arguments: argparse.Namespace, path: str) -> Any:
-    """Return the full decision if the caller is allowed to see it, otherwise its summary."""
+    """Fetch a scheduling decision: in full if the caller is allowed to see it, otherwise its summary."""
     api = api_clients.create_scheduler_client(arguments)
     if not arguments.owner:
         query = "?" + urlencode({"host": arguments.host}) if arguments.host else ""
@@ -79,7 +79,7 @@ def _fetch_decision(arguments: argparse.Namespace, path: str) -> Any:
 
 
 def _describe_later_change(arguments: argparse.Namespace, server: str, decision: dict[str, Any]) -> str:
-    """Return a note if the server has failed or moved to another host since the decision, otherwise ""."""
+    """Return a note if the server has failed or changed host since the scheduling decision, otherwise ""."""
     chosen = decision["stages"][-1]["winners"].get(server)
     if chosen is None:
         return ""

@@ -23,7 +23,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Write the recording and print how many requests and hosts it contains."""
+    """Write recent scheduling requests and the hosts' state to the file, and print how many of each it has."""
     from kilonova.core import json
 
     api = api_clients.create_scheduler_client(arguments)

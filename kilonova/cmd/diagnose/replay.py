@@ -58,7 +58,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Schedule the requests twice and print both results."""
+    """Schedule the recorded requests without and with the changed options, and print both results."""
     from kilonova.compute import scheduling_recording
     from kilonova.conf.load import load
     from kilonova.operate import scheduler_replay

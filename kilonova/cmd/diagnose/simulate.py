@@ -22,7 +22,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the simulated decision."""
+    """Print the scheduling decision of a dry run."""
     request = api_clients.build_request_body(arguments) | {"count": arguments.count}
     if arguments.host:
         request["host"] = arguments.host

@@ -38,7 +38,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Replace this process with the program, inside the cloud's rootless namespace.
+    """Replace this process with the given program, run in the unprivileged network namespace of the guests.
 
     Raises ProgramNotFound, NotRunning or an error of `qemu_guests`.
     """

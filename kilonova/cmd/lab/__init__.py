@@ -1,1 +1,1 @@
-"""Commands of the lab: reset, snapshots, fault injection and recorded API calls."""
+"""Commands for testing against a running cloud (the lab): reset, snapshots, faults and recorded API calls."""

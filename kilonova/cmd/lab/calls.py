@@ -71,7 +71,7 @@ def _save(arguments: argparse.Namespace) -> int:
 
 
 def _write(path: Path, text: str) -> None:
-    """Write a file atomically, so that an earlier recording survives a full disk or a crash."""
+    """Write a file atomically, so that its previous contents survive a full disk or a crash."""
     if path.is_symlink() or (path.exists() and not path.is_file()):  # such as /dev/stdout, which must not be replaced
         path.write_text(text)
     else:

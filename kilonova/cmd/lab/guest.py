@@ -34,9 +34,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Queue the incident for the server's simulated guest. Raises GuestNotFound if there is no such guest.
+    """Queue the shutdown, crash or pause for the server's simulated guest.
 
-    For an agent in a separate process, the state directory is the agent's `state_path`.
+    Raises GuestNotFound if there is no such guest. For an agent in a separate process, the state directory is the
+    agent's `state_path`.
     """
     path: Path = state_dir.get_path(arguments) / "guests.db"
     if not path.exists():

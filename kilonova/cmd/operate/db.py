@@ -200,7 +200,7 @@ def _upgrade(target: DatabaseTarget, timeout: float) -> str:
 
 
 def _repair_derived_tables(target: DatabaseTarget) -> None:
-    """Repair the derived tables. A failed check is only a warning, because it may need another database."""
+    """Repair a database's denormalized tables. Only warns if a check fails, as it may need another database."""
     for name, wrong, error in target.check(target.database, True):
         if error:
             print(f"kilonova: {target.name}: table {name} could not be checked: {error}", file=sys.stderr, flush=True)
@@ -209,7 +209,7 @@ def _repair_derived_tables(target: DatabaseTarget) -> None:
 
 
 def _describe_derived_tables(target: DatabaseTarget) -> str:
-    """Describe the derived tables that are out of date or cannot be checked; "" if there are none."""
+    """Describe a database's denormalized tables that are out of date or cannot be checked; "" if none."""
     return "; ".join(
         f"{name} could not be checked: {error}" if error else f"{name} is out of date: run `kilonova db sync`"
         for name, _, error in target.check(target.database, False)

@@ -79,7 +79,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _call(client: RestClient, method: str, path: str, body: Document | None = None) -> Document:
-    """Call the API. Conflict and NotFound are raised as Invalid with only the API's own message."""
+    """Call the scheduler API. A 404 or 409 is raised as Invalid, so that only the API's own message is shown."""
     try:
         return api_clients.call(client, method, path, body)
     except (Conflict, NotFound) as error:

@@ -85,10 +85,10 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
 
 @dataclass
 class AuditReport:
-    """The findings and repairs of one audit.
+    """The problems that one audit of Placement found, and the repairs that it made.
 
-    failure: why the checks could not finish. limit: maximum number of repairs. codes: a key of EXIT_CODES. wants: a
-    filter that selects the findings to report.
+    failure: why the checks could not finish. limit: maximum number of repairs. codes: the set of exit codes to use, a
+    key of EXIT_CODES. wants: a filter that selects the problems to report.
     """
 
     fix: bool
@@ -104,7 +104,7 @@ class AuditReport:
     wants: Callable[[Finding], bool] = lambda _finding: True
 
     def add(self, finding: Finding, mend: Callable[[], str], *, can: bool = True) -> None:
-        """Add a finding, and repair it if repairs were requested.
+        """Record a problem that the audit found, and repair it if repairs were requested.
 
         mend: performs the repair; returns "" on success, otherwise the reason. can: whether a repair is possible, shown
         by --dry-run.

@@ -72,7 +72,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _is_too_new(finding: dict[str, Any]) -> bool:
-    """Return whether --apply-all skips a finding because periodic runs have seen it for less than a minute."""
+    """Return whether an inconsistency was first seen less than a minute ago, so that --apply-all skips it."""
     return bool(finding.get("reason") and finding["repairable"] and finding["seconds"])
 
 
@@ -91,7 +91,7 @@ def _reconcile(client: RestClient, name: str, **body: Any) -> dict[str, Any]:
 
 
 def _show_pending(client: RestClient, name: str | None, form: str) -> int:
-    """Print the findings that wait for an operator. Returns 1 if a reconciler could not finish."""
+    """Print the repairs that await an operator's approval. Returns 1 if a reconciler could not finish."""
     rows, failed = [], False
     for reconciler in [name] if name else [row["name"] for row in _list_reconcilers(client)]:
         try:

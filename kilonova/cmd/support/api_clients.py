@@ -155,7 +155,7 @@ def create_catalog_client(arguments: argparse.Namespace, kind: str) -> RestClien
 
 
 def create_sibling_client(arguments: argparse.Namespace, name: str) -> RestClient:
-    """Create a client of an API at `/<name>` next to Compute's `/compute`, without a catalogue entry of its own."""
+    """Create a client of an API that is not in the catalogue. Its URL is Compute's, with `/<name>` for `/compute`."""
 
     def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
         return lambda: urljoin(_build_compute_lookup(tokens, region, interfaces)(), f"../{name}")

@@ -22,9 +22,10 @@ FIRST_SERVER = ("m1.nano", "cirros-0.6.3-x86_64-disk", "private")
 
 
 def write_client_files(directory: Path, base_url: str, secrets: Secrets, authority: Path | None = None) -> None:
-    """Write clouds.yaml (clouds kilonova, kilonova-admin, kilonova-system-admin) and openrc (the user of kilonova).
+    """Write `clouds.yaml` and `openrc` for clients of the cloud.
 
-    authority: the certificate authority that clients must trust.
+    clouds.yaml has the entries kilonova, kilonova-admin and kilonova-system-admin; openrc matches the first. authority:
+    the certificate authority that clients must trust.
     """
     import yaml
 

@@ -1,6 +1,7 @@
 """Credentials for commands, from a state directory or from the same sources as the `openstack` command.
 
-openstacksdk reads the latter. It takes half a second to import, so a state directory's file is read without it.
+The sources of `openstack` are read with openstacksdk. That library takes half a second to import, so a state
+directory's clouds.yaml is read without it.
 """
 
 from __future__ import annotations
@@ -110,7 +111,10 @@ def _load_client_config() -> Any:
 
 
 def _refuse_skipped_file(record: logging.LogRecord) -> bool:
-    """Raise CloudFileUnusable where newer releases of openstacksdk only log that they skip an invalid file."""
+    """Raise CloudFileUnusable if this openstacksdk log record says that an invalid clouds file was skipped.
+
+    Newer releases of openstacksdk only log that.
+    """
     if str(record.msg).startswith("Skipping config file") and isinstance(record.args, tuple):
         raise CloudFileUnusable(path=str(record.args[0]), reason="it is not valid YAML")
     return True

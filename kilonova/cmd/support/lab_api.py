@@ -1,4 +1,7 @@
-"""Client for the lab API of a running cloud, using the credentials that `scheduler_api` finds."""
+"""Client for a running cloud's lab API, which provides reset, snapshots and fault injection for tests.
+
+It uses the credentials that `api_clients` finds.
+"""
 
 from __future__ import annotations
 

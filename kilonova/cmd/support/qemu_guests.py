@@ -35,7 +35,7 @@ def are_enabled(path: Path) -> bool:
 
 @contextmanager
 def open_namespace(path: Path) -> Iterator[RootlessNamespace]:
-    """Yield the rootless namespace in which a state directory's guests run.
+    """Yield the unprivileged (rootless) Linux namespace in which a state directory's QEMU guests run.
 
     Raises GuestsAreSimulated if the cloud has no QEMU guests. An OSError is converted to GuestsUnreachable.
     """
@@ -58,7 +58,7 @@ def count_running(path: Path) -> int:
 
 
 def release_if_idle(path: Path) -> list[str]:
-    """Destroy the rootless namespace if no guest runs; otherwise return a notice that guests keep running.
+    """Destroy the QEMU guests' Linux namespace if no guest runs; otherwise return a notice that they still run.
 
     Call it after the control plane has stopped.
     """

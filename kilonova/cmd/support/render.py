@@ -61,7 +61,7 @@ def print_capacity(doc: Doc) -> None:
 
 
 def print_comparison(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
-    """Print a table that compares two replay results; print nothing if it has no rows."""
+    """Print a table that compares two runs of `kilonova replay`; print nothing if it has no rows."""
     if rows:
         _create_console().print(_build_table(head, rows))
 
@@ -71,7 +71,7 @@ def _create_console() -> Console:
 
 
 def _render_funnel(doc: Doc) -> Iterator[RenderableType]:
-    """Yield a line with the number of hosts left after each stage that rejected any.
+    """Yield a line with the number of hosts left after each scheduling stage that rejected any.
 
     For a failed request, the numbers are those of the server that found no host.
     """

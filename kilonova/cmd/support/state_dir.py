@@ -142,7 +142,7 @@ def read_stored_state(path: Path) -> dict[str, Any]:
 
 
 def format_down_command(path: Path) -> str:
-    """Return the command that stops the cloud of a directory."""
+    """Return the `kilonova down` command line that stops the cloud in this state directory."""
     return f"kilonova down{format_option(path)}"
 
 
