@@ -36,7 +36,7 @@ class Seed:
     def derive_source(self, cause: WorkKind, name: str = "") -> RandomSource:
         """Derive a new source of random numbers from the seed, for one request, workflow or thread.
 
-        cause: which of these three it is. name: its name. No two calls return sources with the same numbers.
+        cause, name: the kind and the name of that work. No two calls return sources with the same numbers.
         """
         counter = cause, zlib.crc32(name.encode()) % _COUNTERS
         with self._lock:
@@ -81,7 +81,7 @@ def is_seeded() -> bool:
 def derive_source(cause: WorkKind, name: str) -> RandomSource | None:
     """Derive a new source of random numbers for one request, workflow or thread from the cloud's seed.
 
-    cause: which of these three it is. name: its name. Returns None unless the cloud was started with a random seed.
+    cause, name: the kind and the name of that work. Returns None unless the cloud was started with a random seed.
     """
     source = _current.get()
     return None if source is None else source.seed.derive_source(cause, name)

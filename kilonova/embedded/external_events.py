@@ -43,9 +43,9 @@ class Worker(Protocol):
 
 
 class Outbox:
-    """An in-memory queue of events for compute, with a delivery thread. `put` never blocks.
+    """An in-memory queue of external events for the compute API, with a delivery thread. `put` never blocks.
 
-    sent: callback that receives each batch after compute has accepted it or the retries have run out.
+    sent: a callback that is called with each batch of events, once compute has accepted it or the retries have run out.
     """
 
     def __init__(self, notifier: Notifier, sent: Callable[[Sequence[Event]], None] = lambda _events: None) -> None:
@@ -111,10 +111,10 @@ class Outbox:
 
 @dataclass(frozen=True, slots=True)
 class AppWithEvents:
-    """The WSGI application of a service that, between `start` and `stop`, also sends events to compute.
+    """The WSGI application of an embedded service that also sends external events to the compute API.
 
-    outbox: None if there is no compute service to notify. lost: returns the events that may have been lost when the
-    service last stopped.
+    Events are delivered between `start` and `stop`. outbox: the event queue; None if there is no compute service to
+    notify. lost: a function that returns the events that may have been lost when the service last stopped.
     """
 
     app: Callable[..., Iterable[bytes]]

@@ -26,12 +26,15 @@ CALLER_PROJECT: Final = sa.bindparam("me", type_=sa.String)
 
 
 class Term(NamedTuple):
-    """One filter condition without its parameter values, so that it can key the statement cache.
+    """One filter condition of a list query. It omits the parameter values, so that it can key the statement cache.
 
-    `is`, `in`: the column `on` equals, or is in, the parameter `value`. `null`, `set`: the column is null, or not null.
-    `ids`: the row's id is in the SELECT `on`. `test`: `on` is an SQL condition. `seen`: a visibility check; `on` pairs
-    columns with True, `CALLER_PROJECT` or a SELECT, and at least one column must match. `any`: a `seen` term whose
-    values have been resolved.
+    The meaning of `on` depends on the kind of condition.
+
+    `is`, `in`: the column `on` equals, or is in, the bind parameter `value`. `null`, `set`: the column is null, or not
+    null. `ids`: the row's id is in the SELECT `on`. `test`: `on` is an SQL condition.
+
+    `seen`: the row is visible to the caller. `on` pairs columns with True, `CALLER_PROJECT` or a SELECT, and at least
+    one column must match. `any`: like `seen`, with the values already looked up.
     """
 
     kind: Literal["is", "in", "null", "set", "ids", "test", "seen", "any"]
@@ -55,7 +58,10 @@ EVERYTHING: Final = Conditions()
 
 
 def condition(kind: Any, on: Any, **values: Any) -> Conditions:
-    """Return Conditions with a single term; `values` are the bind parameters of its SQL."""
+    """Build a list query's filter from a single condition.
+
+    kind, on: the comparison and its column or SQL expression (see `Term`). values: the bind parameters of its SQL.
+    """
     return Conditions((Term(kind, on),), values)
 
 
@@ -123,10 +129,10 @@ def _is_indexed(table: sa.Table, term: Term) -> bool:
 
 
 class ScanPlan(NamedTuple):
-    """The query plan for a page: the filter term whose index drives the scan.
+    """The query plan for one page of a list: which index to scan.
 
-    term: None to scan all rows. few: read all of the term's rows and sort them; otherwise an index provides the page's
-    order.
+    term: the filter condition whose index is scanned; None to scan all rows. few: True to read all rows that match this
+    condition and sort them; False if an index provides the page's order.
     """
 
     term: Term | None = None
@@ -204,7 +210,10 @@ def _is_by_time(table: sa.Table, keys: paging.Keys) -> bool:
 
 
 def _resolve_visibility(c: Connection, conditions: Conditions) -> Conditions:
-    """Resolve the subqueries of visibility terms to values, because query planners misjudge their size."""
+    """Run the subqueries in a list's visibility conditions, and replace them by their results.
+
+    Query planners misjudge the size of these subqueries.
+    """
     terms, values = [], dict(conditions.values)
     for term in conditions.terms:
         if term.kind == "seen":
@@ -262,7 +271,10 @@ def _read_by_sort_index(c: Connection, page_spec: _Page, conditions: Conditions)
 
 
 def _read_merged(c: Connection, page_spec: _Page, conditions: Conditions, seen: Term) -> list[Row]:
-    """Read a page with one query per visibility value and merge the results, so no hidden rows are scanned."""
+    """Read a page with one query per way in which a row can be visible to the caller, and merge the results.
+
+    This avoids scanning rows that the caller may not see. seen: the visibility condition.
+    """
     rest = Conditions(tuple(term for term in conditions.terms if term != seen), conditions.values)
     rows: dict[str, Row] = {}
     for name in seen.on:

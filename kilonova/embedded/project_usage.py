@@ -41,10 +41,11 @@ def define_usage_table(metadata: sa.MetaData) -> sa.Table:
 
 @dataclass(frozen=True, eq=False)
 class ProjectUsage:
-    """The per-project quota usage counters of one service.
+    """The per-project quota usage counters of one embedded service.
 
-    counted: for each table, the quota resources that its rows consume, each with the column that holds the amount (or
-    ONE). Rows without a project belong to the service itself and are not counted, because no quota applies to them.
+    counted: maps each table to the quota resources that its rows consume, and each resource to the column that holds
+    the amount (or ONE, to count rows). Rows without a project belong to the service itself; no quota applies to them,
+    so they are not counted.
     """
 
     table: sa.Table

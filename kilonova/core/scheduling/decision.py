@@ -106,16 +106,20 @@ class QueryAddition(msgspec.Struct, frozen=True):
 
 
 class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The record of one scheduling decision.
+    """The record of how the scheduler handled one request: filter results, scores, claims and chosen hosts.
 
-    known_hosts: number of hosts that entered the filters. hosts: their names, fewer if the record was cut. candidates:
-    number of Placement's allocation candidates. rounds: filter results for the first server, and for the last one if it
-    found no host. winners: server to host. milliseconds: duration by stage. shortage: the missing resources by host,
-    when Placement had no candidates. explanation: short reason of a failure. listed_at: when all hosts were filtered
-    and weighed, if that was for an earlier, equal request; then only `looked_at` hosts, which have changed, were
-    filtered and weighed again. all_hosts: number of hosts in the cloud. released: the first hosts that were chosen for
-    a request which then failed as a whole. cause, owner_cause: why no host was found
-    (`scheduler.explain.failure_summary`).
+    Inputs. all_hosts: number of hosts in the cloud. candidates: number of Placement's allocation candidates.
+    known_hosts: number of hosts that entered the filters. hosts: their names, fewer if the record was truncated.
+
+    Results. rounds: filter results for the first server, and for the last one if it found no host. winners: the chosen
+    host of each server. milliseconds: the duration of each stage.
+
+    Failures. explanation: a short reason. shortage: the resources that hosts lack, if Placement had no candidates.
+    released: the first hosts that were chosen before the request failed as a whole. cause, owner_cause: why no host was
+    found (`scheduler.explain.failure_summary`).
+
+    If the host ranking of an earlier, equal request was reused, `listed_at` is when that ranking was computed, and
+    `looked_at` is the number of changed hosts that were filtered and weighed again.
     """
 
     at: datetime

@@ -25,9 +25,12 @@ class ServerFilter:
     """The filters of a server list. A filter that is None or empty does not apply.
 
     exact: allowed values by column. regex: patterns by column. addresses: patterns by IP version; one of the server's
-    fixed addresses must match. deleted: only deleted servers (True), only non-deleted (False), or both (None).
-    soft_deleted: include soft-deleted servers, which deleted=True and deleted=False otherwise omit. tags: the server
-    has all of these. tags_any: at least one. not_tags: not all. not_tags_any: none.
+    fixed addresses must match.
+
+    deleted: True for only deleted servers, False for only non-deleted ones, None for both. soft_deleted: also include
+    soft-deleted servers when `deleted` is True or False.
+
+    tags, tags_any, not_tags, not_tags_any: the server must have all, at least one, not all, or none of these tags.
     """
 
     exact: dict[str, Sequence[Any]] = field(default_factory=dict)
@@ -65,7 +68,7 @@ _VALUES: Final[dict[str, Sequence[Any]]] = {
 
 
 def to_terms(filters: ServerFilter) -> Terms:
-    """Convert a ServerFilter to terms with their values. The `deleted` filter is not included."""
+    """Convert a server list's filters, except `deleted`, to filter conditions (`Term`) paired with their values."""
     return dict(_iter_terms(filters))
 
 
@@ -140,7 +143,7 @@ def _list_containing_addresses(first: str, second: str, third: str, last: str) -
 
 
 def to_parameters(conditions: Terms) -> dict[str, Any]:
-    """Return the values of the terms, by bind parameter name."""
+    """Return the values of a server list's filter conditions, keyed by SQL bind parameter name."""
     return {
         _format_parameter_name(term, position): value
         for term, values in conditions.items()

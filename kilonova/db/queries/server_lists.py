@@ -141,7 +141,7 @@ def _read(
 
 
 def _is_before(server: Server, marker: Server, keys: paging.Keys) -> bool:
-    """Return whether a server has the marker's sort keys and is the marker itself or precedes it by uuid."""
+    """Return whether a server ties with the paging marker on all sort keys and has a uuid up to the marker's."""
     return server.uuid <= marker.uuid and all(getattr(server, name) == getattr(marker, name) for name, _ in keys)
 
 

@@ -48,10 +48,10 @@ class SearchTooWide(Invalid):
 
 
 class ScanPlan(NamedTuple):
-    """The plan for reading a server list.
+    """The query plan for a server list: which index to scan.
 
-    term: the filter whose index is scanned; None to scan the index of the sort key. few: read all servers that match
-    the filter and sort them; otherwise read them by creation time until the page is full.
+    term: the filter whose index is scanned; None to scan the index of the sort key. few: True to read all servers that
+    match the filter and sort them; False to read them by creation time until the page is full.
     """
 
     term: Term | None = None
@@ -61,9 +61,10 @@ class ScanPlan(NamedTuple):
 def choose_plan(
     connection: Connection, conditions: Terms, *, deleted: bool, by_time: bool, limit: int
 ) -> tuple[ScanPlan, Terms]:
-    """Return the scan plan for a server list, and its terms, in which matching ids may replace a pattern.
+    """Choose the index to scan for a server list, and return that plan with the filter conditions to use.
 
-    by_time: the list is sorted by creation time. Raises SearchTooWide.
+    In these conditions, a pattern may be replaced by the ids of the servers that match it. by_time: the list is sorted
+    by creation time. Raises SearchTooWide if a pattern would have to be tested against too many servers.
     """
     options = tuple(term for term in conditions if _has_index(term, deleted))
     ranges = [term for term in options if by_time and term.kind in ("is", "unset")]
@@ -113,7 +114,10 @@ def _search(connection: Connection, term: Term, conditions: Terms, deleted: bool
 
 
 def select_ids(term: Term, deleted: bool, dialect: str, *more: sa.ColumnElement[bool]) -> sa.Select[Any]:
-    """Build a SELECT of the ids of servers that match one term. more: further conditions that are cheaper."""
+    """Build a SELECT of the ids of servers that match one filter condition (`term`).
+
+    more: additional SQL conditions that are cheaper to evaluate.
+    """
     servers = sa.select(_I.id).where(build_deleted_condition(deleted), *more)
     if term.kind == "changed":
         changed = servers.where(build_time_condition(term, _I.updated_at))
@@ -147,7 +151,7 @@ def _select_counts(terms: tuple[Term, ...], deleted: bool, dialect: str) -> sa.S
 
 @lru_cache(16)
 def _select_excess(within: Term | None, deleted: bool, dialect: str) -> sa.Select[Any]:
-    """Build a SELECT that returns a row only if there are more servers than the parameter `most`."""
+    """Build a SELECT that returns a row only if the number of servers to search exceeds the bind parameter `most`."""
     servers = (
         select_ids(within, deleted, dialect) if within else sa.select(_I.id).where(build_deleted_condition(deleted))
     )

@@ -162,9 +162,11 @@ def update(
 ) -> bool:
     """Update columns of a server if it is in an expected state (compare-and-swap).
 
-    Returns False if it is not, or if it is deleted or missing. tasks, states: allowed values of task_state and
-    vm_state. not_tasks: forbidden task states. version, host: the expected values. None omits a condition. Raises
-    ChangingCell during a move to another cell.
+    Returns False if the server is in another state, deleted or missing. Raises ChangingCell while the server moves to
+    another cell.
+
+    The conditions, each skipped if None: tasks, states: allowed values of task_state and vm_state. not_tasks: forbidden
+    task states. version, host: the expected row version and host.
     """
     if tasks is None:
         not_tasks += (CHANGING_CELL,)

@@ -108,9 +108,10 @@ def declare(
     links: Getter | None = None,
     **rules: Any,
 ) -> Resource:
-    """Return the definition of an identity resource, deriving its JSON keys and URL paths from its name.
+    """Build the REST definition of an identity resource, deriving its JSON keys and URL paths from `name`.
 
-    links: builds the resource's `links` if its URL is not `/v3/<name>s/<id>`. rules: passed on to `Resource`.
+    rows: its database table. links: a function that builds the resource's `links`, needed if its URL is not
+    `/v3/<name>s/<id>`. Further keyword arguments are passed to `Resource`.
     """
 
     def build_links(row: Row, req: Request) -> Row:
@@ -132,10 +133,10 @@ def declare(
 def build_crud_ops(
     resource: Resource, own: Callable[[Request], bool], given: handlers.ExtraValues = handlers.get_no_values
 ) -> tuple[Op, ...]:
-    """Return the list, show, create, update and delete operations of an admin-managed resource.
+    """Return the list, show, create, update and delete operations of an admin-managed identity resource.
 
-    own: returns whether a caller without global read access may see the requested resource. given: computes extra
-    column values from the request.
+    own: a function that tells whether the requested resource is the caller's own, and so visible without global read
+    access. given: a function that computes extra column values from the request.
     """
     show = handlers.build_show_handler(resource)
 

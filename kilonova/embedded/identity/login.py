@@ -124,7 +124,10 @@ def _authenticate_credential(
 
 
 def _find_credential(connection: Connection, payload: dict[str, Any]) -> tuple[Row | None, Account]:
-    """Look up the application credential of a login request; return it (or None) and its throttle account."""
+    """Look up the application credential of a login request.
+
+    Returns the credential (or None), and the key under which the login rate limiter counts failures for it.
+    """
     if isinstance(payload.get("id"), str):
         credential = CREDENTIALS.get(connection, payload["id"])
         return credential, Account(("application credential", payload["id"]), known=credential is not None)
@@ -146,9 +149,10 @@ _METHODS = {
 
 
 def _find_user(connection: Connection, reference: dict[str, Any]) -> tuple[Row | None, Account]:
-    """Look up the user of a login request; return the user (or None) and the account to throttle.
+    """Look up the user of a login request.
 
-    Wrong passwords are counted for unknown user names too.
+    Returns the user (or None), and the key under which the login rate limiter counts wrong passwords. They are counted
+    for unknown user names too.
     """
     if isinstance(reference.get("id"), str):
         user = USERS.get(connection, reference["id"])

@@ -49,7 +49,10 @@ class Account(NamedTuple):
 
 
 def user_account(user_id: str, *, known: bool = True) -> Account:
-    """Return the throttle account under which a user's wrong passwords are counted."""
+    """Return the key under which the login rate limiter counts a user's wrong passwords.
+
+    known: whether the user exists.
+    """
     return Account(("user", user_id), known)
 
 

@@ -98,7 +98,7 @@ class Revocation:
 
 
 class TokenCache:
-    """A cache of valid tokens. A token that was read from the database before a revocation is not cached after it."""
+    """A cache of valid tokens. It rejects a token that was read from the database before the latest revocation."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -112,7 +112,10 @@ class TokenCache:
         return token if until > clock.monotonic() else None
 
     def put(self, token: Token, generation: int) -> None:
-        """Cache a token unless a revocation has occurred since `generation`, when the token was read."""
+        """Cache a token, unless a revocation has occurred since the token was read from the database.
+
+        generation: the cache's revocation counter at the time of that read.
+        """
         with self._lock:
             if generation == self.generation:
                 self._tokens[token.id] = (token, clock.monotonic() + _CACHE_SECONDS)

@@ -155,10 +155,11 @@ def export(database: Database) -> list[Row]:
 
 
 def restore(database: Database, exported: Iterable[Row]) -> None:
-    """Replace all tokens with those exported from another state of this cloud, skipping unknown users.
+    """Replace all stored tokens with the result of an earlier `export`, skipping tokens of unknown users.
 
-    So clients stay logged in when a snapshot is restored, and revoked tokens stay revoked. A user must have the same id
-    and name, because a cloud with a seed gives the same id to different users in different states.
+    This keeps clients logged in, and revoked tokens revoked, when a snapshot of the cloud is restored. A user must
+    match by both id and name, because a cloud with a fixed random seed can give the same id to different users in
+    different snapshots.
     """
     with database.write() as connection:
         names = _user_names(connection)

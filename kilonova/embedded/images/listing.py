@@ -104,9 +104,10 @@ def _parse_order(query: Query) -> tuple[tuple[str, bool], ...]:
 
 
 def _select_sources(req: Request, requested: str | None) -> tuple[Source, ...]:
-    """Return the (visibility, owner filter) groups that the caller may list for the requested visibility.
+    """Return the sets of images that the caller may list, each as a (visibility, owner filter) pair.
 
-    Community images of other projects are included only on explicit request.
+    requested: the `visibility` query parameter. Community images of other projects are included only on explicit
+    request.
     """
     sources: list[Source] = []
     for visibility in VISIBILITIES if requested in (None, "all") else (requested,):

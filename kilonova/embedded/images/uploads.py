@@ -46,10 +46,10 @@ class DeletedDuringUpload(Gone):
 
 
 class Upload:
-    """A readable stream of uploaded image data that claims quota before reading.
+    """A readable stream of uploaded image data that reserves the project's storage quota before it reads.
 
-    expected: the request's Content-Length, if any. Reading stops there, because some WSGI servers never signal the end
-    of their input.
+    expected: the request's Content-Length, if any. Reading stops at that length, because some WSGI servers never signal
+    the end of their input.
     """
 
     def __init__(self, api: ImageContext, quota: Quota, image_id: str, source: Source, expected: int | None) -> None:

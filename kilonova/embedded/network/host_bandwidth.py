@@ -78,7 +78,10 @@ class HostBandwidth:
             self._thread = None
 
     def request_sync(self) -> None:
-        """Poll for new nodes and networks now and reset the backoff; safe to call before the change commits."""
+        """Wake the thread that reports hosts' bandwidth to Placement, so that it looks for new nodes and networks.
+
+        Also resets its polling backoff. It is safe to call this before the triggering change is committed.
+        """
         self._awake.set()
 
     def _run(self) -> None:

@@ -118,9 +118,9 @@ def _has_moved(old: Row, new: Row) -> bool:
 
 
 def _is_starting_migration(old: Row, new: Row) -> bool:
-    """Return whether the update sets a new `migrating_to` host in the port's binding profile.
+    """Return whether a port update sets a new `migrating_to` host in the binding profile.
 
-    A port that works on its current host works on that host immediately.
+    A port that works on its current host then works on the migration's destination immediately.
     """
     return new["binding_profile"].get("migrating_to") not in (None, old["binding_profile"].get("migrating_to"))
 

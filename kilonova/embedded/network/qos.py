@@ -76,9 +76,10 @@ def find_default_id(c: Connection, project: str) -> str | None:
 
 
 def check_unreserved(c: Connection, **selector: str) -> None:
-    """Raise QosGuaranteeReserved if an affected port has a Placement allocation for its QoS guarantee.
+    """Raise QosGuaranteeReserved if a port's QoS guarantee is allocated in Placement and so cannot change.
 
-    Pass one keyword: `port` for a single port, or `network` or `policy` for the ports that get their guarantee from it.
+    One keyword argument selects the ports to check: `port` for a single port, or `network` or `policy` for all ports
+    that get their guarantee from that network or QoS policy.
     """
     (kind,) = selector
     for port in c.execute(_BOUND_PORTS_OF[kind], selector).mappings():

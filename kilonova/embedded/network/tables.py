@@ -41,10 +41,10 @@ _COMMON = ("created_at", "project_id", "name")
 
 
 def _define_resource_table(table: str, *columns: Any, lists: Sequence[str] = (), later: Sequence[Any] = ()) -> sa.Table:
-    """Define a resource's table with the standard columns plus its own.
+    """Define a network resource's table, with the standard columns plus its own.
 
-    lists: the columns to index for list filters; by default all, which suits resources that are as numerous as servers.
-    later: columns appended by migrations.
+    lists: the columns to index for list filters. The default is all columns, which suits large tables such as ports.
+    later: columns that schema migrations appended.
     """
     new_table = sa.Table(
         table,

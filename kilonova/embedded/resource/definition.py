@@ -83,13 +83,17 @@ def get_caller(req: AnyRequest) -> Caller:
 
 @dataclass(frozen=True, slots=True)
 class Attribute:
-    """The declaration of one API attribute of a resource.
+    """The declaration of one API attribute of a REST resource.
 
-    type: the accepted field type; None for a read-only attribute. default: the value if a create request omits it. set:
-    the requests that may set it. set_by: the policy rule for setting a non-default value. seen_by: the policy rule for
-    seeing it. column: the column that stores it (default: its name), or "" if it is not stored. get: computes the value
-    to show, if it differs from the stored value. since: the first microversion that shows it. at: the response shapes
-    that show it, with their versions (see `http.views`); {} if it is never shown.
+    Requests. type: the accepted field type; None for a read-only attribute. default: the value if a create request
+    omits it. set: the requests (create, update) that may set it. set_by: the policy rule for setting a non-default
+    value.
+
+    Storage. column: the column that stores it (default: its name), or "" if it is not stored.
+
+    Responses. seen_by: the policy rule for seeing it. get: computes the value to show, if that differs from the stored
+    value. since: the first microversion that shows it. at: the kinds of response that show it, with their versions (see
+    `http.views`); {} if it is never shown.
     """
 
     name: str
@@ -153,11 +157,13 @@ class Page:
 
 @dataclass(frozen=True)
 class Conventions:
-    """The API conventions that all resources of one service share, as a set of functions.
+    """The functions that implement the API conventions shared by all resources of one embedded service.
 
     accept: converts a request body to column values. search: parses a list request. document: builds a list response
-    from the rendered resources. may_change, may_delete: raise Forbidden if a caller who can see the row may not do
-    this. claim: raises an error if a new row would exceed the project's quota. new_id: generates a resource id.
+    from the rendered resources. new_id: generates a resource id.
+
+    may_change, may_delete: raise Forbidden if the caller may see a resource but not change or delete it. claim: raises
+    an error if a new resource would exceed the project's quota.
     """
 
     accept: Callable[[Resource, Caller, Any, When], Row]
@@ -173,14 +179,15 @@ class Conventions:
 class Resource:
     """The declaration of a REST resource type, such as a port or a volume.
 
-    name, plural: the JSON keys for one resource and for a list. missing: builds the NotFound error for an `id`.
-    services: the access that non-admin service users have to all projects' resources. owned: resources belong to a
-    project and are hidden from others. shared: columns that make a resource visible to other projects; each must be
-    True, or be in a SELECT (`CALLER_PROJECT` is the caller's project). filters: conditions for query parameters that
-    are not columns.
+    name, plural: the JSON keys for one resource and for a list. missing: builds the NotFound error for an id. filters:
+    conditions for query parameters that are not columns.
 
-    The hooks run in the transaction and may raise. create: stores the row (default: a plain insert). update: may add to
-    the changes. delete: removes the row and its dependents. derive: adds computed attributes to rows before they are
+    Access. owned: each resource belongs to a project and is hidden from other projects. shared: columns that make a
+    resource visible to other projects, by being True or by being in a SELECT (in which `CALLER_PROJECT` is the caller's
+    project). services: the access that non-admin service users have to all projects' resources.
+
+    Hooks, which run in the transaction and may raise. create: stores the row (default: a plain insert). update: may add
+    to the changes. delete: removes the row and its dependents. derive: adds computed attributes to rows before they are
     shown.
     """
 
@@ -240,7 +247,10 @@ class Resource:
 
     @cached_property
     def visible(self) -> Conditions:
-        """The conditions for the rows visible to an unprivileged caller, with the parameter `me` still unbound."""
+        """The SQL conditions that select the rows which a non-admin caller may see.
+
+        The bind parameter `me`, the caller's project, is still unbound.
+        """
         seen = (*self.shared.items(), *((("project_id", CALLER_PROJECT),) if self.owned else ()))
         return condition("seen", seen) if seen else EVERYTHING
 
@@ -249,7 +259,7 @@ class Resource:
         return not fields or any(a.name in fields and a.stored not in self.columns for a in self.attributes)
 
     def members(self, when: When, *, open: bool = False, min: int | None = None) -> Obj:
-        """Return the schema of the attributes that a create or update request may set.
+        """Return the schema of the attributes that a create or update request (`when`) may set.
 
         open: allow unknown attributes. min: the minimum number of attributes.
         """

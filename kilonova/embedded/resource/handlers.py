@@ -39,9 +39,10 @@ def _select_fields(document: Row, fields: frozenset[str]) -> Row:
 
 
 def build_list_handler(resource: Resource, brief: View | None = None, shape: str = "show") -> Handler:
-    """Return a handler that lists one page of the resources visible to the caller.
+    """Return an API handler that lists one page of the resources visible to the caller.
 
-    brief: an alternative view that uses stored attributes only.
+    brief: an alternative response view that shows only stored attributes. shape: the kind of response, which selects
+    the attributes to show.
     """
 
     def handler(req: AnyRequest) -> Row:
@@ -74,7 +75,10 @@ def build_show_handler(resource: Resource) -> Handler:
 
 
 def build_create_handler(resource: Resource, given: ExtraValues = get_no_values) -> Handler:
-    """Return a handler that creates a resource from the request body and renders it in the `create` shape."""
+    """Return an API handler that creates a resource from the request body and responds with it.
+
+    The response has the attributes declared for `create`. given: computes extra column values from the request.
+    """
 
     def handler(req: AnyRequest) -> Row:
         (row,) = crud.create(get_caller(req), resource, [req.body[resource.name]], given(req))

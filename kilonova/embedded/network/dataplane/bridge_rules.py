@@ -78,9 +78,10 @@ def _set_mark(mark: int) -> str:
 
 
 def _build_classify_chain(network: Network) -> nft.Chain:
-    """Return the chain that marks each frame as routed, checked or direct.
+    """Return the nftables chain that classifies a frame on the bridge by setting its firewall mark.
 
-    Unroutable frames return to the calling chain, which then applies the sender's security groups.
+    The marks are "routed", "checked" and "direct". Unroutable frames return to the calling chain, which then applies
+    the sender's security groups.
     """
     secured = [mac for port in network.ports if port.secured for mac in port.macs]
     known = nft.format_set([*network.macs, device_names.SERVICE_MAC])

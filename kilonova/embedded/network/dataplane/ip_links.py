@@ -44,10 +44,10 @@ class Link:
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """The desired state of a named network namespace.
+    """The desired state of a named Linux network namespace.
 
-    cables: the veth links of the outer namespace whose peers are in this one. sysctls: values by path under
-    /proc/sys/net. tables: nftables tables by family and name. marks: the firewall marks for `mark_routes`, by IP
+    cables: the veth links in the parent namespace whose peers are in this namespace. sysctls: values by path under
+    /proc/sys/net. tables: nftables tables by family and name. marks: the firewall marks that need policy routes, by IP
     version.
     """
 

@@ -30,7 +30,10 @@ _BAD_REQUEST: Final = b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnect
 
 
 class _Listener(NamedTuple):
-    """The key of a listening socket. `cable` is the veth's ifindex, which changes with a new namespace."""
+    """Identifies the metadata proxy's listening socket for one network.
+
+    cable: the interface index of the veth to the network's namespace, which changes when the namespace is recreated.
+    """
 
     network: str
     cable: int

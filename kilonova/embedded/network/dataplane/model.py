@@ -98,8 +98,8 @@ class Port:
 class RouterInterface:
     """An interface that connects a router, or the external gateway, to a network's bridge.
 
-    link: the name of its bridge port. foreign: it belongs to a project other than the network's, and is not a subnet's
-    gateway.
+    link: the name of its port on the bridge. foreign: True if the interface belongs to a different project than the
+    network and is not a subnet's gateway.
     """
 
     link: str

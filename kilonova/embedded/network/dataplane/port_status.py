@@ -12,9 +12,10 @@ from kilonova.embedded.network.ports import belongs_to_server, build_event
 
 
 def report(api: NetworkContext, ports: Iterable[Row], wired: Collection[str]) -> None:
-    """Set the server ports whose ids are in `wired` to ACTIVE and the others to DOWN, and notify compute.
+    """Set the status of servers' ports from the state of their tap devices, and notify compute.
 
-    A port that has changed since its row was read is left for the next pass.
+    wired: ids of the ports with a working tap device, which become ACTIVE; the rest of `ports` become DOWN. A port that
+    has changed since its row was read is left for the next reconciliation pass.
     """
     for port in filter(belongs_to_server, ports):
         status, name = ("ACTIVE", "network-vif-plugged") if port["id"] in wired else ("DOWN", "network-vif-unplugged")

@@ -45,7 +45,10 @@ class ReconcileResult:
 
     @contextmanager
     def attempt(self, what: str) -> Iterator[None]:
-        """Catch an OSError from the `with` block and record it as a failure of `what`."""
+        """Catch an OSError from the `with` block and record it as a failure.
+
+        what: the network id, router id or component name to record it under.
+        """
         try:
             yield
         except OSError as error:
@@ -143,7 +146,10 @@ class Reconciler:
         seen: dict[str, IpRecord],
         result: ReconcileResult,
     ) -> None:
-        """Reconcile one network. New taps are admitted last, once security groups and DHCP are ready."""
+        """Bring one network's bridge, namespace and DHCP server to their desired state.
+
+        Traffic of new tap devices is allowed last, once their security groups and DHCP are ready.
+        """
         taps = _find_taps(network, seen)
         if space is not None:
             self._reconcile_namespace(space)

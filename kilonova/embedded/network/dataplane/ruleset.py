@@ -60,7 +60,7 @@ class Ruleset:
         yield "".join(_format_additions(new, hooks)) + (_format_deletion(old) if old in self._listed else "")
 
     def _run(self, steps: Iterable[str]) -> None:
-        """Run the steps in few transactions, each step within one."""
+        """Run groups of nft commands (`steps`) in as few transactions as possible, without splitting a group."""
         scripts: list[str] = []
         for step in steps:
             fits = scripts and len(scripts[-1]) + len(step) <= _TRANSACTION
