@@ -37,8 +37,8 @@ class BadFilter(Invalid):
 def open_tables(database: Database, metadata: sa.MetaData, service: str) -> None:
     """Create or migrate the tables of an embedded service (identity, images, network or volumes).
 
-    Errors of `sql.migrate.prepare` propagate. An unstamped database is treated as revision 0001, which Kilonova 0.1.0
-    created without a stamp.
+    A database without an Alembic revision is treated as revision 0001, because Kilonova 0.1.0 did not record one.
+    Errors of `sql.migrate.prepare` propagate.
     """
     migrate.prepare(database, metadata, f"kilonova.embedded.{service}.migrations", unstamped="0001")
 
@@ -92,7 +92,10 @@ class Rows:
             self._usage.add(connection, self.table, [values])
 
     def update(self, connection: Connection, where: str | Mapping[str, Any], values: Mapping[str, Any]) -> int:
-        """Update the row with a key, or all rows matching a condition; return the count, for compare-and-swap."""
+        """Update the rows selected by `where` (a key, or column values to match), and return their number.
+
+        The number lets callers implement compare-and-swap.
+        """
         where = {self.key: where} if isinstance(where, str) else where
         if not values:
             return len(self.find(connection, where))

@@ -1,4 +1,4 @@
-"""Capture of completed API calls (request and response) for the request log and the lab's recording."""
+"""Captures completed API calls (request and response) for the request log and for API call recording."""
 
 from __future__ import annotations
 

@@ -16,7 +16,10 @@ _POLL_INTERVAL: Final = 0.1  # seconds
 
 @dataclass(frozen=True, slots=True)
 class ResponseDelay:
-    """A delay before a response is sent. cancelled: returns True once the application withdraws the delay."""
+    """A delay that an application requests before its HTTP response is sent.
+
+    cancelled: a function that returns True once the application no longer wants the delay.
+    """
 
     seconds: float
     cancelled: Callable[[], bool]

@@ -217,7 +217,10 @@ class AnyOf:
 
 @dataclass(frozen=True, slots=True)
 class Converted:
-    """A type whose values are converted by `read` after validation. none: the value that replaces null."""
+    """A schema type that wraps another, and converts each validated value with the function `read`.
+
+    none: the value that replaces null.
+    """
 
     type: Type
     read: Callable[[Any], Any]
@@ -232,7 +235,10 @@ class Converted:
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """A member of a JSON object. `since`/`until` or `when` (see `versions.span`) give its microversions."""
+    """A member of a JSON object in a body schema.
+
+    The microversions that have it are given by `since` and `until`, or by a range in `when` (see `versions.span`).
+    """
 
     name: str
     type: Type | Since[Type]
@@ -319,11 +325,11 @@ class Param:
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """The query parameters of an operation. Unknown ones are ignored, or rejected from microversion `strict` on.
+    """The schema of an API operation's query parameters. Unknown parameters are ignored by default.
 
-    strict: True rejects them in every version. open: unknown parameters are passed to the handler, as lists. passed:
-    returns True for the names that the handler validates itself, because their meaning depends on the caller. words: a
-    description of the whole query for the OpenAPI document.
+    strict: the microversion from which unknown parameters are rejected, or True for all versions. open: pass unknown
+    parameters to the handler, as lists. passed: a predicate for the parameter names that the handler validates itself,
+    because their meaning depends on the caller. words: a description of the query for the OpenAPI document.
     """
 
     params: tuple[Param, ...] = ()

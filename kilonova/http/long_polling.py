@@ -27,9 +27,10 @@ _MAX_TRACKED_TASKS: Final = 1000  # tasks
 
 
 class TaskPending(BaseException):
-    """A signal that the request must run again once the task on an object has finished.
+    """An exception that suspends a GET request until the task on its resource, such as a server build, ends.
 
-    Like `asyncio.CancelledError`, it does not derive from `Exception`, so that error handlers let it pass.
+    The request then runs again. Like `asyncio.CancelledError`, it does not derive from `Exception`, so that error
+    handlers let it pass.
     """
 
     def __init__(self, uuid: str) -> None:
@@ -39,10 +40,10 @@ class TaskPending(BaseException):
 
 @dataclass(eq=False, slots=True)
 class _ActiveRequest:
-    """The state of a GET request that is running or waiting for a task.
+    """The state of a long-polling GET request that is running, or waiting for a task such as a server build.
 
-    ended: the objects whose tasks finished since the request began, possibly after it read them. awaited: the object
-    whose task it waits for.
+    ended: ids of the resources whose tasks finished since the request began, possibly after it read them. awaited: id
+    of the resource whose task it waits for.
     """
 
     loop: asyncio.AbstractEventLoop
@@ -78,9 +79,9 @@ class TaskWaits:
         return await call({LOG_FIELDS: {"waited": round(seconds, 6)}})
 
     def admit(self, uuid: str, user: str) -> bool:
-        """Return whether a user's request may wait for an object's task. If so, the caller must raise TaskPending.
+        """Return whether a user's GET request may be suspended until the task on the resource `uuid` ends.
 
-        Each user waits at most once per task.
+        If so, the caller must raise TaskPending. Each user waits at most once per task.
         """
         with self._lock:
             if user in self._users.get(uuid, ()) or self._waiting >= self._max_waiting:
@@ -92,7 +93,7 @@ class TaskWaits:
             return True
 
     def notify_task_ended(self, uuids: Collection[str]) -> None:
-        """Wake the requests that wait for a task on one of these objects."""
+        """Wake the long-polling requests that wait for a task, such as a build, on one of these resources."""
         with self._lock:
             for uuid in uuids:
                 self._users.pop(uuid, None)
@@ -128,7 +129,10 @@ class TaskWaits:
 
 
 def wait_for_task(request: AnyRequest) -> None:
-    """Raise TaskPending if the request may wait and its target has a task in progress. Runs as the last check."""
+    """Raise TaskPending to suspend a long-polling GET whose target resource has a task in progress.
+
+    Does nothing if the request may not wait. This is the last of the request checks.
+    """
     waits: TaskWaits | None = request.environ.get(_WAITS)
     if waits is None or request.op.task_on is None or _prefers_no_wait(request):
         return

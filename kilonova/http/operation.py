@@ -58,20 +58,20 @@ class Response:
 class Op(Generic[Api, Target]):
     """The declaration of one API operation: its route, handler, policy, schemas and microversions.
 
-    target: looks up the object that the operation acts on, or raises a domain error. policy: the rule that is checked
-    against the target's project, or the caller's own if there is no target. policy_first: check the policy before
-    looking up the target. also: further rules that the handler or view checks.
+    Authorization. target: a function that looks up the object that the operation acts on, or raises a domain error.
+    policy: the rule that is checked against that object's project, or else the caller's own. policy_first: check the
+    policy before the lookup. also: further rules that the handler or view checks. auth: False if no token is needed.
 
-    response: the type of the success body, for the OpenAPI document; None if there is no body. ok: the success status.
-    or_ok: other success statuses that the handler may choose. errors: the error statuses that the operation may return,
+    Responses. response: the type of the success body, for the OpenAPI document; None if there is no body. ok: the
+    success status. or_ok: other success statuses that the handler may choose. errors: the possible error statuses
     besides IMPLICIT_STATUSES. faults: statuses for error classes, where they differ from the class's own.
 
-    since, until, when: the microversions that have the operation (see `versions.span`). flags: named behaviours, each
-    with its microversions (see `Request.flag`). action: the operation's name in the body, for operations that share a
-    path.
+    Microversions. since, until, when: the versions that have the operation (see `versions.span`). flags: named
+    behaviours, each with its versions (see `Request.flag`).
 
-    auth: False for operations that need no token. stream: the handler reads the body itself, as it arrives. task_on:
-    returns the target's id if it has a task in progress, for which a GET may wait (`http.long_polling`).
+    Requests. action: the operation's name in the body, for operations that share a path. stream: the handler reads the
+    body itself, as it arrives. task_on: a function that returns the object's id if it has a task in progress, for which
+    a GET may wait (`http.long_polling`).
     """
 
     method: str
@@ -218,7 +218,7 @@ class Request(Generic[Api, Target_co]):
         self._answers: dict[tuple[str, Any, Any], bool] = {}
 
     def flag(self, name: str) -> bool:
-        """Return whether the operation's named flag is enabled in the request's microversion."""
+        """Return whether a named, version-dependent behaviour (`Op.flags`) applies in the request's microversion."""
         return self.compiled.flags[name]
 
     def header(self, name: str) -> str | None:

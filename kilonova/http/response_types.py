@@ -20,7 +20,7 @@ OBJECT: Final = Raw({"type": "object"})
 
 
 def whole(**members: Type) -> Obj:
-    """Return an object type in which all the given members are required."""
+    """Return the schema type of a JSON response object in which all the given members are required."""
     return Obj(*(Field(name, kind, required=True) for name, kind in members.items()))
 
 

@@ -133,7 +133,7 @@ class Since(Generic[T]):
         return current
 
     def values(self) -> tuple[T, ...]:
-        """Return all values, oldest first."""
+        """Return every value that this version-dependent setting takes, in order of microversion."""
         return (self.default, *(value for _, value in self.changes))
 
 
@@ -147,7 +147,7 @@ class NamesSince:
         self._known: dict[Version | None, KeysView[str]] = {}
 
     def at(self, version: Version | None) -> KeysView[str]:
-        """Return the names that are valid in the given microversion, in declaration order."""
+        """Return the names in this set that are valid in the given microversion, in declaration order."""
         known = self._known.get(version)
         if known is None:
             names = (name for name, first in self.since.items() if version is None or version >= parse(first))

@@ -1,9 +1,9 @@
-"""Views: response bodies declared as one `Out` entry per key, each with its range of microversions.
+"""Views, which declare the keys of API response bodies and the microversions that have each key.
 
-A getter takes the object and the request, and returns a plain value, or ABSENT to omit the key. A gate is a policy rule
-that the caller must pass to see the key; it is checked once per list or object, not per key. A shape is a variant of
-the representation, such as show or detail. For each microversion and shape, a view is compiled once into a list of
-getters.
+Each key is an `Out` with a getter, which takes the object and the request and returns a plain value, or ABSENT to omit
+the key. A key may have a "gate": a policy rule that the caller must pass to see it, checked once per list or object. A
+"shape" is a variant of the response, such as show or detail. For each microversion and shape, a view is compiled once
+into a list of getters.
 """
 
 from __future__ import annotations
@@ -35,11 +35,13 @@ def item(name: str) -> Getter:
 
 @dataclass(frozen=True, slots=True)
 class Out:
-    """The declaration of one key in a response body.
+    """The declaration of one key in an API response body.
 
-    since, until, when: the microversions that have the key, in every shape. at: alternatively, the microversions for
-    each shape (show, detail, update, …) that has the key. gate: the policy rule needed to see the key. type: the
-    value's type, for generated documents only. optional: the getter may omit the key.
+    since, until, when: the microversions that have the key, in every response variant. at: alternatively, the
+    microversions for each variant (show, detail, update, …) that has the key.
+
+    gate: the policy rule needed to see the key. type: the value's type, for generated documents only. optional: the
+    key's getter may omit it.
     """
 
     key: str
@@ -53,7 +55,7 @@ class Out:
     optional: bool = False
 
     def range(self, shape: str) -> VersionRange | None:
-        """Return the microversions in which the given shape has this key, or None if it never does."""
+        """Return the microversions in which a response variant (show, detail …) has this key; None if it never does."""
         if self.at is not None:
             return span(self.at[shape]) if shape in self.at else None
         return span(self.when) if self.when else between(self.since, self.until)
@@ -91,7 +93,7 @@ class View:
         self._plans: dict[tuple[Version | None, str], Plan] = {}
 
     def at(self, version: Version | None, shape: str) -> list[Out]:
-        """Return the `Out` entries of the given shape in the given microversion."""
+        """Return the declarations of the keys that a response variant (show, detail …) has in a microversion."""
         return [
             row
             for row in self.rows
@@ -99,11 +101,14 @@ class View:
         ]
 
     def type(self, shape: str = "show", *more: Field) -> Shape:
-        """Return the schema type of the given shape, plus any extra members that the handler adds."""
+        """Return the schema type of a response variant (show, detail …), plus any members that the handler adds."""
         return Shape(self, shape, more)
 
     def get_plan(self, version: Version | None, shape: str) -> Plan:
-        """Return (key, getter, policy rule) for each key of the given shape and microversion. The result is cached."""
+        """Return (key, getter, policy rule) for each key of a response variant (show, detail …) in a microversion.
+
+        The result is cached.
+        """
         entries = self._plans.get((version, shape))
         if entries is None:
             entries = tuple((row.key, row.get, row.gate) for row in self.at(version, shape))
@@ -111,7 +116,7 @@ class View:
         return entries
 
     def keys(self, version: Version | None, shape: str) -> frozenset[str]:
-        """Return the keys of the given shape and microversion, including those restricted by policy."""
+        """Return the keys of a response variant (show, detail …) in a microversion, even those hidden by policy."""
         return frozenset(key for key, _, _ in self.get_plan(version, shape))
 
     def render(self, obj: Any, req: Any, shape: str = "show", target: Any = None) -> dict[str, Any]:

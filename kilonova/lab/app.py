@@ -40,9 +40,10 @@ class LabForbidden(Forbidden):
 
 
 def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], WsgiApp]) -> WsgiApp:
-    """Create the lab API's WSGI application.
+    """Create the WSGI application of the lab API (reset, snapshots and fault injection for testing).
 
-    behind: wraps it in the middleware. The version and OpenAPI documents are served outside that, without a token.
+    behind: a function that wraps the application in the middleware. The version and OpenAPI documents bypass the
+    middleware, and so need no token.
     """
     checks = (_require_administrator, *BODY_FIRST)
     service = HttpService("lab", OPS, lab, OwnErrorFormat(), VERSIONS, auth_uri=auth_uri, checks=checks)

@@ -29,7 +29,7 @@ class CloudState(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LabCloud:
-    """A temporary cloud in the process of the main cloud."""
+    """A temporary cloud, for example for one test, that runs in the same process as the main cloud."""
 
     id: str
     created_at: datetime
@@ -50,9 +50,10 @@ class CloudManager(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CloudControls:
-    """The whole-cloud operations that one cloud's lab API may use.
+    """The operations on whole clouds (reset, snapshot, create, delete) that one cloud's lab API may use.
 
-    clouds: None in a lab cloud, whose administrator must not reach the other clouds.
+    clouds: the manager of temporary clouds. It is None inside a temporary cloud, whose administrator must not reach the
+    other clouds.
     """
 
     state: CloudState

@@ -18,11 +18,10 @@ from kilonova.http.operation import AnyOp, AnyRequest, Op
 
 @dataclass(frozen=True, slots=True)
 class UnimplementedApi:
-    """An unimplemented API path or action, with the reason.
+    """An OpenStack API path or action that an embedded service does not implement, with the reason.
 
-    The other fields apply if an empty list is served. key: the list's key in the response. below: subpaths that serve
-    the same list, such as `/detail`. policy, target: the list's policy rule and target. more: additional keys of the
-    response.
+    If `key` is set, a GET returns an empty list under that key instead of an error. below: subpaths that serve the same
+    list, such as `/detail`. policy, target: the list's policy rule and target. more: additional keys of the response.
     """
 
     path: str
@@ -41,9 +40,9 @@ def _render_empty_list(req: AnyRequest, key: str) -> Row:
 def build_empty_list_ops(
     rows: Iterable[UnimplementedApi], document: Callable[[AnyRequest, str], Row] = _render_empty_list
 ) -> tuple[AnyOp, ...]:
-    """Return the GET operations that serve an empty list for unimplemented resources.
+    """Return GET operations that respond with an empty list for the unimplemented API paths in `rows`.
 
-    document: builds the response body for a list key.
+    document: a function that builds the response body, given the list's JSON key.
     """
 
     def build_handler(row: UnimplementedApi) -> Handler:
@@ -58,7 +57,10 @@ def build_empty_list_ops(
 
 
 def build_reject_handler(row: UnimplementedApi, error: type[KilonovaError]) -> Handler:
-    """Return a handler that rejects an unimplemented operation by raising `error` with `path` and `why`."""
+    """Return a handler that rejects requests to the unimplemented API `row`.
+
+    It raises the exception class `error` with the API's path and the reason.
+    """
 
     def handler(req: AnyRequest) -> Any:
         raise error(path=row.path, why=row.why)
@@ -67,5 +69,8 @@ def build_reject_handler(row: UnimplementedApi, error: type[KilonovaError]) -> H
 
 
 def build_rejected_create_ops(rows: Iterable[UnimplementedApi], error: type[KilonovaError]) -> tuple[AnyOp, ...]:
-    """Return the POST operations that reject the creation of unimplemented resources with a stub list."""
+    """Return POST operations that reject the creation of unimplemented resources by raising `error`.
+
+    rows: the unimplemented APIs; only those that serve an empty list get an operation.
+    """
     return tuple(Op("POST", row.path, build_reject_handler(row, error)) for row in rows if row.key)

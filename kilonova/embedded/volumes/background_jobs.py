@@ -57,10 +57,10 @@ def _finish_snapshot(c: Connection, snapshot: Row, succeeded: bool) -> list[Even
 
 @dataclass(frozen=True, slots=True)
 class _CopyJobType:
-    """A type of job that copies data.
+    """A type of background job that copies the data of a volume or snapshot.
 
-    subjects: the table of its volumes or snapshots. work(source, target, size): does the copy. ended: sets the final
-    status and returns the events for compute.
+    subjects: the database table of the volumes or snapshots. work(source, target, size): does the copy. ended: a
+    function that sets the final status and returns the events for compute.
     """
 
     subjects: Rows

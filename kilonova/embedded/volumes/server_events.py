@@ -23,7 +23,7 @@ _EVENTS: Final = {EXTENDING: ("volume-extended", "attached"), REIMAGING: ("volum
 
 
 def build_events(c: Connection, volume: Row) -> list[Event]:
-    """Return the events that an `extending` or `downloading` volume owes compute, one per server."""
+    """Return the events that tell compute that a volume was extended or reimaged, one per attached server."""
     name, status = _EVENTS[volume["status"]]
     matching = attachments.find(c, {"volume_id": volume["id"], "status": status})
     return [

@@ -54,11 +54,11 @@ class WsgiResponse:
 class Gateway:
     """The ASGI application that dispatches requests to WSGI worker threads or to mounted ASGI applications.
 
-    streamed: the operations that read their body themselves, by full path. mounted: ASGI applications by path prefix.
-    waits: the GET requests that wait for a task to finish; None disables waiting.
+    streamed: the API operations that read their request body themselves, by full path. mounted: ASGI applications by
+    path prefix. waits: the registry of long-polling GET requests; None disables long polling.
 
-    waits_for_others: returns whether requests for a path may block on an external service. Such requests run in their
-    own thread pool, so that they do not delay other requests.
+    waits_for_others: a predicate for the paths whose requests may block on an external service. Such requests run in a
+    separate thread pool, so that they do not delay the rest.
     """
 
     def __init__(

@@ -30,7 +30,10 @@ _MIN_UPLOAD_PROGRESS = 64 * 1024
 
 
 class Phase(IntEnum):
-    """The state of a connection. REQUEST and TRANSFER connections can be evicted for new ones, in that order."""
+    """The state of a client connection, which decides whether it may be evicted at the connection limit.
+
+    Connections in the state REQUEST are evicted first, then those in TRANSFER.
+    """
 
     REQUEST = 0
     """Waiting for the client to send a request."""
@@ -96,7 +99,10 @@ class ConnectionTable:
         return False
 
     def _evict_surplus(self, new_address: str) -> bool:
-        """Evict the newest request of the address with the most connections, if it has more than the new client."""
+        """Make room for a new client by closing the newest request of the address with the most connections.
+
+        Does so only if that address has more connections than `new_address`.
+        """
         ((address, number),) = self._by_address.most_common(1)
         if number > self._by_address[new_address] + 1:
             for connection in reversed(self._phases[Phase.ANSWER]):

@@ -16,12 +16,13 @@ class ServerSettings:
     """The limits and timeouts of an HTTP server, in bytes and seconds.
 
     max_body: the maximum request body size. connections, connections_per_address: the maximum open connections, in
-    total and per client address. request_seconds: the timeout for sending a request. transfer_seconds: the timeout for
-    progress of an upload or download. idle_seconds: the keep-alive timeout between requests.
+    total and per client address. tls: the TLS context, or None for plain HTTP.
 
-    workers: concurrent requests, not counting long-running ones. most_workers: concurrent requests including those.
-    uploads: concurrent streamed uploads. waiting: concurrent requests that block on external services. tls: the TLS
-    context, or None for plain HTTP.
+    Timeouts. request_seconds: for sending a request. transfer_seconds: for progress of an upload or download.
+    idle_seconds: for keep-alive between requests.
+
+    Limits on concurrent requests. workers: not counting long-running requests. most_workers: including long-running
+    requests. uploads: streamed uploads. waiting: requests that block on external services.
     """
 
     max_body: int = option("oslo_middleware.max_request_body_size")

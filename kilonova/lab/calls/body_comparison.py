@@ -24,13 +24,14 @@ _MAX_VALUE_LENGTH: Final = 120  # characters of a value
 
 @dataclass(frozen=True)
 class Matcher:
-    """A comparer of JSON bodies from an old and a new run, which learns how their generated ids correspond.
+    """Compares the JSON bodies of two runs of the same API calls, and learns which generated ids correspond.
 
-    partners: new values by old value. sure, taken: the old and the new ids whose pairing is final. Pairings of
-    addresses are never final, because clouds reuse addresses; nor are those of list items that look alike.
+    partners: maps each id or address of the old run to its counterpart in the new run. sure, taken: the old and the new
+    ids whose pairing is final. Pairings of addresses are never final, because clouds reuse addresses; nor are pairings
+    of list items that look alike.
 
-    lenient: resources in a transitional state match anything in the new run too; in the old run they always do.
-    request: the bodies are requests, in which the client has chosen hosts and addresses.
+    lenient: a resource in a transitional state (such as BUILD) in the new run matches anything; in the old run it
+    always does. request: the bodies are requests, in which the client has chosen hosts and addresses.
     """
 
     partners: ChainMap[str, str] = field(default_factory=ChainMap)
@@ -40,20 +41,24 @@ class Matcher:
     request: bool = False
 
     def translate(self, text: str) -> str:
-        """Replace the old run's ids and addresses in a text with their counterparts in the new run."""
+        """Replace the ids and addresses from recorded API calls in a text with their counterparts in the new run."""
         return GENERATED.sub(lambda match: self.partners.get(match[0], match[0]), text)
 
     def pair(self, old: str, new: str) -> bool:
-        """Record that an old and a new id name the same resource. Return False if either is paired differently."""
+        """Record that two ids, from an old and a new run of the same API calls, name the same resource.
+
+        Returns False if either id is already paired with a different one.
+        """
         if old in self.sure or new in self.taken:
             return self.partners.get(old) == new
         self.partners[old], self.sure[old], self.taken[new] = new, True, True
         return True
 
     def compare(self, old: Any, new: Any, where: str) -> list[str]:
-        """Return one line for each difference between two JSON bodies.
+        """Return one line for each difference between the JSON bodies of two runs of the same API call.
 
-        New id pairings are stored only if there is no difference.
+        where: the location to name in these lines. Newly found pairs of corresponding ids are stored only if there is
+        no difference.
         """
         trial = self._fork()
         lines = list(trial._compare_values(old, new, where))

@@ -1,6 +1,7 @@
-"""Handlers of `/lab/recording/diff` and `/lab/recording/replay`: `kilonova calls diff|replay` for the web UI.
+"""Handlers that compare or replay a saved recording of API calls, as `kilonova calls diff|replay` does.
 
-The body of both is a saved recording. It is read as a stream, because it may be far larger than other bodies.
+The web UI uses them, at `/lab/recording/diff` and `/lab/recording/replay`. The request body is the recording. It is
+read as a stream, because it may be far larger than other bodies.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ class RecordingInvalid(Invalid):
 
 
 def diff(req: LabRequest) -> dict[str, Any]:
-    """Compare the saved recording in the request body with the cloud's current recording."""
+    """Compare the API calls saved in the request body with the calls that this cloud has recorded."""
     saved, present = _read_recording(req), msgspec.json.decode(req.api.recorder.to_json(), type=Recording)
     return {"differences": list(recording_diff.diff(saved, present))}
 
 
 def replay(req: LabRequest) -> dict[str, Any]:
-    """Replay the saved recording in the request body, stopping at the first response that differs."""
+    """Replay the recorded API calls in the request body, stopping at the first response that differs."""
     saved = _read_recording(req)
     with run_token.release():  # other threads of this process serve the calls
         running = req.api.new_replay(saved)

@@ -45,7 +45,7 @@ class Recorder:
         return len(self._calls)
 
     def start(self) -> None:
-        """Discard earlier calls and start recording."""
+        """Discard the API calls recorded earlier, and start recording."""
         resources = {"images": self._api.images.list_images(), "networks": self._api.network.list_networks()}
         with self._lock:
             self._names = {
@@ -58,7 +58,7 @@ class Recorder:
         self.active = False
 
     def to_json(self) -> bytes:
-        """Return the `Recording` as JSON. Raises RecordingNotFound if none was started."""
+        """Return the recorded API calls as JSON. Raises RecordingNotFound if recording was never started."""
         with self._lock:
             if self._names is None:
                 raise RecordingNotFound

@@ -16,7 +16,7 @@ _HeaderValue = Annotated[str, msgspec.Meta(pattern=r"^[\t -\xff]*\Z")]
 
 
 class Caller(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The user of a call, and the scope of the token: a project, the system, or none."""
+    """The user who made a recorded API call, and the scope of their token: a project, the system, or none."""
 
     user: str
     user_id: str
@@ -45,8 +45,8 @@ class Call(msgspec.Struct, frozen=True, omit_defaults=True):
 class Recording(msgspec.Struct, frozen=True):
     """A sequence of recorded API calls, in order of completion.
 
-    names: for each of NAMED_COLLECTIONS, the names by id when recording started. truncated: later calls are missing,
-    because the recording reached its maximum size.
+    names: the names of the resources that existed when recording started, by collection (NAMED_COLLECTIONS) and id.
+    truncated: later calls are missing, because the recording reached its maximum size.
     """
 
     format: Literal["kilonova-calls-1"]

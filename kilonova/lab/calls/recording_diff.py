@@ -38,7 +38,10 @@ class Step:
 
 
 def build_steps(calls: Iterable[Call]) -> list[Step]:
-    """Convert recorded calls to steps, dropping token calls and merging identical reads between two writes."""
+    """Reduce recorded API calls to the steps to compare or replay.
+
+    Calls for tokens are dropped, and identical reads between two writes (polling) are merged into one step.
+    """
     steps: list[Step] = []
     places: dict[tuple[Any, ...], int] = {}
     for number, call in enumerate(calls, 1):
@@ -69,7 +72,7 @@ def compare_response(matcher: Matcher, old: Call, status: int, response: Any) ->
 
 
 def diff(old: Recording, new: Recording) -> Iterator[str]:
-    """Yield a line for each step that was removed (-), added (+) or changed (~) between two recordings."""
+    """Yield a line for each API call that was removed (-), added (+) or changed (~) between two recordings."""
     before, after, matcher = build_steps(old.calls), build_steps(new.calls), Matcher()
     outlines = [[(step.call.method, mask_generated(step.call.path)) for step in steps] for steps in (before, after)]
     for tag, old_from, old_to, new_from, new_to in SequenceMatcher(None, outlines[0], outlines[1], False).get_opcodes():

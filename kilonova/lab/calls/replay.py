@@ -35,10 +35,13 @@ class ReplayLoginFailed(Unauthenticated):
 
 
 class Replay:
-    """A session that replays the steps of one recording against a cloud.
+    """A session that replays recorded API calls against a cloud.
 
-    passwords: by user name. timeout: seconds that a step waits for the recorded response. Masked secrets are all sent
-    as one random password, so that the replay can log in as the users that it creates.
+    passwords: the users' passwords, by user name. timeout: seconds for which a call is retried until its response
+    matches the recorded one.
+
+    Secrets that were masked in the recording are all sent as one random password, so that the replay can log in as the
+    users that it creates.
     """
 
     def __init__(
@@ -50,7 +53,7 @@ class Replay:
         self._tokens: dict[Caller, str] = {}
 
     def run(self, step: Step) -> list[str]:
-        """Send a step, retrying until the response matches or a timeout passes; return a line per difference.
+        """Replay one recorded API call until its response matches or time runs out; return a line per difference.
 
         Raises ReplayLoginFailed or RemoteUnavailable.
         """
@@ -64,7 +67,7 @@ class Replay:
             clock.sleep(_POLL_INTERVAL)
 
     def _get_retry_timeout(self, step: Step, status: int, response: Any) -> float:
-        """Return for how many seconds to retry a step whose response differs from the recording.
+        """Return for how many seconds to retry a replayed API call whose response differs from the recorded one.
 
         A write is retried only if it was rejected, because it may have come too early.
         """
@@ -108,7 +111,7 @@ class Replay:
         return self._tokens.setdefault(caller, response.headers["x-subject-token"])
 
     def _resolve_named_ids(self, call: Call, token: str) -> None:
-        """Map a call's image and network ids to this cloud's by name, unless they are already mapped."""
+        """Map the image and network ids of a recorded API call to this cloud's ids, by name, if not yet mapped."""
         request = call.path + json.dump_str(call.body)
         for kind, path in NAMED_COLLECTIONS.items():
             for old, name in self._names.get(kind, {}).items():

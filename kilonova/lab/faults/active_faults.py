@@ -51,9 +51,9 @@ class Fault:
         return self.kind.describe(self.parameters)
 
     def matches(self, event: Mapping[str, Collection[str]]) -> bool:
-        """Return whether the fault applies to an event.
+        """Return whether this injected fault applies to an event, such as an API call or a driver operation.
 
-        event: the values that identify the event, by parameter name.
+        event: the event's values for the fault's parameters, by parameter name.
         """
         return all(self.selectors[name] in values for name, values in event.items() if name in self.selectors)
 
@@ -103,7 +103,10 @@ class ActiveFaults:
         return [fault for fault in self.all if fault.kind is kind]
 
     def trigger(self, kind: FaultKind, event: Mapping[str, Collection[str]]) -> Fault | None:
-        """Return the oldest fault of a kind that matches an event, or None, and count the hit against its limit."""
+        """Return the oldest injected fault of this kind that applies to an event, such as an API call, or None.
+
+        This counts toward the number of times that the fault may trigger.
+        """
         with self._lock:
             fault = next((fault for fault in self.list_by_kind(kind) if fault.matches(event)), None)
             if fault is not None:

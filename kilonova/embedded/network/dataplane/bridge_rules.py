@@ -78,10 +78,11 @@ def _set_mark(mark: int) -> str:
 
 
 def _build_classify_chain(network: Network) -> nft.Chain:
-    """Return the nftables chain that classifies a frame on the bridge by setting its firewall mark.
+    """Return the nftables chain that sets a firewall mark on each frame to say how the bridge delivers it.
 
-    The marks are "routed", "checked" and "direct". Unroutable frames return to the calling chain, which then applies
-    the sender's security groups.
+    A "routed" frame goes only to the network's namespace. A "checked" frame goes to its destination. A "direct" frame
+    goes to its destination if the security groups there allow it without connection tracking. Unroutable frames return
+    to the calling chain, which then applies the sender's security groups.
     """
     secured = [mac for port in network.ports if port.secured for mac in port.macs]
     known = nft.format_set([*network.macs, device_names.SERVICE_MAC])
