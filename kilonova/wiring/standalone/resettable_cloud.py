@@ -16,13 +16,13 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.conf.all_in_one import AllInOneSettings
-from kilonova.conf.overlay import Overlay
+from kilonova.conf.overrides import Overlay
 from kilonova.core import seeds
 from kilonova.core.concurrency import run_token
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, KilonovaError, TryAgain
+from kilonova.embedded.database_access import Row
 from kilonova.embedded.identity import tokens
-from kilonova.embedded.store import Row
 from kilonova.http.request_pausing import Gate
 from kilonova.lab.reset_and_snapshot_protocols import CloudControls, CloudManager
 from kilonova.lab.seeded_requests import SeededRequestMiddleware
