@@ -1,4 +1,4 @@
-"""Notifies a conductor that a journaled workflow is ready."""
+"""Notifies a conductor that a workflow has been stored in the database and is ready to run."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Crash-safe calls from an API request to another service: a workflow is journaled before the call.
+"""Makes an API request's call to another service crash-safe, by first storing a workflow that can undo it.
 
-A request that reserves a volume must report whether Cinder accepted. If the process died between Cinder's response
-and storing that response, the volume would stay reserved forever. So the request takes three steps:
+A request that reserves a volume must report whether Cinder accepted. If the process died between Cinder's response and
+storing that response, the volume would stay reserved forever. So the request takes three steps:
 
     call = begin_call(api, ctx, found, "attach-volume", build)       # 1. claim the server, journal the workflow on hold
     with call.guard():                                               # 2. call the other service
@@ -9,9 +9,9 @@ and storing that response, the volume would stay reserved forever. So the reques
     call.proceed(params)                                             # 3. store the response, release the workflow
 
 If the service rejects the call, step 1 is rolled back. If the request dies or gets no response, the workflow runs
-without the response. The guard on its first step (`workflows.steps.request_guard`) then fails, so that the undo
-reverts any effect of the call. `hold` journals work that needs no claim on a server and that the workflow can also
-do by itself; the request then calls `finish` instead of `proceed`.
+without the response. The guard on its first step (`workflows.steps.request_guard`) then fails, so that the undo reverts
+any effect of the call. `hold` journals work that needs no claim on a server and that the workflow can also do by
+itself; the request then calls `finish` instead of `proceed`.
 """
 
 from __future__ import annotations
@@ -48,16 +48,16 @@ _RENEW_S: Final = 5.0
 
 
 class RequestHoldTimeout(Unavailable):
-    """The request stalled for longer than HOLD_S, and a conductor has taken over its workflow."""
+    """An API request stalled for longer than HOLD_S, so a conductor has started its workflow without it."""
 
     code, message = "request_overdue", "The request was interrupted for too long; what it had begun is undone."
 
 
 @dataclass(frozen=True, slots=True)
 class JournaledCall:
-    """A request's handle on a workflow that is on hold during a call to another service.
+    """An API request's handle on its workflow, which is stored but paused while it calls another service.
 
-    row: the server action that was claimed, if any.
+    row: the definition of the server action that the request started, if any.
     """
 
     api: ApiContext
@@ -67,17 +67,18 @@ class JournaledCall:
     row: Action | None = None
 
     def get_params(self, kind: type[P]) -> P:
-        """Return the parameters with which the workflow was journaled."""
+        """Return the parameters that were stored with the workflow, decoded as the type `kind`."""
         assert isinstance(self.workflow.params, kind)
         return self.workflow.params
 
     @contextmanager
     def guard(self, refused: Write | None = None) -> Iterator[None]:
-        """Return a context manager that wraps the call to the other service and handles its failure.
+        """Return a context manager that wraps an API request's call to another service and handles its failure.
 
-        If the service rejects the call (4xx), the claim is rolled back; on any other error the workflow is released.
-        The error is re-raised in both cases. refused: SQL that rolls back the rows written with the workflow, run on a
-        rejection.
+        If the service rejects the call (4xx), the server action is rolled back. On any other error, the paused workflow
+        is allowed to run, and undoes the call. The error is re-raised in both cases.
+
+        refused: a database callback, run on a rejection, that rolls back the rows written with the workflow.
         """
         try:
             with self.keep_hold():
@@ -94,7 +95,10 @@ class JournaledCall:
 
     @contextmanager
     def keep_hold(self) -> Iterator[None]:
-        """Return a context manager that keeps renewing the workflow's hold in a background thread."""
+        """Return a context manager that keeps the workflow paused during a long call, by renewing its timeout.
+
+        The renewals run in a background thread.
+        """
         done = threading.Event()
         database, tables = self.api.database(self.database)
 
@@ -115,10 +119,12 @@ class JournaledCall:
     def proceed(
         self, params: msgspec.Struct, write: Write | None = None, *, remove: Callable[[], object] | None = None
     ) -> None:
-        """Release the workflow to run with these parameters. write: extra SQL for the same transaction.
+        """Let the paused workflow run with these parameters, after the call to the other service has succeeded.
 
-        Raises RequestHoldTimeout if a conductor is already running the workflow without the response. The workflow's
-        undo may have run before the call, so `remove` is then called to revert the call. If that fails, a reconciler
+        write: extra SQL for the same transaction.
+
+        Raises RequestHoldTimeout if a conductor has already started the workflow without the service's response. Its
+        undo may have run before the call, so the callback `remove` then reverts the call. If that fails, a reconciler
         cleans up.
         """
         if not self._release(params, write, answered=True):
@@ -128,7 +134,10 @@ class JournaledCall:
             raise RequestHoldTimeout
 
     def finish(self, write: Write | None = None) -> None:
-        """Delete the workflow, because the request completed the work. write: extra SQL for the transaction."""
+        """Delete the paused workflow, because the API request has completed the work itself.
+
+        write: extra SQL for the same transaction.
+        """
         database, tables = self.api.database(self.database)
         with database.write() as connection:
             journal.discard(connection, tables, self.workflow.id)
@@ -167,7 +176,7 @@ class JournaledCall:
 def begin_call(
     api: ApiContext, ctx: Context, found: FoundServer, name: str, params: Callable[[Connection], msgspec.Struct]
 ) -> JournaledCall:
-    """Start a server action with its workflow on hold, so that the request can call another service first.
+    """Start the server action `name` with its workflow paused, so the request can call another service first.
 
     params: builds the workflow's parameters in the transaction that claims the server.
     """
@@ -180,15 +189,15 @@ def begin_call(
 
 
 def hold(connection: Connection, api: ApiContext, ctx: Context, database: str, workflow: NewWorkflow) -> JournaledCall:
-    """Journal a workflow on hold that completes the request's work if the request fails to."""
+    """Store a paused workflow that a conductor runs only if this API request fails to finish the work itself."""
     journal.hold(connection, api.database(database)[1], workflow, HOLD_S)
     return JournaledCall(api, ctx, database, workflow)
 
 
 def release_all(api: ApiContext) -> None:
-    """Release all workflows that are on hold.
+    """Let all workflows run that API requests had paused while they called another service.
 
-    Call this only when the sole API process starts, since no other process can hold a workflow then.
+    Call this only when the sole API process starts, since no request can be in progress then.
     """
     for name in api.databases():
         database, tables = api.database(name)

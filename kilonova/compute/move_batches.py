@@ -1,4 +1,4 @@
-"""Batches of migrations: a drain moves all servers off a host, and a restore moves them back.
+"""Host drains, which migrate all servers off a host, and restores, which migrate them back (batches).
 
 Each entry of KINDS defines the servers that a batch moves, the direction and the actions used. The workflow in
 `workflows.moves.batch` runs the moves.
@@ -66,11 +66,11 @@ class MoveMethod:
 
 @dataclass(frozen=True, slots=True)
 class BatchKind:
-    """The definition of a batch type: drain or restore.
+    """The definition of a kind of batch migration: a host drain, or a restore that moves the servers back.
 
     chosen(connection, host): returns the servers to move, as names by UUID; it is called again while the batch runs.
-    ways: the move method for each vm_state. inwards: if true, the host is enabled and is the destination; otherwise it
-    is disabled and is the source.
+    ways: the migration method (live or cold) for each vm_state. inwards: if true, the host is enabled and is the
+    destination; otherwise it is disabled and is the source.
     """
 
     chosen: Callable[[Connection, str], dict[str, str]]
@@ -117,7 +117,7 @@ _REMEDIES: Final = {
 
 
 def find_obstacle(api: ApiContext, ctx: Context, kind: BatchKind, server: Server) -> str | None:
-    """Return the reason why a server cannot be moved, or None if it can be once its current task ends."""
+    """Return why a host drain or restore cannot move a server, or None if it can once the server is idle."""
     if server.vm_state not in kind.ways:
         return f"Its vm_state is {server.vm_state}: {_REMEDIES.get(server.vm_state, 'change that')} first."
     try:
@@ -157,7 +157,7 @@ def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
 
 
 def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = DEFAULT_PARALLEL) -> Batch:
-    """Start a drain (which disables the host) or a restore (which enables it).
+    """Start migrating all servers off a host (drain, which disables it) or back (restore, which enables it).
 
     Raises HostNotFound, HostNotUp, BatchNotFound and BatchStatusConflict.
     """
@@ -192,7 +192,10 @@ def get_latest(api: ApiContext, host: str) -> Batch:
 
 
 def control_batch(api: ApiContext, ctx: Context, host: str, command: str) -> Batch:
-    """Pause, resume or cancel a host's latest batch. Raises HostNotFound, BatchNotFound and BatchStatusConflict."""
+    """Pause, resume or cancel a host's latest drain or restore.
+
+    Raises HostNotFound, BatchNotFound and BatchStatusConflict.
+    """
     batch, cell = get_latest(api, host), hosts.get_cell(api, host)
     with cell.database.write() as connection:
         changed = move_batches.set_status(connection, batch.uuid, STATUS_BY_COMMAND[command], ("running", "paused"))

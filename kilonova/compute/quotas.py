@@ -69,10 +69,12 @@ def format_raise_command(settings: ComputeSettings, resource: str, project_id: s
 def build_quota_check(
     api: ApiContext, ctx: Context, spec: RequestSpec, replaced: RequestSpec | None = None
 ) -> unified_limits.QuotaCheck:
-    """Return a quota check `fit(connection, least, most)`, which returns how many servers the limits allow.
+    """Return a function `fit(connection, least, most)` that says how many servers of this spec fit the quotas.
 
-    Call this before the transaction begins, because it may query Keystone. The check raises ServersOverQuota or
-    LimitExceeded. replaced: the old request spec of a resized server, so that only the increase must fit.
+    The function returns a count from `least` to `most`, or raises ServersOverQuota or LimitExceeded. Build it before
+    the transaction begins, because building may query Keystone.
+
+    replaced: the old request spec of a resized server, so that only the increase must fit.
     """
     if api.settings.quota_driver == UNIFIED:
         amounts = Counter(api.resources_of(spec)) - Counter(api.resources_of(replaced) if replaced else {})
@@ -98,7 +100,10 @@ def check_unshelve(api: ApiContext, spec: RequestSpec) -> None:
 
 
 def read_project_limits(connection: Connection, settings: ComputeSettings, project_id: str) -> dict[str, int]:
-    """Return a project's limits: its own, else the default class's, else the configured; -1 is unlimited."""
+    """Return a project's quota limits; -1 is unlimited.
+
+    A limit that the project does not set comes from the default quota class, or else from the configuration.
+    """
     effective = dict(settings.quotas)
     effective |= quotas.get_class_limits(connection, "default")
     effective |= quotas.get_limits(connection, project_id)

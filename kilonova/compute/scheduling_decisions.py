@@ -19,21 +19,21 @@ _MAX_DIGITS: Final = 18
 
 
 class DecisionNotFound(NotFound):
-    """There is no stored decision for this number, server or request."""
+    """There is no stored scheduling decision with this number, or for this server or request."""
 
     code = "decision_not_found"
     message = "No scheduling decision about {reference} was found. It may not be made yet, or may have expired."
 
 
 class DecisionMarkerInvalid(Invalid):
-    """The marker is not the number of a decision."""
+    """The pagination marker is not the number of a scheduling decision."""
 
     code, message = "marker_invalid", "The marker {marker} is not the number of a decision."
 
 
 @dataclass(frozen=True, slots=True)
 class FoundDecision:
-    """The newest matching scheduling decision. older: numbers of the earlier matches, newest first."""
+    """The newest scheduling decision that matches a lookup. older: the ids of earlier matches, newest first."""
 
     number: int
     decision: Decision
@@ -41,9 +41,9 @@ class FoundDecision:
 
 
 def list_page(api: ApiContext, filters: DecisionFilter, limit: int, marker: str | None) -> list[DecisionSummary]:
-    """Return one page of the decisions that match, newest first. marker: the last number of the previous page.
+    """Return one page of the stored scheduling decisions that match the filters, newest first.
 
-    Raises DecisionMarkerInvalid.
+    marker: the number of the last decision on the previous page. Raises DecisionMarkerInvalid.
     """
     below = _parse_number(marker) if marker is not None else None
     if marker is not None and below is None:
@@ -52,7 +52,10 @@ def list_page(api: ApiContext, filters: DecisionFilter, limit: int, marker: str 
 
 
 def find(api: ApiContext, reference: str) -> FoundDecision:
-    """Find a decision by its number, or the newest one for a server or a request id. Raises DecisionNotFound."""
+    """Find a stored scheduling decision by its number, or the newest one for a server or request id.
+
+    Raises DecisionNotFound.
+    """
     database = api.cells.api
     numbers: tuple[int, ...]
     if (number := _parse_number(reference)) is not None:

@@ -64,7 +64,7 @@ class DryRunRequest:
 
 
 def simulate(api: ApiContext, ctx: Context, request: DryRunRequest, count: int) -> Decision:
-    """Return the decision that the scheduler would make now for `count` of these servers."""
+    """Return where the scheduler would now place `count` servers of this description, and why, as a dry run."""
     spec = msgspec.structs.replace(build_spec(api, ctx, request), num_instances=count)
     return api.bus.call(simulate_request, Simulate(spec, count, request.filters), ctx=ctx).decision
 

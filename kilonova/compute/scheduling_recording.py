@@ -1,4 +1,4 @@
-"""Recordings of recent scheduling requests and all host states, for replay on another installation.
+"""Exports of recent scheduling requests and all host states (recordings), for replay on another installation.
 
 Host states come from the databases. Host traits come from Placement, which is queried for the standard `COMPUTE_*`
 traits and for the traits that the requests name.
@@ -28,13 +28,13 @@ _TRAIT: Final = re.compile(r"\b(?:COMPUTE|CUSTOM|HW|OWNER|STORAGE)_[A-Z0-9_]+\b"
 
 
 class RecordingInvalid(Invalid):
-    """The recording is malformed or has an unsupported format version."""
+    """The file of recorded scheduling requests is malformed or has an unsupported format version."""
 
     code, message = "recording_unreadable", "The recording cannot be used: {reason}."
 
 
 class RecordedRequest(msgspec.Struct, frozen=True):
-    """A scheduling request, and whether its servers got hosts."""
+    """A scheduling request recorded for replay, and whether the scheduler found hosts for its servers."""
 
     spec: RequestSpec
     servers: int
@@ -56,7 +56,7 @@ class Recording(msgspec.Struct, frozen=True):
 
 
 def record(api: ApiContext, limit: int) -> Recording:
-    """Record the newest `limit` scheduling decisions and the hosts of all reachable cells."""
+    """Export the newest `limit` scheduling requests and the hosts of all reachable cells, for replay."""
     recent = list(reversed(decisions.list_newest(api.cells.api, limit)))
     requests = tuple(
         RecordedRequest(row.spec, row.server_count, bool(row.winners))
@@ -74,13 +74,13 @@ def record(api: ApiContext, limit: int) -> Recording:
 
 
 def _inline_heartbeat(row: HostRow, heartbeats: Mapping[str, datetime]) -> HostRow:
-    """Replace a host's agent reference with the agent's last heartbeat time, as recordings omit agents."""
+    """Replace the agent id in a host's row with that agent's last heartbeat time; exports contain no agents."""
     last = heartbeats.get(row.agent or "", row.last_seen_up)
     return msgspec.structs.replace(row, agent=None, last_seen_up=last)
 
 
 def read(document: Any) -> Recording:
-    """Read a recording from its JSON document. Raises RecordingInvalid."""
+    """Parse recorded scheduling requests and host states from a JSON document. Raises RecordingInvalid."""
     if not isinstance(document, dict) or document.get("format") != FORMAT:
         raise RecordingInvalid(reason="it was not written by this version of `kilonova record`")
     try:

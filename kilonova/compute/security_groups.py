@@ -43,7 +43,7 @@ class SecurityGroups:
 
 
 def load_remote_groups(network: Network, groups: list[Group]) -> SecurityGroups:
-    """Return the groups together with the remote groups of their rules that this Neutron client can see."""
+    """Return the security groups with the remote groups that their rules refer to, where visible in Neutron."""
     remote_ids = {rule["remote_group_id"] for group in groups for rule in group.get("security_group_rules") or ()} - {
         None
     }

@@ -182,7 +182,10 @@ def set_status(api: ApiContext, service: Service, cell: Cell, *, enabled: bool, 
 
 
 def set_forced_down(api: ApiContext, service: Service, cell: Cell, *, forced_down: bool) -> None:
-    """Set or clear the forced_down flag of a fenced host. Raises NotComputeService and EvacuationsPending."""
+    """Set or clear a compute service's forced_down flag, which an operator sets after fencing its host.
+
+    Raises NotComputeService and EvacuationsPending.
+    """
     _check_compute(service)
     with cell.database.write() as connection:
         if not forced_down and service.forced_down and host_workload.was_evacuated(connection, service.host):

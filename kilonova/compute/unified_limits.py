@@ -88,10 +88,12 @@ def fetch_registered_limits(api: ApiContext) -> UnifiedLimits:
 
 
 def build_limit_check(api: ApiContext, project: str, servers: int, amounts: Mapping[str, int]) -> QuotaCheck:
-    """Fetch limits and usage, and return a check `fit(connection, least, most)` for how many servers fit.
+    """Return a function `fit(connection, least, most)` that says how many servers fit the unified limits.
 
-    The check locks the project's usage until the transaction ends, and raises LimitExceeded if `least` servers do not
-    fit. servers: 1 for a new server, 0 for a server that is already counted. amounts: each server's needs, by resource
+    Limits and usage are fetched now. The function locks the project's usage until the transaction ends, and raises
+    LimitExceeded if fewer than `least` servers fit.
+
+    servers: 1 for a new server, 0 for a server that is already counted. amounts: each server's needs, by resource
     class.
     """
     limits, allocated = fetch_project_limits(api, project), api.placement.get_usages(project)

@@ -46,9 +46,10 @@ class NewHostPolicy:
 
     @classmethod
     def from_conf(cls, conf: Any, *, all_in_one: bool) -> NewHostPolicy:
-        """Build the policy from the configuration.
+        """Build the policy for newly registered hosts from the configuration.
 
-        Discovery is automatic in the all-in-one, and if `[scheduler]discover_hosts_in_cells_interval` is above 0.
+        They are mapped to their cell automatically in an all-in-one cloud, or if
+        `[scheduler]discover_hosts_in_cells_interval` is above 0.
         """
         discover = all_in_one or conf.scheduler.discover_hosts_in_cells_interval > 0
         down_time = liveness.get_down_time(conf.report_interval, conf.service_down_time)
@@ -56,9 +57,10 @@ class NewHostPolicy:
 
 
 class AgentReports:
-    """The RPC handlers for the reports of one cell's agents.
+    """The conductor's RPC handlers for the heartbeats and status reports of one cell's compute agents.
 
-    agent_seen(agent, epoch, in_hand): called after every heartbeat, so that lost commands can be resent.
+    agent_seen: called after every heartbeat, so that lost commands can be resent. It gets the agent's id, its epoch
+    (which rises at each restart) and the ids of the commands that it is running.
     """
 
     def __init__(
@@ -169,7 +171,7 @@ class AgentReports:
 
 
 def to_node_row(report: HostReport) -> dict[str, Any]:
-    """Convert a host report to a row of the table compute_nodes."""
+    """Convert an agent's report of a host's resources to a row of the table compute_nodes."""
     row = msgspec.structs.asdict(report)
     row["hypervisor_hostname"] = row.pop("node")
     for name in ("cpu_info", "supported_instances", "stats"):

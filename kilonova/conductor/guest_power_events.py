@@ -27,7 +27,7 @@ VM_STATES: Final[Mapping[int, str]] = {
 
 
 def sync_power_state(cell: Database, change: GuestChanged, *, resume: bool = False) -> GuestChangedReply:
-    """Store a guest's reported power state in its server, unless the server has changed since the guest was read.
+    """Store the power state that an agent reported for a guest, unless its server has changed meanwhile.
 
     resume: the option `resume_guests_state_on_host_boot`. If set, guests that were found powered off are left to the
     `guests` reconciler, which starts them.

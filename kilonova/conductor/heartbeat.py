@@ -1,4 +1,4 @@
-"""Heartbeats of nova-conductor and nova-scheduler in the table of services, one statement per process and interval."""
+"""Writes the heartbeats of conductors and schedulers to the services table, with one statement per interval."""
 
 from __future__ import annotations
 
@@ -46,9 +46,10 @@ class Heartbeat:
         clock.set_outage(None)
 
     def beat(self) -> None:
-        """Update the heartbeat of all services of this process.
+        """Write a heartbeat for all services of this process to the database.
 
-        A failure is recorded as an outage, during which the heartbeats of hosts cannot be stored either.
+        A failure is recorded as a database outage, so that hosts are not judged down for heartbeats that could not be
+        stored.
         """
         try:
             services.record_heartbeat(self._cell, self._rows)

@@ -1,10 +1,10 @@
-"""Runs the reconcilers periodically, one after another in one thread, and on an operator's request.
+"""Runs the reconcilers, which find and repair inconsistencies, periodically and on an operator's request.
 
-The first runs begin 20 seconds after the start, later runs every minute, or less often in large clouds (see
-`get_delay`). A reconciler that fails is logged and runs again at its next interval. `leaks` counts the repairs of each
-reconciler since the start; it stays zero unless something has leaked.
+They run one after another in one thread: first 20 seconds after the start, then every minute, or less often in large
+clouds (see `get_delay`). A reconciler that fails is logged and runs again at its next interval. `leaks` counts the
+repairs of each reconciler since the start; it stays zero unless something has leaked.
 
-Findings that need an operator's approval (`findings.get_hold_reasons`) are logged and counted in a metric until an
+Repairs that need an operator's approval (`findings.get_hold_reasons`) are logged and counted in a metric until an
 operator applies them.
 """
 
@@ -81,19 +81,19 @@ class ReconcilerNotFound(NotFound):
 
 
 class FindingNotFound(NotFound):
-    """An operator has selected a finding that no longer exists, or that belongs to another reconciler."""
+    """An operator asked to repair an inconsistency that no longer exists, or that another reconciler found."""
 
     code, message = "no_such_finding", "Reconciler {name} does not find {ids} now. Nothing was changed."
 
 
 class FindingNotRepairable(Conflict):
-    """An operator has chosen a finding for which Kilonova has no repair."""
+    """An operator asked to repair an inconsistency for which Kilonova has no repair."""
 
     code, message = "finding_not_repairable", "Kilonova has no repair for finding {id}: {finding}"
 
 
 class TooManyServersAffected(Conflict):
-    """The repairs that an operator has asked for together exceed the limit."""
+    """The repairs that an operator asked for would affect more servers than `max_affected_servers` allows."""
 
     code = "too_many_servers_affected"
     message = (
@@ -103,7 +103,7 @@ class TooManyServersAffected(Conflict):
 
 
 class RepairChoiceInvalid(Invalid):
-    """A request combines choices that exclude each other."""
+    """A request to run a reconciler combines options that exclude each other."""
 
     code, message = "repair_choice_invalid", "Use either apply or apply_all, and no_limit only with apply_all."
 
@@ -112,7 +112,8 @@ class RepairChoiceInvalid(Invalid):
 class Reconciler:
     """A periodic check for one kind of inconsistency or overdue task.
 
-    find(api, state): returns its findings. interval: seconds between runs, at least 60. purpose: a short description.
+    find(api, state): yields each problem as a `Finding`, with its repair. interval: seconds between runs, at least 60.
+    purpose: a short description.
     """
 
     name: str
@@ -142,7 +143,10 @@ RECONCILERS: Final[tuple[Reconciler, ...]] = (
 
 
 def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: Meters = OFF) -> int:
-    """Run a reconciler, and repair or report the findings whose grace period is over. Returns the number of repairs."""
+    """Run the reconciler `row`, and repair or log the problems that have outlasted their grace period.
+
+    Returns the number of repairs.
+    """
     current = list(row.find(api, state))
     overdue = select_due(state, current)
     if state.pause(0):  # the process is stopping, and not everything was compared
@@ -171,10 +175,12 @@ def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: 
 
 
 def get_delay(row: Reconciler, state: ReconcilerState, *, took: float, cpu: float, uptime: float) -> float:
-    """Return the seconds until a reconciler's next run, given its last run's wall time (`took`) and CPU time.
+    """Return the seconds until the reconciler `row` should run again.
 
-    After the recovery period that follows a start, a full scan is limited to its share of a CPU core, unless one of its
-    findings is due earlier.
+    took, cpu: the wall time and CPU time of its last run. uptime: seconds since the start.
+
+    Once the recovery period after a start is over, a reconciler that scans everything is slowed to a fixed share of a
+    CPU core, unless one of its repairs is due earlier.
     """
     usual = max(row.interval * ids.uniform(0.8, 1.2), _DELAY_FACTOR * took)
     if row.find not in _FULL_SCANS or uptime < _RECOVERY_S:
@@ -184,7 +190,7 @@ def get_delay(row: Reconciler, state: ReconcilerState, *, took: float, cpu: floa
 
 
 def _repair(findings: Iterable[Finding]) -> list[Finding]:
-    """Repair and log the findings that have a repair. Returns the repaired findings."""
+    """Run and log the repair of each inconsistency that has one. Returns the inconsistencies that were repaired."""
     done = []
     for finding in findings:
         if finding.repair is not None and finding.repair():
@@ -194,7 +200,10 @@ def _repair(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def _select_findings(row: Reconciler, current: Iterable[Finding], chosen_ids: Sequence[str]) -> list[Finding]:
-    """Return the findings with the given ids. Raises FindingNotFound or FindingNotRepairable for an unusable id."""
+    """Return the inconsistencies that an operator chose by id, from those that a reconciler has just found.
+
+    Raises FindingNotFound or FindingNotRepairable for an unusable id.
+    """
     chosen = {finding.id: finding for finding in current if finding.id in chosen_ids}
     if unknown := sorted(set(chosen_ids) - chosen.keys()):
         raise FindingNotFound(name=row.name, ids=", ".join(unknown))
@@ -250,7 +259,7 @@ class ReconcilerLoop:
         return ReconcilerList(tuple(ReconcilerInfo(row.name, row.interval, row.purpose) for row in self._rows))
 
     def _run_on_request(self, ctx: Context, request: Reconcile) -> ReconcileResult:
-        """Run a reconciler for an operator. Repair the selected findings, or else those past their grace period."""
+        """Run a reconciler for an operator: repair the chosen problems, or else those past their grace period."""
         if (request.apply and request.apply_all) or (request.no_limit and not request.apply_all):
             raise RepairChoiceInvalid
         row = self._get_reconciler(request.name)

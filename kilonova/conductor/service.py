@@ -46,7 +46,7 @@ class Conductor:
 
     @property
     def on_heartbeat(self) -> Callable[..., None]:
-        """The callback for agent heartbeats, called with `(agent, epoch, in_hand)`."""
+        """The callback for agent heartbeats. It takes the agent's id, its restart epoch and its running commands."""
         return self.engine.on_heartbeat
 
     def handlers(self) -> dict[str, Handler]:

@@ -52,7 +52,7 @@ class UsageAuditor:
             self._thread.join(10.0)
 
     def audit(self) -> None:
-        """Audit the hosts that have no record of the last period yet."""
+        """Send the last period's `instance.exists` notifications for each host that has not been audited yet."""
         start, end = self._period.get_last_completed(clock.utcnow())
         with self._cell.read() as connection:
             records = {record.host: record for record in usage_audits.list_for_period(connection, start, end)}

@@ -56,15 +56,16 @@ class Certificate:
 
 @dataclass(frozen=True)
 class AllInOneSettings:
-    """The settings of an all-in-one cloud.
+    """The settings of an all-in-one cloud, which runs in one process.
 
-    state_dir: an existing directory that this process has locked. hosts: the number of hypervisors. private_cidr,
-    public_cidr: the ranges of the networks that the first start creates. secrets: passwords for users that do not exist
-    yet; with `reset_admin`, the existing user admin gets the new password too.
+    state_dir: an existing directory that this process has locked. hosts: the number of hypervisors. real_guests: run
+    guests with QEMU. private_cidr, public_cidr: the ranges of the networks that the first start creates.
 
-    checked: called after all checks have passed, before anything is changed. seed: makes ids and random choices
-    repeatable. prefix: the URL path of a lab cloud. temporary: the state is discarded when the process ends, as for a
-    lab cloud. real_guests: run guests with QEMU.
+    secrets: passwords for users that do not exist yet; with `reset_admin`, the existing user admin gets the new
+    password too. checked: a callback, run after the start-up checks have passed and before anything is changed.
+
+    seed: makes ids and random choices repeatable. prefix: the URL path of a test (lab) cloud that shares a process with
+    others. temporary: discard the state when the process ends, as for such a cloud.
     """
 
     host: str

@@ -37,7 +37,7 @@ _RENAMED: Final = frozenset(DEPRECATED_NAMES.values())
 
 
 def add_deprecated_names(group: str, options: Iterable[cfg.Opt]) -> list[cfg.Opt]:
-    """Return a group's options, with the deprecated names of renamed options registered on copies."""
+    """Return a group's options, replacing each renamed option with a copy that also accepts its old name."""
     return [
         _copy_with_deprecated_names(group, option) if (group, option.dest) in _RENAMED else option for option in options
     ]

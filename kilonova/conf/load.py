@@ -228,9 +228,9 @@ def _format_oslo_error(error: Exception) -> str:
 
 
 def describe_ignored_options(files: Iterable[str], rows: Options) -> list[str]:
-    """Return one sentence for each option in the files that Kilonova ignores.
+    """Return one sentence for each option in the configuration files that Kilonova ignores.
 
-    The sentence says whether the option is known to Nova, not needed here, or unknown.
+    rows: the declared options. The sentence says whether the option is known to Nova, not needed here, or unknown.
     """
     known = json.loads(Path(__file__).with_name("known_options.json").read_bytes())
     declared = {(group, option.dest) for group, options in _merge_all_options(rows).items() for option in options}

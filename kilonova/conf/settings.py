@@ -11,9 +11,9 @@ Settings = TypeVar("Settings")
 
 
 def option(path: str, *, application: str = "compute", **overrides: Any) -> Any:
-    """Declare a dataclass field for the option `group.name`, with that option's default.
+    """Declare a dataclass field that is filled from the option `path` (`group.name`) and has its default.
 
-    overrides: arguments of `dataclasses.field`. `default` is for options whose own default depends on the host or on
+    overrides: arguments of `dataclasses.field`. Pass `default` if the option's own default depends on the host or on
     other options.
     """
     arguments: dict[str, Any] = {"default": get_default(path, application=application), **overrides}
@@ -28,9 +28,9 @@ def get_default(path: str, *, application: str = "compute") -> Any:
 
 
 def read_settings(cls: type[Settings], conf: Any, /, **computed: Any) -> Settings:
-    """Create a settings object from a loaded configuration. An option without a value leaves the field's default.
+    """Create a settings dataclass from a loaded configuration. Unset options keep the field's default.
 
-    computed: the values of fields that are not copies of one option.
+    computed: values for the fields that do not simply copy an option.
     """
     values = {}
     for field in dataclasses.fields(cls):  # type: ignore[arg-type]  # a TypeVar cannot be bound to dataclasses

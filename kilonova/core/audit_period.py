@@ -60,7 +60,7 @@ class AuditPeriod:
         return start.replace(month=1) if self.unit == "year" else start
 
     def _apply_offset(self, unit: datetime) -> datetime:
-        """Return the start of the period that begins in this hour, day, month or year."""
+        """Add the period's offset to `unit`, the start of a calendar hour, day, month or year."""
         match self.unit:
             case "hour":
                 return unit.replace(minute=self.offset)

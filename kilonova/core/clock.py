@@ -48,7 +48,7 @@ class SystemClock:
 
 
 class _ClockState:
-    """A clock, with its recorded wall-clock jumps and the latest period in which heartbeats could not be stored."""
+    """A clock, with the jumps of its wall time and the latest outage in which heartbeats could not be stored."""
 
     __slots__ = ("clock", "outage", "timeline")
 
@@ -124,7 +124,7 @@ def set_outage(period: tuple[datetime, datetime] | None) -> None:
 
 
 def heartbeat_age(heartbeat: datetime) -> float:
-    """Return the age of a heartbeat in seconds, not counting the period recorded by `set_outage`."""
+    """Return the age of a heartbeat in seconds, not counting an outage in which heartbeats could not be stored."""
     seconds, outage = age(heartbeat), _get_state().outage
     if outage is None:
         return seconds
@@ -132,9 +132,10 @@ def heartbeat_age(heartbeat: datetime) -> float:
 
 
 def mark_alive() -> None:
-    """Record that the process is running, so that `age` can exclude periods in which it was suspended.
+    """Record that the process is running now, so that `age` can exclude periods in which it was suspended.
 
-    Call it every few seconds. This is only needed in processes whose compute hosts are suspended together with them.
+    Call it every few seconds. It is only needed where the compute hosts are suspended together with this process, as in
+    an all-in-one cloud.
     """
     _get_state().timeline.mark_alive(_to_timestamp(utcnow()), monotonic())
 

@@ -43,7 +43,7 @@ class Context(oslo.RequestContext):  # type: ignore[misc]
 
 
 def from_message(message: dict[str, Any], *, overwrite: bool = True) -> Context:
-    """Build a context from the result of `to_message`. With `overwrite` it becomes the thread's current context."""
+    """Build a request context from the result of `to_message`. overwrite: make it the thread's current context."""
     values = {
         key: message.get(key)
         for key in (

@@ -1,10 +1,11 @@
 """The single entry point that starts a workflow for a user's action on a server.
 
-One transaction claims the server, cancels the workflows that the action overrides, records the instance action and
-journals the workflow. The last accepted action wins: a cancelled workflow leaves task_state alone, the new workflow
-waits for it to end (the `preempt` step), and agents reject its commands (`bus.guest_commands.CommandId`). A cancelled
-move that cannot be rolled back still records where the guest is, so the new workflow must reload the server after that
-wait.
+One transaction claims the server by setting its task_state, cancels the workflows that the action supersedes, records
+the instance action and stores the new workflow.
+
+The last accepted action wins. A cancelled workflow leaves task_state alone, and agents reject its commands
+(`bus.guest_commands.CommandId`). The new workflow waits for it to end (the `preempt` step), and must then reload the
+server: a cancelled move that cannot be rolled back still records where the guest is.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ def start_action(
     *,
     before_wake: Callable[[], None] | None = None,
 ) -> None:
-    """Validate the action `name`, claim the server for it, and start its workflow.
+    """Validate the server action `name`, set the server's task_state for it, and start its workflow.
 
     params: the workflow's parameters, or a function that builds them in the transaction that claims the server.
     before_wake: called after the commit, before a conductor is notified. Raises the errors of `actions.check`, and
@@ -64,10 +65,10 @@ def accept_action(
     *,
     held_s: float | None = None,
 ) -> NewWorkflow:
-    """Claim the server, record the instance action and journal the workflow, in the caller's transaction.
+    """Set a server's task_state, record the instance action and store the workflow, in the caller's transaction.
 
-    held_s: keep the workflow on hold for this many seconds or until the request releases it
-    (`compute.crash_safe_call`). Raises WrongState if the server has changed meanwhile.
+    row: the action's definition. held_s: keep the workflow paused for this many seconds, or until the API request lets
+    it run. Raises WrongState if the server has changed meanwhile.
     """
     if not actions.claim(connection, row, server):
         raise _build_state_error(row, servers.read(connection, server.uuid), server)
@@ -99,7 +100,10 @@ def start_follow_up(
     name: str,
     params: msgspec.Struct,
 ) -> None:
-    """Start the follow-up action `name` of a workflow that ends in this transaction, in the same instance action."""
+    """Start the server action `name` as a continuation of a workflow that ends in this transaction.
+
+    before: the action record of the ending workflow; both workflows appear under one instance action.
+    """
     row = ROWS[name]
     servers.update(connection, server.uuid, {"task_state": row.task_state})
     order = ActionRecord(row.name, row.action and before.action, row.event, server.host, ())

@@ -64,16 +64,17 @@ class NeverActive(WrongState):
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """The definition of a server action: its preconditions, task_state and workflow.
+    """The definition of a server action, such as reboot: its preconditions, task_state and workflow.
 
-    name: the entry's name, usually the key in the request body. action: the instance action in the server's history;
-    empty for internal work. event: the event of that instance action, named as in Nova.
+    name: usually the key in the request body. action: the instance action in the server's history; empty for internal
+    work. event: the event of that instance action, named as in Nova.
 
-    refuses: guest features that the action does not support. lock: rejected on a locked server, except for
-    administrators. host: the server must be on a host. host_up: if it is on a host, that host's agent must be up.
-    vm_states: the allowed vm_states, or ANY. tasks: NONE, ANY, or the task states that are allowed in addition to no
-    task. not_tasks: task states that are rejected even though `tasks` is ANY. launched: the server must have been
-    ACTIVE once.
+    Allowed states: `vm_states` lists the allowed vm_states, or is ANY. `tasks` lists the task states allowed besides no
+    task, or is NONE or ANY. `not_tasks` lists exceptions to ANY.
+
+    Other preconditions: refuses: guest features that the action does not support. lock: rejected on a locked server,
+    except for administrators. host: the server must be on a host. host_up: its host's agent, if any, must be up.
+    launched: the server must have been ACTIVE once.
 
     task_state: set when the action is accepted. workflow: the workflow that does the work. notification: sent when the
     workflow starts and ends; a key of `notifications.NOTIFICATIONS`, or empty for none. as_user: the workflow gets the
@@ -225,16 +226,16 @@ Delete is excluded: it continues even if an administrator resets the server's st
 
 
 def find_by_workflow(workflow: str) -> Action | None:
-    """Return the action that a workflow performs. Needed for release 0.1.0 journals, which do not record it."""
+    """Return the server action that a workflow performs. Workflows stored by release 0.1.0 do not record it."""
     return next((row for row in (CREATE, *ACTIONS) if row.workflow and workflow.startswith(row.workflow)), None)
 
 
 def get_overridden_workflows(row: Action) -> Collection[str] | None:
-    """Return the names of the running workflows that this action cancels when accepted; None means all.
+    """Return the names of the running workflows that the server action `row` cancels; None means all.
 
-    An action that sets a task_state takes the server from the workflow that held the task_state before: the row's
-    `tasks` allowed that, or an administrator has reset the state. An action that is accepted in every task_state, such
-    as delete, cancels every workflow of the server.
+    An action that sets a task_state cancels the workflow that set the previous task_state. Such a workflow can exist if
+    the action is allowed during its task, or if an administrator has reset the state. An action that is allowed in
+    every task_state, such as delete, cancels every workflow of the server.
     """
     if row.task_state is None:
         return ()
@@ -242,7 +243,7 @@ def get_overridden_workflows(row: Action) -> Collection[str] | None:
 
 
 def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
-    """Raise an error unless the action is allowed on the server now.
+    """Raise an error unless the server action `row` is allowed on the server now.
 
     Raises, in the Compute API's order of precedence: FeatureUnsupported, ServerLocked, ServerHasNoHost, HostDown,
     WrongState, NeverActive.
@@ -269,7 +270,7 @@ def check(api: ApiContext, row: Action, server: Server, ctx: Context) -> None:
 
 
 def find_rejection(api: ApiContext, row: Action, server: Server, ctx: Context) -> KilonovaError | None:
-    """Return the error that would reject the action on this server now, or None if it is allowed."""
+    """Return the error that would reject the server action `row` on this server now, or None if it is allowed."""
     try:
         check(api, row, server, ctx)
     except (Conflict, Invalid) as error:
@@ -283,7 +284,7 @@ def _is_up(api: ApiContext, host: str) -> bool:
 
 
 def claim(connection: Connection, row: Action, server: Server) -> bool:
-    """Atomically set the action's task_state; return False if the server's state no longer allows the action.
+    """Atomically give the server the task_state of the action `row`; return False if its state now forbids it.
 
     One UPDATE checks and claims, so two concurrent requests cannot both succeed. It also compares the host, to which
     the workflow's commands are sent. Actions allowed in any task state compare the server's version instead.

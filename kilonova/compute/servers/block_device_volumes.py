@@ -31,7 +31,10 @@ def select_new_volume_devices(devices: Iterable[BlockDevice]) -> list[BlockDevic
 
 
 def create(api: ApiContext, user: Context, server: Server, device: BlockDevice) -> Doc:
-    """Start creating the volume of a block device. user: a context with a token; its project owns the volume."""
+    """Start creating the Cinder volume of a block device.
+
+    user: a request context with a token, whose project will own the volume.
+    """
     fields: Doc = {"name": "", "metadata": {DEVICE_METADATA_KEY: device.uuid}, "volume_type": device.volume_type}
     if device.source_type == "image":
         fields["imageRef"] = device.image_id
@@ -64,7 +67,7 @@ def list_attachments(api: ApiContext, volume: str, server: str) -> list[Doc]:
 
 
 def detach(api: ApiContext, owner: Context, server: str, device: BlockDevice) -> str | None:
-    """Delete the server's attachments to the volume of a device. Returns the volume's id, None when there is none."""
+    """Delete a server's Cinder attachments to a block device's volume; return the volume's id, or None if none."""
     volume = device.volume_id
     if volume is None:
         created = find_created_volume(api, owner, device)

@@ -106,7 +106,10 @@ def resolve_interfaces(
 
 
 def _find_default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[dict[str, Any]]:
-    """Return a list of the project's only network, if any; a shared external network is the fallback."""
+    """Return the project's only network as a one-item list, or an empty list if it has none.
+
+    A shared external network is the fallback.
+    """
     networks = api.network.as_user(ctx).list_networks(ctx.project_id)
     if auto:  # Neutron keeps a network disabled while it builds or removes an allocated topology
         networks = [net for net in networks if net.get("shared") or net.get("admin_state_up", True)]

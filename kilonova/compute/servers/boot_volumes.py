@@ -34,7 +34,7 @@ LOG = logging.getLogger(__name__)
 
 
 class DeleteVolumes(msgspec.Struct, frozen=True):
-    """Parameters of the workflow `delete_volumes`.
+    """Parameters of the workflow `delete_volumes`, which cleans up the volumes of a server that was not built.
 
     devices: block devices whose volumes are released first. volumes: ids of user-provided volumes to delete.
     """
@@ -49,9 +49,10 @@ def needs_cinder_calls(devices: Iterable[BlockDevice], *, creates: bool) -> bool
 
 
 def prepare(call: JournaledCall, build_requests: Sequence[BuildRequest], *, creates: bool) -> None:
-    """Reserve the user's volumes, then release the workflow `boot`. creates: also create the new volumes.
+    """Reserve the user's volumes for new servers, then let the paused `boot` workflow run.
 
-    Raises DeviceInvalid, RequestHoldTimeout and Cinder's errors, after removing the build requests.
+    creates: also create the new volumes. Raises DeviceInvalid, RequestHoldTimeout and Cinder's errors, after removing
+    the build requests.
     """
     api, ctx = call.api, call.ctx
 

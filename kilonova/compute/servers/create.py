@@ -100,7 +100,7 @@ class PortResourceRequestUnsupported(Invalid):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CreateRequest:
-    """A request to create one or more identical servers. The `may_*` fields are policy decisions."""
+    """A request to create one or more identical servers. The `may_*` fields say what policy allows the caller."""
 
     name: str
     flavor_ref: str
@@ -203,10 +203,10 @@ def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResul
 
 
 class BootParams(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Parameters of the workflow `boot`.
+    """Parameters of the workflow `boot`, which schedules new servers and hands them over to their cells.
 
     fault: {"code", "text"}, for servers that go to ERROR without scheduling. sealed_password: the encrypted
-    administrator password. password: only in journals of release 0.1.0.
+    administrator password. password: set only in workflows stored by release 0.1.0.
     """
 
     servers: tuple[str, ...]

@@ -93,7 +93,7 @@ def _can_soft_delete(api: ApiContext, server: Server) -> bool:
 
 
 def _is_deleted(server: Server, row: actions.Action) -> bool:
-    """Return whether an earlier request has already started or completed this kind of deletion."""
+    """Return whether an earlier request has already started or completed the delete or soft delete `row`."""
     if row is _SOFT_DELETE and server.vm_state == states.SOFT_DELETED and server.task_state is None:
         return True
     return server.task_state in (_DELETE.task_state, row.task_state)

@@ -23,10 +23,10 @@ NO_EXTRA = ServerExtra()
 
 @dataclass(frozen=True, slots=True)
 class ServerDetail:
-    """A server with its related data. Parts that were not requested are None or empty.
+    """A server with the related data that API responses show. Data that was not loaded is None or empty.
 
-    security_groups: names, one per port and group; None when the server's ports have none. partial: the server's cell
-    is unreachable.
+    security_groups: the names of each port's groups, so a name may repeat; None if no port has any. partial: the
+    server's cell is unreachable.
     """
 
     server: Server

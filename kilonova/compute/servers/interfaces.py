@@ -92,10 +92,10 @@ class InterfaceRequest:
 
 
 class AttachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Parameters of the workflow `attach_interface`.
+    """Parameters of the workflow `attach_interface`, which plugs a port into a running or stopped server.
 
-    key: identifies the port if the request created it but died before recording it. vif: the interface as stored in the
-    server's row; empty until the port exists.
+    key: identifies the port if the API request created it but died before recording it. vif: the interface as stored in
+    the server's row; empty until the port exists.
     """
 
     key: str
@@ -103,7 +103,10 @@ class AttachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class DetachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Parameters of the workflow `detach_interface`. after: ids of workflows that may still be attaching the vif."""
+    """Parameters of the workflow `detach_interface`.
+
+    after: the ids of the workflows to wait for, because they may still be attaching this interface.
+    """
 
     vif: dict[str, Any]
     after: tuple[str, ...] = ()
@@ -195,9 +198,10 @@ def _resolve_interface(
 
 
 def _bind(api: ApiContext, database: Database, server: Server, entry: boot_networks.Interface, vif: Vif) -> Port:
-    """Claim the port's resources on the server's host and bind the port; release the claim if either is rejected.
+    """Claim a port's resources in Placement, and bind the port to the server's host.
 
-    If the other service does not respond, the workflow releases the claim.
+    The claim is released here if Placement or Neutron rejects the request, and by the workflow if one of them does not
+    respond.
     """
     try:
         if vif["resources"]:

@@ -236,7 +236,7 @@ def _validate_regex(name: str, text: str) -> str:
 
 
 def _parse_filters(api: ApiContext, ctx: Context, query: ListRequest) -> ServerFilter | None:
-    """Return the conditions for the cells' databases; None if no server can match."""
+    """Convert a server list's filters to conditions for the cell databases; None if no server can match."""
     filters = query.filters
     tags = _parse_tags(filters, "tags")
     if len(tags) > MAX_TAGS:

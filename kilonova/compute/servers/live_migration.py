@@ -27,7 +27,7 @@ _CHECKS_TIMEOUT_S: Final = 60.0
 
 
 class LiveMigrationRefused(Invalid):
-    """The request names no usable host, or a check has failed while the request waited."""
+    """The live migration cannot start: the requested host is unusable, or a pre-migration check failed."""
 
     code, message = "live_migration_refused", "Instance {server} cannot be live-migrated: {why}"
 

@@ -25,7 +25,7 @@ class UnlockForbidden(Forbidden):
 
 
 def _require_cell(found: FoundServer) -> tuple[Server, str]:
-    """Return the server and its cell. Raises ServerNotFound without a cell, as these actions declare no 409."""
+    """Return the server and its cell. Raises ServerNotFound if it has no cell yet: these actions never return 409."""
     if found.cell is None:
         raise ServerNotFound(server=found.server.uuid)
     return found.server, found.cell
@@ -52,7 +52,7 @@ def unlock(api: ApiContext, ctx: Context, found: FoundServer, *, may_override: b
 
 
 def reset(api: ApiContext, ctx: Context, found: FoundServer, state: str) -> None:
-    """Set vm_state to active or error, clear task_state, and cancel the workflow that held it.
+    """Set a server's vm_state to active or error, clear its task_state, and cancel the workflow of that task.
 
     A soft-deleted server counts against quotas again. An offloaded server keeps its vm_state, because in any other
     state it could only be deleted.

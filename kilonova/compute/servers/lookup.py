@@ -31,9 +31,10 @@ class ServerHasNoCell(Conflict):
 
 @dataclass(frozen=True, slots=True)
 class FoundServer:
-    """A server and the uuid of its cell. Before it has a cell, `cell` is None and `request` is its build request.
+    """The result of a server lookup: the server and the UUID of its cell.
 
-    partial: its cell is unreachable, and the server has only the attributes that the API database knows.
+    A server that is not scheduled yet has no `cell`, and `request` is its build request. partial: its cell is
+    unreachable, so the server has only the attributes that the API database knows.
     """
 
     server: Server

@@ -26,7 +26,7 @@ class SameHostInvalid(Invalid):
 
 
 class ResizeUnconfirmed(Conflict):
-    """The state of the server was reset while it waited for the confirmation of a resize."""
+    """The server cannot move: its last resize was never confirmed, because its state was reset meanwhile."""
 
     code = "resize_unconfirmed"
     message = "Instance {server} has an unconfirmed resize. That is confirmed within two minutes once it is ACTIVE."
@@ -80,7 +80,7 @@ def check_destination(api: ApiContext, server: Server, host: str | None) -> None
 
 
 def check_confirmed(connection: Connection, server: Server) -> None:
-    """Raise ResizeUnconfirmed if another host still has the server's original guest."""
+    """Raise ResizeUnconfirmed if an unconfirmed resize has left the server's original guest on another host."""
     if migrations.find_unconfirmed(connection, server.uuid) is not None:
         raise ResizeUnconfirmed(server=server.uuid)
 

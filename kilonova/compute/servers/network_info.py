@@ -71,7 +71,7 @@ def remove_interfaces(api: ApiContext, cell: str, uuid: str, ports: Collection[s
 
 
 def _can_detach(server: Server) -> bool:
-    """Return whether an interface can be detached from the guest now. If not, it goes at the next start."""
+    """Return whether an interface can be detached from the guest now; otherwise the next start removes it."""
     return bool(server.host) and server.vm_state in _DETACH.vm_states and server.task_state is None
 
 

@@ -1,7 +1,7 @@
-"""Server notifications, versioned and legacy, both derived from the entries of NOTIFICATIONS.
+"""Builds and sends the notifications about servers, in Nova's versioned and legacy formats.
 
-The entries of `actions.ACTIONS` name the notification of each workflow, which is sent when the workflow starts and
-ends. Names, fields and version numbers are those of Nova 34.
+NOTIFICATIONS defines them. Each server action in `actions.ACTIONS` names the notification that is sent when its
+workflow starts and ends. Names, fields and version numbers are those of Nova 34.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from kilonova.core.server import Server, ServerExtra
 
 
 class Failure(Protocol):
-    """The failure of a workflow, as the engine reports it."""
+    """The error of a failed workflow, as the workflow engine passes it on for an error notification."""
 
     @property
     def step(self) -> str: ...
@@ -128,17 +128,20 @@ def _build_audit_period_fields(source: NotificationContext) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class ServerNotification:
-    """A notification type: `instance.<name>`, or `compute.instance.<name>` in the unversioned format.
+    """A type of server notification: `instance.<name>`, or `compute.instance.<name>` in the legacy format.
 
-    payload, version: the versioned payload's name and version. details: builds its fields other than the common server
-    fields. errors: whether a failure is notified; if not, a failed action has a start and no end. unversioned: whether
-    it is also sent in the unversioned format; "end" means only on success, without a phase in its name.
+    payload, version: the versioned payload's name and version. details: builds the payload's fields beyond the common
+    server fields. source: the Nova service that publishes it. errors: whether a failure is notified; if not, a failed
+    action has a start and no end.
 
-    within: another notification that is sent between its start and its end, if the server is on a host. part_of: set if
-    it covers only the last steps of its workflow; the first of those steps sends its start, and a failure is notified
-    under this other name. old_name: its name in the unversioned format, if different. source: the Nova service that
-    publishes it. reports_usage: `exists` is sent before its start, because the server's billable usage is about to
-    change.
+    unversioned: whether it is also sent in the legacy format; "end" means only on success, without a phase in its name.
+    old_name: its legacy name, if different.
+
+    within: a nested notification, sent between this one's start and end if the server is on a host. reports_usage: send
+    `exists` first, because the server's billable usage is about to change.
+
+    part_of: for a notification that covers only the last steps of a workflow, the name under which failures are
+    notified. The first of those steps sends its start.
     """
 
     name: str
@@ -154,7 +157,10 @@ class ServerNotification:
     reports_usage: bool = False
 
     def is_sent(self, phase: str, *, in_versions: bool) -> bool:
-        """Return whether the notification is sent in this phase. in_versions: in the versioned format."""
+        """Return whether this notification is sent in a phase (start, end or error).
+
+        in_versions: ask about the versioned format instead of the legacy one.
+        """
         return in_versions or self.unversioned == "always" or self.unversioned == phase
 
 
@@ -236,7 +242,10 @@ def build_notification(row: ServerNotification, source: NotificationContext, *, 
 
 
 def send(notifications: Notifications, row: ServerNotification, source: NotificationContext) -> None:
-    """Queue a server notification in each configured format. Does not block or raise."""
+    """Queue a server notification of the type `row` in each configured format. Does not block or raise.
+
+    source: the data from which it is built.
+    """
     for in_versions in (False, True):
         if notifications.is_enabled(versioned=in_versions) and row.is_sent(source.phase, in_versions=in_versions):
             notifications.add(partial(build_notification, row, source, in_versions=in_versions))

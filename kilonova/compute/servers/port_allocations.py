@@ -32,9 +32,9 @@ class HostLacksResources(Invalid):
 
 
 def select_providers(api: ApiContext, server: Server, entry: dict[str, Any]) -> dict[str, Any]:
-    """Return the interface with an `allocation` naming providers with capacity on the server's host.
+    """Choose resource providers on the server's host for a port's resource request, such as bandwidth.
 
-    Raises HostLacksResources.
+    Returns the requested interface (`entry`) with the providers under `allocation`. Raises HostLacksResources.
     """
     candidates = api.placement.get_allocation_candidates(_build_candidates_query(server, entry))
     if candidates is None or not candidates.allocation_requests:
@@ -76,7 +76,7 @@ def release(api: ApiContext, database: Database, server: str, vif: Vif) -> None:
 
 
 def sync_allocations(api: ApiContext, database: Database, server: str, changed: Resources) -> None:
-    """Make the server's allocations match its vifs, for the providers and resource classes in `changed`.
+    """Update a server's Placement allocations to match its ports, for the providers and classes in `changed`.
 
     Raises AllocationRefused if a provider lacks capacity, and ConsumerConflict after repeated concurrent changes. Does
     nothing for a server without allocations, which is being deleted.

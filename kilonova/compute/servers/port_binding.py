@@ -77,7 +77,10 @@ def create_ports(api: ApiContext, server: Server, bodies: Sequence[dict[str, Any
 
 
 def bind(api: ApiContext, server: Server, port: str, entry: dict[str, Any]) -> dict[str, Any]:
-    """Bind a user's port to the server and its host. Returns the port."""
+    """Bind a user-provided Neutron port to the server and its host, and return the port.
+
+    entry: the requested interface.
+    """
     body: dict[str, Any] = {
         "device_id": server.uuid,
         "device_owner": _get_device_owner(server),
@@ -163,7 +166,7 @@ def _get_device_owner(server: Server) -> str:
 
 
 def to_vif(port: dict[str, Any], entry: dict[str, Any]) -> Vif:
-    """Build the vif for a Neutron port. entry: the requested interface."""
+    """Build a server's stored interface record (vif) from a Neutron port. entry: the requested interface."""
     project = {"project": entry["project"]} if "project" in entry else {}
     return project | {
         "id": port["id"],

@@ -1,9 +1,8 @@
-"""Setting a port's `dns_name` to its server's host name, if Neutron has the DNS extension.
+"""Sets a port's `dns_name` to its server's host name, if Neutron has the DNS extension.
 
-A requested interface has the key `dns_domain` if its port is to get a name. An empty domain means Neutron's internal
-DNS, and the name is set with the binding. Otherwise Neutron publishes the name in Designate with the caller's token;
-the zone belongs to the user, so the name is set afterwards, as the user. A name that the user gave a port is never
-replaced.
+A port gets a name if its requested interface has the key `dns_domain`. With an empty domain, Neutron's internal DNS is
+used, and the name is set when the port is bound. Otherwise Neutron publishes the name in the user's Designate zone, so
+the name is set afterwards with the user's token. A name that the user gave a port is never replaced.
 """
 
 from __future__ import annotations

@@ -39,6 +39,9 @@ def may_identify(port: Port, server: Server) -> bool:
 
 
 def get_owner_fields(port: Port, ctx: Context) -> dict[str, str]:
-    """Return `{"project": id}` if an administrator or service attaches another project's port, else {}."""
+    """Return the fields that record a port's foreign owner in a server's stored interface.
+
+    They are `{"project": id}` if an administrator or service attaches another project's port, and otherwise empty.
+    """
     trusted = ctx.is_admin or "service" in (ctx.roles or ())
     return {"project": port["project_id"]} if trusted and port["project_id"] != ctx.project_id else {}

@@ -75,7 +75,7 @@ def rebuild(
     *,
     reimage_allowed: bool,
 ) -> tuple[FoundServer, str | None]:
-    """Start a rebuild, and return the server as it will be and its new administrator password, if any.
+    """Start a rebuild; return the server with its updated attributes, and its new administrator password if any.
 
     body: the request's fields. reimage_allowed: reimage a root volume, even if the image is unchanged. Raises image,
     flavor, key pair, quota and name errors, and the errors of `start_action`.

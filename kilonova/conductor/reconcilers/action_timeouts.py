@@ -23,7 +23,7 @@ from kilonova.db.queries import reconciliation, servers
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a finding for each server whose build, reboot or rescue has timed out."""
+    """Yield a problem to repair for each server whose build, reboot or rescue has timed out."""
     settings = api.settings
     for cell in api.cells:
         yield from _find_timed_out(

@@ -40,7 +40,7 @@ ProviderAllocations = dict[str, dict[str, Any]]
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
-    """Yield findings for allocations without a server, and for servers without allocations."""
+    """Yield a problem to repair for each allocation without a server, and each server without allocations."""
     for cell in api.cells:
         after = 0
         while True:
@@ -99,7 +99,7 @@ def _find_orphans(api: ApiContext, consumers: set[str]) -> Iterator[Finding]:
 
 
 def _find_unknown(api: ApiContext, consumers: list[str]) -> set[str]:
-    """Return the consumers that are neither a server nor a migration in any cell.
+    """Return the Placement consumers that are neither a server nor a migration in any cell.
 
     Servers that were deleted before they had a cell are not returned.
     """

@@ -18,7 +18,7 @@ _MAX_SERVERS: Final = 2000  # servers in one run
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a routine finding for archiving and another for purging, each only if it is enabled."""
+    """Yield the housekeeping tasks that archive deleted servers and purge the archive, each only if enabled."""
     after, purge_after = api.settings.archive_after_days, api.settings.purge_after_days
     if after:
         text = f"Servers that were deleted {after} days ago are archived"

@@ -12,7 +12,7 @@ from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a single routine finding that deletes all expired console tokens, if there are any."""
+    """Yield one housekeeping task that deletes all expired console tokens, if there are any."""
     if remote_consoles.has_expired_tokens(api):
         text = "Console tokens that have expired are deleted"
         yield Finding("expired", text, partial(remote_consoles.delete_expired, api), grace=0, routine=True)

@@ -1,4 +1,4 @@
-"""The findings of reconcilers: a description of an inconsistency, with a function that repairs it.
+"""Findings: the inconsistencies that reconcilers detect, each with a description and a repair function.
 
 Finding and repairing are separate, so that an operator can see what a reconciler would do (`kilonova reconcile NAME
 --dry-run`), and so that an inconsistency can be observed for a grace period before it is repaired.
@@ -22,16 +22,18 @@ REPORT_ONLY: Final = "report-only mode"
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """An inconsistency or an overdue task that a reconciler has found.
+    """An inconsistency or an overdue task that a reconciler has found, with its repair.
 
-    key: identifies the finding from run to run, for as long as its repair is the same. text: describes the finding and
-    the repair. repair: checks again, repairs, and returns whether there was anything to do; None if Kilonova has no
-    repair. grace: seconds for which every run must report the finding before it is repaired; 0 repairs it immediately.
-    routine: it is normal housekeeping, and is not counted as a repair.
+    key: identifies it across reconciler runs, for as long as the repair is the same. text: describes the problem and
+    the repair. repair: a function that checks again, repairs, and returns whether there was anything to do; None if
+    there is no repair.
 
-    unproven: the repair removes something only because something else is absent, so an operator must apply it. affects:
-    the running server from which the repair removes something, which counts against `max_affected_servers`; None if the
-    repair completes an operation that Kilonova has recorded.
+    grace: seconds for which the problem must persist before it is repaired; 0 repairs it immediately. routine: it is
+    normal housekeeping, and is not counted as a repair.
+
+    unproven: the repair needs an operator's approval, because it removes a resource only on the grounds that a record
+    is missing. affects: the running server that loses a resource by the repair, counted against `max_affected_servers`;
+    None if the repair only completes a recorded operation.
     """
 
     key: str
@@ -44,12 +46,12 @@ class Finding:
 
     @property
     def id(self) -> str:
-        """The id by which an operator chooses the repair. It is the same on all conductors."""
+        """The id by which an operator selects this inconsistency for repair. It is the same on all conductors."""
         return hashlib.sha256(self.key.encode()).hexdigest()[:12]
 
 
 def get_hold_reasons(findings: Collection[Finding], settings: ComputeSettings) -> dict[str, str]:
-    """Return, by finding key, the reason why each finding is not repaired automatically. Others are omitted."""
+    """Return why repairs are not made automatically, keyed by `Finding.key`. Automatic repairs are omitted."""
     too_many = exceeds_limit([finding for finding in findings if not finding.unproven], settings)
     reasons = {
         finding.key: _get_hold_reason(finding, report_only=settings.report_only, too_many=too_many)
@@ -59,7 +61,7 @@ def get_hold_reasons(findings: Collection[Finding], settings: ComputeSettings) -
 
 
 def exceeds_limit(findings: Collection[Finding], settings: ComputeSettings) -> bool:
-    """Return whether the repairs would remove something from more running servers than `max_affected_servers`."""
+    """Return whether these repairs would take resources from more running servers than `max_affected_servers`."""
     return (
         0
         <= settings.max_affected_servers

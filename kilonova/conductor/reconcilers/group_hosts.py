@@ -18,7 +18,7 @@ from kilonova.conductor.reconcilers.state_between_runs import ReconcilerState
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a finding for each server group member whose recorded hosts are wrong."""
+    """Yield a problem to repair for each server group member whose recorded hosts are wrong."""
     for difference in group_hosts.find_differences(api.cells):
         actual_hosts = ", ".join(sorted(difference.actual)) or "no host"
         text = (

@@ -37,9 +37,9 @@ def is_on(guest: Guest) -> bool:
 
 
 def find_differences(api: ApiContext, cell: Cell, response: Guests, stop: StopGuest) -> Iterator[Finding]:
-    """Yield findings for servers whose state differs from the guests that an agent has listed.
+    """Yield a problem to repair for each server whose recorded power state differs from its guest's.
 
-    stop: powers a guest off.
+    response: an agent's list of guests. stop: a function that powers a guest off.
     """
     by_server = {(guest.server, guest.host): guest for guest in response.guests}
     with cell.database.read() as connection:

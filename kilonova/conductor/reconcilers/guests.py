@@ -48,7 +48,7 @@ _BATCH = 500  # hosts in one call
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
-    """Yield findings for guests without a server, and for servers whose state differs from their guest's."""
+    """Yield a problem to repair for each guest without a server, and each server in another state than its guest."""
     for cell in api.cells:
         with cell.database.read() as connection:
             agents = reconciliation.list_agents(connection)
@@ -77,7 +77,7 @@ def _is_check_due(api: ApiContext, state: ReconcilerState, agent: Agent) -> bool
 
 
 def _compare(api: ApiContext, cell: Cell, agent: Agent) -> Iterator[Finding]:
-    """Compare the guests of an agent with the servers."""
+    """Compare the guests that an agent runs with the servers in the cell's database."""
     for hosts in _batch_hosts(cell, agent):
         response = api.bus.call(list_guests, ListGuests(hosts), to=agent.id)
         yield from _find_orphans(api, cell, agent, response)
@@ -139,7 +139,10 @@ def _may_have_migrated(api: ApiContext, cell: Cell, guest: Guest, server: Server
 def _check_guest(
     api: ApiContext, agent: Agent, guest: Guest, server: ServerStateRow, key: str, subject: str
 ) -> Iterable[Finding]:
-    """Yield the finding, if any, for a guest whose server is deleted or recorded on another host."""
+    """Yield the problem to repair, if any, for a guest whose server is deleted or recorded on another host.
+
+    key: identifies the problem. subject: the words that name the guest in its description.
+    """
     remove = partial(_remove, api, agent, guest)
     if not server.deleted:
         if server.host == guest.host:

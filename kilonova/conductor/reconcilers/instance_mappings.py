@@ -28,7 +28,7 @@ _RESTORING_ACTIONS: Final = ("restore", "resetState")
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
-    """Yield findings for instance mappings that differ from the servers in the cells."""
+    """Yield a problem to repair for each instance mapping that disagrees with the servers in the cells."""
     yield from _find_without_server(api, state)
     for cell in api.cells.list_all():
         yield from _find_wrong_mappings(api, state, cell)
@@ -95,7 +95,11 @@ def _find_wrong_mappings(api: ApiContext, state: ReconcilerState, cell: Cell) ->
 
 
 def _resolve_cell_conflict(api: ApiContext, cell: Cell, mapping: build_requests.Mapping) -> bool:
-    """Delete a stale copy left by a move between cells, or correct the mapping if the mapped cell lacks the server."""
+    """Repair a server found in a cell other than the one that its instance mapping names.
+
+    If the mapped cell has the server, this copy is left over from a move between cells, and is deleted. Otherwise the
+    mapping is corrected.
+    """
     if servers.get(api.cells.database(mapping.cell_uuid or ""), mapping.uuid, deleted=True) is not None:
         return delete_unmapped(api, cell.uuid, mapping.uuid)
     with api.cells.api.write() as connection:

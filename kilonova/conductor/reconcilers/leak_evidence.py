@@ -16,7 +16,7 @@ from kilonova.workflows.steps import unreleased_resources
 
 
 def list_workflows(api: ApiContext, server: str) -> list[JournalEntry]:
-    """Return the server's workflows that the journals of the cells still have, oldest first."""
+    """Return the server's workflows that are still stored in the cell databases, oldest first."""
     workflows: list[JournalEntry] = []
     for cell in api.cells:
         with cell.database.read() as connection:
@@ -25,7 +25,7 @@ def list_workflows(api: ApiContext, server: str) -> list[JournalEntry]:
 
 
 def is_in_journal(api: ApiContext, server: str, value: str) -> bool:
-    """Return whether a step of one of the server's workflows has recorded this id or host name."""
+    """Return whether a step of one of the server's stored workflows mentions `value`, an id or a host name."""
     return any(f'"{value}"' in workflow.log for workflow in list_workflows(api, server))
 
 
@@ -43,7 +43,7 @@ def is_unreleased(api: ApiContext, server: str, resource: str) -> bool:
 
 
 def forget_unreleased(api: ApiContext, server: str, resource: str) -> None:
-    """Delete the record that `is_unreleased` finds."""
+    """Delete the record that a port or attachment was detached from the server but could not be released."""
     for cell in api.cells:
         with cell.database.write() as connection:
             unreleased_resources.forget(connection, server, resource)

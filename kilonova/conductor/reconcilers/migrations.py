@@ -33,7 +33,7 @@ LOG = logging.getLogger(__name__)
 
 
 def find(api: ApiContext, _memory: ReconcilerState) -> Iterator[Finding]:
-    """Yield findings for migrations that are due for confirmation or completion, or have lost their workflow."""
+    """Yield a repair for each migration that is due for confirmation or completion, or has lost its workflow."""
     find_agent = cache(partial(hosts.get_agent_uncached, api))
     for cell in api.cells:
         with cell.database.read() as connection:

@@ -4,9 +4,9 @@ A port of a deleted server, or a port that a workflow has leaked, is deleted if 
 unbound. A port that a move has left on another host is rebound to its server's host, and a stale `migrating_to` of a
 live migration is removed.
 
-An operator must apply the other repairs, because they rely on something being absent: an interface whose port the
-network service does not list, and a port that is not in its server's row. A port without Kilonova's mark whose server
-no database knows may belong to Nova, and has no repair.
+Two repairs need an operator's approval, because the only proof is a missing record: an interface whose port the network
+service does not list, and a port that is not in its server's row. A port that Kilonova did not create, and whose server
+no database knows, may belong to Nova and is left alone.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _FIELDS = ["id", "device_id", "device_owner", "binding:host_id", "binding:profil
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
-    """Yield findings for ports without their server, and for server interfaces without their port."""
+    """Yield a problem to repair for each port without its server, and each server interface without its port."""
     for cell in api.cells:
         for hosts in _batch_hosts(cell):
             if state.pause(0):
@@ -73,7 +73,7 @@ def _batch_hosts(cell: Cell) -> Iterator[list[str]]:
 
 
 def _find_missing_ports(api: ApiContext, cell: Cell, server: IdleServerRow, missing: list[str]) -> Iterator[Finding]:
-    """Yield findings for a server's interfaces whose ports are missing, on another host, or still set to migrate."""
+    """Yield a repair for each interface of a server whose port is missing, on another host or marked migrating."""
     listed = {port["id"]: port for port in api.network.list_ports(device_id=server.uuid, fields=_FIELDS)}
     for port in missing:
         if port not in listed:
@@ -122,7 +122,7 @@ def _get_server_uuid(port: Port) -> str:
 
 
 def _find_unused_ports(api: ApiContext, ports: Sequence[Port]) -> Iterator[Finding]:
-    """Yield findings for the ports whose server is idle and has no interface for them."""
+    """Yield a problem to repair for each port whose server is idle and has no interface for that port."""
     idle = find_idle_servers(
         api, {_get_server_uuid(port) for port in ports if ids.is_uuid_like(_get_server_uuid(port))}
     )

@@ -17,7 +17,7 @@ from kilonova.db.queries import quota_usage
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a finding for each project whose recorded quota usage is wrong."""
+    """Yield a problem to repair for each project whose recorded quota usage is wrong."""
     with api.cells.api.read() as connection:
         projects = {row.project_id for row in quota_usage.find_drift(connection)}
     for project in sorted(projects):

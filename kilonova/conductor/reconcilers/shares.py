@@ -15,7 +15,7 @@ from kilonova.workflows.steps import share_access
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a routine finding for each share of a deleted server. Server deletion always leaves this cleanup here."""
+    """Yield a cleanup task for each share of a deleted server. Deleting a server never cleans up shares itself."""
     for cell in api.cells:
         for share in rows.list_for_deleted_servers(cell.database):
             text = f"The access of deleted server {share.instance_uuid} to share {share.share_id} is taken back"

@@ -18,7 +18,7 @@ from kilonova.db.queries import reconciliation, servers
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a finding for each shelved server that is due for offloading. Checks every `shelved_poll_interval` s."""
+    """Yield an offload task for each shelved server that is due. Checks every `shelved_poll_interval` seconds."""
     offload_time, interval, now = (
         api.settings.shelved_offload_time,
         api.settings.shelved_poll_interval,

@@ -14,7 +14,7 @@ from kilonova.db.queries import reconciliation, servers
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a finding for each soft-deleted server that is due to be reclaimed."""
+    """Yield a deletion task for each soft-deleted server whose reclaim interval has expired."""
     interval = api.settings.reclaim_instance_interval
     for cell in api.cells if interval > 0 else ():
         with cell.database.read() as connection:

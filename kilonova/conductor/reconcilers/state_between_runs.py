@@ -13,9 +13,9 @@ MAX_DELAY_S: Final = 3600.0
 
 
 class RepairSchedule(NamedTuple):
-    """The schedule of a finding that is in its grace period.
+    """The time at which an inconsistency that is still in its grace period may be repaired.
 
-    due: the monotonic time from which it may be repaired. wait: the length of the current waiting period in seconds.
+    due: that time, on the monotonic clock. wait: the length of the current waiting period in seconds.
     """
 
     due: float
@@ -24,11 +24,11 @@ class RepairSchedule(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ReconcilerState:
-    """The state that one reconciler retains between its runs.
+    """The in-memory state that one reconciler retains between its runs.
 
     facts: values that the reconciler stores for itself. pause(seconds): sleeps, and returns True if the process is
-    stopping. suspects: the findings in their grace period, by key. reported: keys of the findings that wait for an
-    operator.
+    stopping. suspects: the repair schedules of inconsistencies in their grace period, by key. reported: the keys of
+    inconsistencies that await an operator.
     """
 
     pause: Callable[[float], bool] = lambda _seconds: False
@@ -38,9 +38,10 @@ class ReconcilerState:
 
 
 def select_due(state: ReconcilerState, findings: Iterable[Finding]) -> list[Finding]:
-    """Return the findings whose grace period is over or that have none, and update the stored schedules.
+    """Return the inconsistencies that are due for repair, and update their schedules in `state`.
 
-    If a finding persists because its repair fails, it is returned again with exponential back-off, up to MAX_DELAY_S.
+    An inconsistency is due when its grace period, if any, is over. If its repair fails, it is returned again with
+    exponential back-off, up to MAX_DELAY_S.
     """
     now = clock.monotonic()
     by_key = {finding.key: finding for finding in findings}
@@ -59,7 +60,7 @@ def select_due(state: ReconcilerState, findings: Iterable[Finding]) -> list[Find
 
 
 def get_remaining_grace(state: ReconcilerState, finding: Finding) -> float:
-    """Return the seconds until a finding may be repaired, provided that every run reports it until then."""
+    """Return the seconds until an inconsistency may be repaired, provided that it persists until then."""
     if not finding.grace or finding.key in state.reported:
         return 0.0
     now = clock.monotonic()

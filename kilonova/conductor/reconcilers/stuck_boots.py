@@ -33,7 +33,7 @@ _FAULT = "The request was lost before a host was found for it."
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield findings for builds on hold and for build requests that no `boot` workflow is handling.
+    """Yield a repair for each paused build and each build request that no `boot` workflow is handling.
 
     Old builds and requests are read before the `boot` workflows, so that none can have lost its workflow in between.
     """

@@ -24,7 +24,7 @@ _FAULT = "The operation {task} was interrupted and could not be taken up again."
 
 
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
-    """Yield a finding for each server that has a task_state but no workflow."""
+    """Yield a problem to repair for each server that has a task_state but no workflow."""
     for cell in api.cells:
         with cell.database.read() as connection:
             uuids = reconciliation.list_stuck(connection, clock.after(-GRACE_S))
@@ -39,7 +39,7 @@ def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
 
 
 def _end_task(database: Database, server: Server) -> bool:
-    """Clear the task_state, and add a fault. A server that was being built is in ERROR.
+    """Clear a stuck server's task_state and record a fault. A server that was being built goes to ERROR.
 
     The user or other reconcilers release its resources, and the reconciler of guests corrects its state.
     """

@@ -44,7 +44,7 @@ def delete_attachment(api: ApiContext, attachment: Doc) -> bool:
 
 
 def complete(api: ApiContext, attachment: Doc) -> bool:
-    """Complete an attachment whose guest has the disk already."""
+    """Mark a Cinder attachment as complete, for a guest that already has the disk."""
     uuid = attachment["instance"]
     try:
         found = lookup.find(api, service_context(overwrite=False), uuid)

@@ -33,7 +33,7 @@ _HINT = "Does the service user have the admin role, and is this the right endpoi
 
 
 def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
-    """Yield findings for volume attachments that differ from the servers' block devices.
+    """Yield a problem to repair for each volume attachment that disagrees with the servers' block devices.
 
     Yields nothing in a cloud without a volume service.
     """
@@ -56,7 +56,7 @@ def find(api: ApiContext, state: ReconcilerState) -> Iterator[Finding]:
 
 
 def _check_attachments(api: ApiContext, state: ReconcilerState, page: list[Doc]) -> Iterator[Finding]:
-    """Yield findings for one page of the volume service's attachments."""
+    """Check one page of Cinder's attachments against the servers, and yield the problems to repair."""
     with_server = [row for row in page if row.get("instance")]
     idle = find_idle_servers(api, {row["instance"] for row in with_server})
     mapped = leak_evidence.filter_mapped(api, [uuid for uuid, row in idle.items() if row is None])
@@ -109,9 +109,9 @@ def _build_removal(api: ApiContext, attachment: Doc, server: ServerStateRow | No
 
 
 def _is_leaked(api: ApiContext, attachment: Doc) -> bool:
-    """Return whether the attachment was leaked by a workflow of a server that still exists.
+    """Return whether a volume attachment was leaked by a workflow of a server that still exists.
 
-    A workflow that was interrupted before it could record the id has not completed the attachment either.
+    If the workflow was interrupted before it recorded the attachment's id, the attachment is still incomplete.
     """
     server = attachment["instance"]
     if attachment["status"] in _INCOMPLETE_STATUSES and any(
@@ -137,7 +137,7 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
 
 
 def _check_unknown_server(api: ApiContext, state: ReconcilerState, attachment: Doc) -> Iterator[Finding]:
-    """Yield the finding, if any, for an attachment whose server is in no database.
+    """Yield the problem, if any, for a volume attachment whose server is in no database.
 
     Another compute service may share the volume service. So the attachment is reported only if it is connected to one
     of this cloud's hosts, and has a repair only if Kilonova also created the volume.
@@ -161,7 +161,7 @@ def _check_unknown_server(api: ApiContext, state: ReconcilerState, attachment: D
 
 
 def _check_block_devices(api: ApiContext, state: ReconcilerState, listed_ids: set[str]) -> Iterator[Finding]:
-    """Yield findings for block devices whose attachments the volume service does not list."""
+    """Yield a problem to repair for each block device whose attachment the volume service does not list."""
     for cell in api.cells:
         after = 0
         while not state.pause(0):

@@ -25,10 +25,12 @@ _STOP_TIMEOUT: Final = 5.0  # seconds
 class BackgroundQueue(Generic[T]):
     """A bounded queue that accepts items from any thread and processes them in batches in its own thread.
 
-    work: processes a batch of at most `batch_size` items and returns how many succeeded. max_queued: further items are
-    dropped. pause: seconds between batches, which limits the load. drop_warning: logged at most once a minute, with %d
-    for the number of items that were dropped or failed. on_stop: called last, in the thread. dropped, done: numbers of
-    items since the start.
+    work: processes a batch of at most `batch_size` items and returns how many succeeded. max_queued: the capacity,
+    beyond which items are dropped. pause: seconds between batches, to limit the load. on_stop: a callback that the
+    thread runs before it exits.
+
+    drop_warning: a log message with %d for the number of dropped or failed items, logged at most once a minute.
+    dropped, done: item counts since the start.
     """
 
     def __init__(

@@ -23,13 +23,13 @@ failures: Final[Counter[str]] = Counter()
 
 
 class PoolClosed(Unavailable, RuntimeError):
-    """A task was submitted during shutdown. This is harmless: journaled work is resumed at the next start."""
+    """A task was submitted during shutdown. This is harmless: stored workflows resume at the next start."""
 
     code, message = "pool_closed", "The service is stopping: pool {name} is closed."
 
 
 class Executor(Protocol):
-    """Runs functions asynchronously. A simulation has an implementation that controls when each one runs."""
+    """The interface for running functions asynchronously. Simulations implement it to control their timing."""
 
     def submit(self, function: Callable[..., object], *arguments: Any) -> None: ...
 

@@ -1,4 +1,4 @@
-"""A process-wide run token that lets one thread run at a time, to reduce contention for the GIL.
+"""The run token: a process-wide lock that lets one thread work at a time, to reduce GIL contention.
 
 A thread releases the GIL for each SQL statement. If other threads wait for the GIL, each statement wakes one of them,
 mostly in vain: with eight clients this cost an all-in-one process almost as much CPU as its real work. So a thread
@@ -33,25 +33,28 @@ _local = threading.local()  # attribute `turn`: the lock by which this thread ho
 
 
 def enable() -> None:
-    """Enable the run token in this process."""
+    """Enable the run token, a lock that lets only one thread of this process work at a time."""
     global _enabled
     _enabled = True
 
 
 def disable() -> None:
-    """Disable the run token, so that all threads run concurrently."""
+    """Disable the run token (the lock that serializes threads), so that all threads run concurrently."""
     global _enabled
     _enabled = False
 
 
 def is_enabled() -> bool:
-    """Return whether the run token is enabled. If so, adding threads does not add throughput."""
+    """Return whether the run token limits work to one thread at a time, so that more threads do not help."""
     return _enabled
 
 
 @contextmanager
 def hold() -> Iterator[None]:
-    """Hold the run token during the block. Reentrant; does nothing if the token is disabled."""
+    """Hold the run token, the lock that lets one thread work at a time, during the block.
+
+    Reentrant; does nothing if the token is disabled.
+    """
     if not _enabled or getattr(_local, "turn", None) is not None:
         yield
         return
@@ -64,7 +67,7 @@ def hold() -> Iterator[None]:
 
 @contextmanager
 def release() -> Iterator[None]:
-    """Release the run token during the block. Use it around blocking waits."""
+    """Let other threads work during the block, by releasing the run token. Use it around blocking waits."""
     if getattr(_local, "turn", None) is None:
         yield
         return
@@ -76,7 +79,7 @@ def release() -> Iterator[None]:
 
 
 def yield_to_waiters() -> None:
-    """Yield the run token to the waiting threads, then reacquire it. Call it between the parts of a long task."""
+    """Let waiting threads work by passing on the run token, then take it back. Call it during long tasks."""
     if _waiting and getattr(_local, "turn", None) is not None:
         _hand_over()
         _local.turn = _acquire()
