@@ -145,6 +145,6 @@ def uniform(low: float, high: float) -> float:
 def random_index(count: int) -> int:
     """Return a random integer below `count`, for spreading load.
 
-    It does not use the seeded generator's sequence, so it does not change later results of `choice` in a seeded cloud.
+    It has a random generator of its own, so it does not change later results of `choice` in a seeded cloud.
     """
     return _get_generator("jitter").randrange(count)
