@@ -1,8 +1,8 @@
 """A cloud's state on disk: saving snapshots, and replacing the state for a reset or restore.
 
-    databases/ images/ guests.db agent.db starts.json      the state
-    hosts/ volumes/                                        with real guests: their disks, definitions and memory
-    snapshots/NAME/                                        the same files, and snapshot.json
+The state consists of `databases/`, `images/`, `guests.db`, `agent.db` and `starts.json`. With real guests, `hosts/` and
+`volumes/` hold their disks, definitions and memory. A snapshot is a directory `snapshots/NAME/` with the same files and
+`snapshot.json`.
 
 A directory is written under a temporary name and renamed when it is complete. So a killed process or a full disk leaves
 a whole snapshot or none, and the old state or the new one. Callers run one change at a time.
@@ -73,10 +73,11 @@ class CloudSnapshot(msgspec.Struct, frozen=True):
 
 
 class StartHistory(msgspec.Struct, frozen=True):
-    """A cloud's original random seed and its count of seeded starts, stored as starts.json.
+    """A cloud's first random seed, and how often it has been started with a seed. Stored as starts.json.
 
-    origin: the seed of the ids of the initial users, images and networks, which stay the same after a reset. count: the
-    starts that have used a seed; each gets different random numbers, so that no id is generated twice.
+    origin: the seed that generated the ids of the initial users, images and networks, so that they stay the same after
+    a reset. count: the number of seeded starts. Each start gets different random numbers, so that no id is generated
+    twice.
     """
 
     origin: str
@@ -100,7 +101,10 @@ class StateFiles:
             return StartHistory(ids.new_hex())
 
     def record_start(self, before: StartHistory) -> None:
-        """Write starts.json with the start count increased by one. Raises OSError."""
+        """Count a start of the cloud: write the history `before` to starts.json with its count increased by one.
+
+        Raises OSError if the file cannot be written.
+        """
         draft = self._directory / f".{_STARTS}.new"
         draft.write_bytes(msgspec.json.encode(StartHistory(before.origin, before.count + 1)))
         self._sync(draft)
@@ -184,9 +188,10 @@ class StateFiles:
     # -- replacing the state
 
     def prepare(self, name: str | None) -> None:
-        """Stage the next state beside the current state: a snapshot's, or with None the state before first start.
+        """Stage the files that will replace the cloud's current state, for a restore or a reset.
 
-        `apply_prepared` then puts it in place. Raises SnapshotNotFound, SnapshotUnusable or StateWriteFailed.
+        name: the snapshot to restore; None for the state before the first start. `apply_prepared` then puts the files
+        in place. Raises SnapshotNotFound, SnapshotUnusable or StateWriteFailed.
         """
         with self._open_draft() as draft:
             if name is None:

@@ -1,4 +1,4 @@
-"""`build_network_data.json`: links, networks and services of a server, in the format of OpenStack's published schema.
+"""Builds the metadata file `network_data.json`: a server's links, networks and services, in OpenStack's schema.
 
 This module makes no calls: its arguments are the server's VIFs and their subnets.
 """

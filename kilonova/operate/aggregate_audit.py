@@ -160,7 +160,10 @@ def _check_hosts_without_aggregate(state: CloudState) -> Iterator[Finding]:
 
 
 def _guess_intended_key(key: str) -> str:
-    """Return the metadata key without its numeric suffix, if that key supports no suffix; otherwise ""."""
+    """Guess the aggregate metadata key that an operator meant by one with an unsupported numeric suffix.
+
+    Returns the key without the suffix, or "" if that mistake does not apply.
+    """
     match = _NUMBERED.match(key)
     intended = match["key"].rstrip("_-") if match else ""
     return (

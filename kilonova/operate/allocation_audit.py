@@ -50,16 +50,17 @@ class Mismatch:
 
     @property
     def finding(self) -> Finding:
-        """The mismatch as a `Finding` for the report."""
+        """The mismatch between a server and its allocations, as an entry (`Finding`) of the audit's output."""
         noun = "consumer" if self.check == ORPHAN else "server"
         return Finding(self.check, f"{noun} {self.consumer}", self.text)
 
 
 @dataclass
 class FirstPass:
-    """The result of the first comparison of all allocations with all servers.
+    """The result of the allocation audit's first comparison of all Placement allocations with all servers.
 
-    others: number of consumers of other types. too_new: number of consumers and servers that are too new to be checked.
+    others: number of consumers that were ignored because compute does not use their type. too_new: number of consumers
+    and servers that were created too recently to be checked.
     """
 
     suspects: list[Mismatch] = field(default_factory=list)
@@ -107,7 +108,7 @@ class AllocationAuditor:
         return result
 
     def confirm(self, suspects: Iterable[Mismatch]) -> Iterator[Mismatch]:
-        """Check each mismatch again, and yield those that persist, with their current state."""
+        """Recheck suspected mismatches between servers and allocations; yield those that persist, updated."""
         suspects = list(suspects)
         orphans = {
             suspect.consumer: suspect.allocations
@@ -175,9 +176,9 @@ class AllocationAuditor:
             )
 
     def _is_unchanged(self, allocations: ConsumerAllocations) -> bool:
-        """Return whether Placement's API returns the allocations that were read from the database.
+        """Return whether Placement's API shows the same allocations that the audit read from Placement's database.
 
-        If not, they have changed, or the API uses another database.
+        A difference means that the allocations have changed since, or that the API uses another database.
         """
         response = self.placement.get_allocations(allocations.consumer)
         current = {uuid: row["resources"] for uuid, row in response["allocations"].items()}

@@ -1,7 +1,8 @@
-"""An in-memory Placement for replays, with one resource provider for each host, derived from the host's row.
+"""An in-memory stand-in for Placement, used when recorded scheduling requests are replayed offline.
 
-It supports VCPU, PCPU (counted as VCPU), MEMORY_MB, DISK_GB, traits, aggregates, in_tree and limit. Recordings contain
-no reserved amounts and no nested or sharing providers, so the host itself serves all groups of a request.
+It has one resource provider per host, and supports VCPU, PCPU (counted as VCPU), MEMORY_MB, DISK_GB, traits,
+aggregates, in_tree and limit. The recorded data has no reserved amounts and no nested or sharing providers, so the host
+itself serves all groups of a request.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class ReplayPlacement:
         self._allocations: dict[str, dict[str, Any]] = {}
 
     def get_allocation_candidates(self, query: str, version: str = "1.36") -> Candidates | None:
-        """Return the hosts with enough free resources, in the order of the recording."""
+        """Return the hosts with enough free resources as allocation candidates, in their recorded order."""
         parameters = parse_qsl(query)
         requested = _parse_amounts(parameters)
         limit = next((int(value) for name, value in parameters if name == "limit"), len(self.capacity))

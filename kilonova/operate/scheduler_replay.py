@@ -49,9 +49,11 @@ class ReplayOptions:
 class ReplayResult:
     """The outcome of a scheduler replay: where servers were placed, failures, and how full the hosts are.
 
-    placements: host by (index of the request, index of the server in it). failures: the number of unplaced servers, by
-    the filter that left no host. hosts_used: hosts with a server. packing: average memory use of these hosts. spread:
-    standard deviation of the memory use of all hosts. packing, spread and fullest are between 0 and 1.
+    placements: the chosen host by (index of the request, index of the server in it). failures: the number of unplaced
+    servers, by the filter that left no host. hosts_used: number of hosts with a server.
+
+    Memory use, from 0 to 1. packing: the average over the used hosts. spread: the standard deviation over all hosts.
+    fullest: that of the fullest host.
     """
 
     servers: int = 0
@@ -66,7 +68,7 @@ class ReplayResult:
 
 
 def replay(recording: Recording, options: ReplayOptions) -> ReplayResult:
-    """Schedule all requests of the recording in order."""
+    """Run recorded scheduling requests through the scheduler offline, in order, and return the outcome."""
     ids.seed(options.seed)
     try:
         return _Replay(recording, options).run()
@@ -75,7 +77,7 @@ def replay(recording: Recording, options: ReplayOptions) -> ReplayResult:
 
 
 class _Replay:
-    """One replay of a recording, with the simulated state of the hosts."""
+    """One offline run of recorded scheduling requests, with the simulated state of the hosts."""
 
     def __init__(self, recording: Recording, options: ReplayOptions) -> None:
         self._requests, self._at, self._options = recording.requests, recording.at, options

@@ -101,7 +101,7 @@ class ConnectionTable:
     def _evict_surplus(self, new_address: str) -> bool:
         """Make room for a new client by closing the newest request of the address with the most connections.
 
-        Does so only if that address has more connections than `new_address`.
+        Does so only if that address has at least two more connections than `new_address`.
         """
         ((address, number),) = self._by_address.most_common(1)
         if number > self._by_address[new_address] + 1:

@@ -22,14 +22,17 @@ _MAX_TRACKED_COMMANDS: Final = 2000  # commands; conductors keep at most 500 ope
 
 @dataclass(frozen=True, slots=True)
 class _TriggeredFaults:
-    """The faults that one agent command triggered when it arrived."""
+    """The injected faults that a command to a compute agent triggered when it arrived."""
 
     at: float
     delays: tuple[Fault, ...]
     error: Fault | None
 
     def get_remaining_delay(self) -> float:
-        """Return the seconds that the command must still wait. Delays add up, and a hold is infinite."""
+        """Return the seconds for which injected faults still delay an agent's command.
+
+        Delays add up. A fault that blocks the command until the fault is removed gives infinity.
+        """
         delay: float = sum(fault.parameters.get("seconds", float("inf")) for fault in self.delays if not fault.removed)
         return self.at + delay - clock.monotonic()
 
@@ -46,7 +49,7 @@ class CommandFaults:
         self._hits: dict[str, _TriggeredFaults] = {}  # by command, so that a rechecked command triggers faults once
 
     def check_command(self, command: str, request: Any) -> float:
-        """Return the seconds that a command must still wait, or 0 if it may run.
+        """Apply injected faults to an agent's command: return the seconds it must still wait, or 0 if it may run.
 
         Once any delay has passed, raises the driver's error if a fault makes the command fail.
         """

@@ -51,7 +51,10 @@ class HostOutages:
         api.bus.serve("agent", handlers, address=_OFFLINE_AGENT)
 
     def set(self, hosts: frozenset[str]) -> None:
-        """Make exactly these hosts appear down, and deliver the queued commands of the others. Not thread-safe."""
+        """Simulate an outage of exactly these hosts. Not thread-safe.
+
+        Hosts that are no longer in the set recover, and receive the commands that were queued for them.
+        """
         if hosts == self._queues.keys():
             return
         self._agent.set_silent(hosts)

@@ -15,9 +15,10 @@ CALLS: Final = {name: name.removeprefix("guest_") for name in COMMANDS}
 
 @dataclass(frozen=True, slots=True)
 class Parameter:
-    """A parameter of a fault kind.
+    """A parameter of a kind of injectable fault.
 
-    bounds: the range of a number, or of a string's length. absent: the words that describe an omitted value.
+    bounds: the allowed range of a number, or of a string's length. absent: the text that stands for the value in a
+    fault's description if the parameter is omitted.
     """
 
     name: str

@@ -1,1 +1,1 @@
-"""The checks of `kilonova doctor`, one module per subject. All are read-only except `boot_test`."""
+"""The health checks of `kilonova doctor`, one module per topic. All are read-only except `boot_test`."""

@@ -118,8 +118,8 @@ class _BootTest:
     def check_events(self) -> str:
         """Check that Neutron's network-changed and network-vif-plugged events reach Kilonova.
 
-        Only an event makes Kilonova show a port's new address at once, or stop waiting for a port before it polls
-        Neutron.
+        The test infers this from timing: without events, Kilonova would not show a port's new address at once, and
+        would wait for a port until it polls Neutron.
         """
         if not self._is_new_address_shown():
             raise CheckFailed("Kilonova has not learnt of a port's new address: Neutron's events do not arrive.")

@@ -21,9 +21,10 @@ from kilonova.sql.urls import mask_password
 def check(
     report: Report, closing: ExitStack, name: str, setting: str, revisions: str, opener: Callable[[], Database]
 ) -> Database | None:
-    """Check a database and return it opened; None if it is unusable.
+    """Run the health checks of one database, and return it opened; None if it is unusable.
 
-    setting: the option or command that sets its URL. revisions: the package of its migrations.
+    report: collects the results. closing: closes the database later. setting: the option or command that sets its URL.
+    revisions: the package of its migrations. opener: a function that opens it.
     """
     opened: list[Database] = []
 

@@ -24,11 +24,13 @@ _VERSION_IN_PATH: Final = re.compile(r"/v\d[\d.]*(/[^/]*)?/?$")
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """An OpenStack service whose endpoint is checked, with the API version that Kilonova needs.
+    """An OpenStack service whose endpoint `kilonova doctor` checks, with the API version that Kilonova needs.
 
-    name: also the name of its option group. least: the minimum API version. probe: a cheap path that needs a token.
-    if_absent: the result if the service is not in the catalog; None reports nothing. wanted: a recommended later
-    version, and the feature that needs it.
+    name: the service's name, which is also its configuration group. least: the minimum API version. wanted: a
+    recommended later version, and the feature that needs it.
+
+    probe: a cheap API path that needs a token. if_absent: the check's result if the service is not in the catalog; None
+    reports nothing.
     """
 
     name: str
@@ -70,7 +72,10 @@ class _ServiceClient:
 def check(
     report: Report, conf: Any, users: ServiceUsers, logged_in: set[str], used: Collection[str]
 ) -> dict[str, RestClient]:
-    """Check the endpoint of each used service whose user can log in; return the working clients by service name."""
+    """Check the API endpoints of the OpenStack services in use, and return the working clients by service name.
+
+    A service is skipped unless its service user is among those that could log in (`logged_in`).
+    """
     working: dict[str, RestClient] = {}
     embedded: list[str] = []
     for service in (candidate for candidate in SERVICES if candidate.name in used):

@@ -1,4 +1,4 @@
-"""Runs checks, each within a time limit, and collects their findings."""
+"""Runs the health checks of `kilonova doctor`, each within a time limit, and collects their results."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from kilonova.sql import connectivity
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The result of one check. fix: the setting or command that corrects it; None after a success."""
+    """The result of one health check of `kilonova doctor`.
+
+    fix: the setting or command that corrects the problem; None if the check passed.
+    """
 
     check: str
     result: Result
@@ -48,11 +51,11 @@ class Report:
 
     @property
     def result(self) -> Result:
-        """The worst result so far."""
+        """The most severe result of the health checks that have run so far."""
         return max((finding.result for finding in self.findings), default=Result.SUCCESS)
 
     def add(self, finding: Finding) -> bool:
-        """Record a finding. Return False if it is a failure, so that the caller can skip dependent checks."""
+        """Record a health check's result. Return False if it failed, so that the caller can skip dependent checks."""
         self.findings.append(finding)
         self.on_finding(finding)
         return finding.result != Result.FAILURE
@@ -83,7 +86,7 @@ def run_check(name: str, fix: str, probe: Callable[[], str]) -> Finding:
 
 
 def format_error(error: Exception) -> str:
-    """Format an exception as the details of a finding."""
+    """Format an exception as the detail text of a failed health check."""
     if isinstance(error, KilonovaError):
         return error.text
     if connectivity.is_database_error(error):

@@ -19,7 +19,10 @@ AUTHTOKEN: Final = "keystone_authtoken"
 
 
 def check(report: Report, conf: Any, users: ServiceUsers, used: Collection[str]) -> set[str]:
-    """Check the service users of the used services. Return the option groups whose user can log in."""
+    """Check the service users with which Kilonova calls other services.
+
+    used: the services that the configuration uses. Returns the configuration groups whose user can log in.
+    """
     clients = [group for group in SERVICES if group in used]
     groups = [group for group in (*CREDENTIALS, *clients) if has_credentials(conf, group)]
     callers = {users.find_credentials_group(group) for group in clients}

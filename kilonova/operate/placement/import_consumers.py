@@ -136,7 +136,10 @@ def _sync_consumers(target: ImportTarget, page: Sequence[Consumer]) -> dict[str,
 def _read_source_allocations(
     target: ImportTarget, source: ImportSource, ids: Mapping[int, int], local: Mapping[str, Any]
 ) -> dict[Key, tuple[Any, ...]]:
-    """Read the source's allocations as (amount, created_at, updated_at) by local key; duplicates are summed."""
+    """Read consumers' allocations from the Placement database being imported, summing duplicates.
+
+    Returns (amount, created_at, updated_at) for each allocation, keyed by its ids in the local database.
+    """
     desired: dict[Key, tuple[Any, ...]] = {}
     for consumer, provider_id, name, used, timestamps in import_source.read_allocations(source, list(local)):
         if provider_id in ids:

@@ -138,7 +138,7 @@ def _update(
 
 
 def _update_roots(target: ImportTarget, keep: Sequence[Any], local: Mapping[str, Any]) -> None:
-    """Correct the roots of kept providers, whose parent may have been deleted or moved to another tree."""
+    """Correct the root ids of local-only providers (`keep`), whose parent the import may have deleted or moved."""
     root_ids = find_roots({row.id: row.parent_id for row in local.values()})
     rows = [
         {"i": row.id, **{f"v_{name}": getattr(row, name) for name in _COMPARED}, "v_root_id": root_ids[row.id]}

@@ -62,7 +62,7 @@ class ImportTarget:
             self.done[table, action] += len(rows)
 
     def touch(self, provider_ids: Iterable[int], kind: ChangeKind = ChangeKind.PROVIDER) -> None:
-        """Add these providers to the change log, so that cached copies are reloaded."""
+        """Add these resource providers to Placement's change log, so that cached copies of them are reloaded."""
         for provider_id in provider_ids:
             self.transaction.touch(provider_id, kind)
 

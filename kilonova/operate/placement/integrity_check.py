@@ -129,7 +129,10 @@ def audit(database: Database) -> Iterator[Finding]:
 
 
 def repair(writer: Writer, finding: Finding) -> bool:
-    """Repair a finding and all others of the same provider. Return False if it cannot be repaired automatically."""
+    """Repair an inconsistency in Placement's database, and any others of the same resource provider.
+
+    Returns False if it cannot be repaired automatically.
+    """
     if not finding.key:
         return False
     others = {IDLE: _delete_idle_consumer, TREE: _repair_root, PROJECT: _recompute_project_usages}

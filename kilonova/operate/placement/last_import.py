@@ -33,10 +33,10 @@ _DROP = sa.delete(_import_marks).where(
 
 @dataclass(frozen=True)
 class ImportRecord:
-    """The objects that the last Placement import created, and the position of the change log after it.
+    """The objects that the last Placement import created, and how far Placement's change log had advanced.
 
-    names: the imported names by kind (`class`, `trait`; `provider` has uuids). transactions: the number of transactions
-    in the change log afterwards; a higher number shows later changes by others.
+    names: the imported names by kind (`class`, `trait`, and uuids for `provider`). transactions: the number of
+    transactions in the change log after the import. If the log now has more, something else has changed the database.
     """
 
     names: dict[str, set[str]]

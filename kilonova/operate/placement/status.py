@@ -28,7 +28,7 @@ from kilonova.sql.urls import mask_password
 
 
 class Result(enum.IntEnum):
-    """The result of a check. The highest one is the command's exit code."""
+    """The severity of a Placement status check's result. The highest one is the command's exit code."""
 
     SUCCESS = 0
     WARNING = 1

@@ -104,10 +104,13 @@ def _list_from_view(req: PlacementRequest, view: PlacementView) -> DatedResponse
 def _find_changes(
     req: PlacementRequest, view: PlacementView, query: CandidatesQuery
 ) -> tuple[Candidates, PlacementView, dict[str, Any]]:
-    """Search for candidates, limited to changed provider trees if the client sent `Kilonova-Changes-Since`.
+    """Search for allocation candidates, only in changed provider trees if the client asks for a delta.
 
-    Returns the candidates, the view that contains their providers, and the body fields `position` and `changed`. The
-    full result is returned instead if the changes are unknown or a limit would truncate them.
+    The client asks with the header `Kilonova-Changes-Since`. All trees are searched instead if the changes are unknown
+    or a limit would truncate them.
+
+    Returns the candidates, the in-memory view that contains their providers, and the response fields `position` and
+    `changed`.
     """
     since = req.header(CHANGES_SINCE)
     if since is None or req.api.settings.randomize or _has_sharing(view):  # a sharing provider affects other trees

@@ -97,7 +97,10 @@ def _write(req: PlacementRequest, requested: list[Claim]) -> None:
 
 
 def _look_up_ids(requested: list[Claim], view: PlacementView) -> tuple[NameTables, dict[str, int]]:
-    """Return the name tables, and the database ids of the claims' providers that are in the snapshot."""
+    """Look up database ids for the requested allocations in the in-memory copy of Placement's data (`view`).
+
+    Returns the tables that map names to ids, and the ids of those requested providers that the copy contains.
+    """
     snapshot = view.snapshot
     return view.names, {
         uuid: info.id

@@ -58,7 +58,7 @@ def _join_body(requests: Iterable[str], summaries: Iterable[bytes], members: Map
 
 
 def _to_array(candidates: Candidates) -> Rows:
-    """Return the candidates as an array with a row per candidate and a column per slot."""
+    """Return allocation candidates as a 2-D array of providers: one row each, one column per request part (slot)."""
     count, width = len(candidates.rows), len(candidates.slots)
     return np.fromiter(chain.from_iterable(candidates.rows), np.int32, count * width).reshape(count, width)
 
@@ -66,7 +66,7 @@ def _to_array(candidates: Candidates) -> Rows:
 def _encode_requests(
     candidates: Candidates, table_of_all: Rows, snapshot: ProviderSnapshot, names: NameTables
 ) -> list[str]:
-    """Encode the candidates. Those with the same pattern share a template, because they differ only in the UUIDs."""
+    """Encode allocation candidates as JSON. Candidates that differ only in provider UUIDs share a template."""
     encoded = [""] * len(table_of_all)
     for positions in _group_positions(_compute_pattern_ids(table_of_all)):
         table = table_of_all[positions]
@@ -94,7 +94,10 @@ def _group_positions(numbers: Ints) -> list[list[int]]:
 
 
 def _compute_pattern_ids(table: Rows) -> Ints:
-    """Return a number for each candidate; candidates have the same number exactly if they have the same pattern."""
+    """Number the allocation candidates by pattern: which parts of the request share a resource provider.
+
+    Two candidates get the same number exactly if they have the same pattern.
+    """
     if table.shape[1] > _MAX_SLOTS_BY_NUMBER:
         seen: dict[Pattern, int] = {}
         return np.array([seen.setdefault(_compute_pattern(rows)[0], len(seen)) for rows in table.tolist()], np.int64)
@@ -156,7 +159,10 @@ def _compute_pattern(rows: Sequence[int]) -> tuple[Pattern, list[int]]:
 
 
 def _sum_by_provider(slots: Sequence[Slot], pattern: Pattern, names: NameTables) -> list[dict[str, int]]:
-    """Return the amounts by class for each provider of the pattern, added up over its slots."""
+    """Return the amounts by resource class that an allocation candidate takes from each of its providers.
+
+    slots: the parts of the request. pattern: which provider serves each slot.
+    """
     amounts: list[dict[str, int]] = [{} for _ in set(pattern)]
     for number, slot in zip(pattern, slots, strict=True):
         for class_id, amount in slot.needs:
@@ -166,7 +172,10 @@ def _sum_by_provider(slots: Sequence[Slot], pattern: Pattern, names: NameTables)
 
 
 def _build_template(slots: Sequence[Slot], pattern: Pattern, names: NameTables) -> str:
-    """Return an encoded candidate with the placeholder `<n>` for the UUID of the pattern's n-th provider."""
+    """Return an allocation candidate as JSON, with the placeholder `<n>` for the UUID of its n-th provider.
+
+    slots: the parts of the request. pattern: which provider serves each slot.
+    """
     allocations = {
         f"<{n}>": {"resources": resources}
         for n, resources in enumerate(_sum_by_provider(slots, pattern, names))
@@ -181,7 +190,10 @@ def _build_template(slots: Sequence[Slot], pattern: Pattern, names: NameTables) 
 
 
 def _select_summary_rows(table: Rows, snapshot: ProviderSnapshot, whole_trees: bool) -> list[int]:
-    """Return the rows to summarize: those in candidates, or with `whole_trees` all rows of their trees."""
+    """Return the snapshot rows of the providers to list in the response's `provider_summaries`.
+
+    These are the candidates' providers or, with `whole_trees`, all providers of their trees.
+    """
     used = np.zeros(len(snapshot), np.bool_)
     used[table] = True
     if whole_trees and not snapshot.flat:

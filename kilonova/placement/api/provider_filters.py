@@ -1,4 +1,7 @@
-"""The query filters of GET /resource_providers. Resource, trait and aggregate filters use the snapshot."""
+"""The query filters of GET /resource_providers.
+
+Resource, trait and aggregate filters are evaluated on the in-memory snapshot of the providers.
+"""
 
 from __future__ import annotations
 

@@ -1,10 +1,12 @@
 """Finds allocation candidates in one large provider tree, by a lazy depth-first search with a step budget.
 
-The search assigns each slot of the request to a provider, starting with the slots that have the fewest eligible
-providers. The amounts assigned so far are tracked, so an assignment that exceeds an inventory is never extended. States
-that led to no candidate are memoised, which avoids repeating the search for each permutation of equal groups. The
-search does not recurse, because a request may have more slots than Python has stack frames. `search_space` defines
-scopes and anchors, and `request` defines slots.
+A "slot" is a part of the request that one provider must serve. A "scope" is a provider tree plus its sharing providers;
+the tree's root is the "anchor".
+
+The search assigns each slot to a provider, starting with the slots that have the fewest eligible providers. An
+assignment that exceeds an inventory is never extended. States that led to no candidate are memoised, which avoids
+repeating the search for each permutation of equal groups. The search does not recurse, because a request may have more
+slots than Python has stack frames.
 """
 
 from __future__ import annotations
@@ -27,9 +29,9 @@ _ITEMS_PER_STEP = 16
 
 @dataclass(slots=True)
 class Budget:
-    """The remaining search budget of a request.
+    """The remaining effort that the search for allocation candidates may spend on one request.
 
-    left: steps; each provider tried costs one. memo: total size of the failed states that may still be memoised.
+    left: remaining steps; each provider tried costs one. memo: remaining room for memoising dead-end search states.
     """
 
     left: int
@@ -37,9 +39,10 @@ class Budget:
 
 
 def search_scope(problem: SearchSpace, tree: int, budget: Budget) -> Iterator[Assignment | None]:
-    """Yield the candidates in the scope of one anchor (by index), until the budget is spent.
+    """Yield the allocation candidates of one provider tree and its sharing providers, until the budget is spent.
 
-    Yields None after many steps without a candidate, so that the caller can run the searches of other scopes.
+    tree: the tree's index in the search space `problem`. Yields None after many steps without a candidate, so that the
+    caller can switch to other trees.
     """
     order = sorted(range(len(problem.slots)), key=lambda n: int(problem.count[n][tree]))
     search = _Search(problem, tree, order, budget)
@@ -49,7 +52,11 @@ def search_scope(problem: SearchSpace, tree: int, budget: Budget) -> Iterator[As
 
 
 class _Search:
-    """The search of one scope. `depth` is an index into its slots, which are ordered by their number of options."""
+    """A depth-first search for allocation candidates in one provider tree and its sharing providers.
+
+    It assigns a provider to each part (slot) of the request, beginning with the slots that have the fewest options.
+    `depth` is an index into that order.
+    """
 
     def __init__(self, problem: SearchSpace, tree: int, order: list[int], budget: Budget) -> None:
         self._problem, self._order, self._budget = problem, order, budget
@@ -73,7 +80,7 @@ class _Search:
         self._last_unsuffixed = max((n for n, slot in enumerate(self._slots) if not slot.suffix), default=-1)
 
     def is_impossible(self) -> bool:
-        """Return whether the scope clearly has no candidate, without searching it.
+        """Return whether a quick check, without a search, shows that the provider tree has no allocation candidate.
 
         That is so if it has too few providers for isolated groups, lacks a required trait, or has too little free
         capacity.
@@ -99,7 +106,11 @@ class _Search:
         return any(self._exceeds(class_id, amounts, options[class_id]) for class_id, amounts in requested.items())
 
     def _exceeds(self, class_id: int, amounts: list[int], rows: set[int]) -> bool:
-        """Return whether the amounts cannot fit the providers, by their sum or by their count at the smallest size."""
+        """Return whether the requested amounts of a resource class clearly cannot fit into the providers `rows`.
+
+        Either their sum is too large, or there are more amounts than the providers could hold even at the smallest
+        size.
+        """
         limit, smallest = self._problem.limits[class_id], min(amounts)
         limits = [int(limit[row]) for row in rows]
         return sum(limits) < sum(amounts) or sum(most // smallest for most in limits) < len(amounts)
@@ -149,7 +160,7 @@ class _Search:
         return tuple(packing)
 
     def _get_state_key(self, depth: int) -> tuple[object, ...]:
-        """Return the part of the current assignment on which the slots from `depth` on depend."""
+        """Return a memoisation key for the search state: the earlier choices that affect steps from `depth` on."""
         used = frozenset(
             (key, amount) for key, amount in self._used.items() if amount and self._last_use[key[1]] >= depth
         )
@@ -159,7 +170,7 @@ class _Search:
         return depth, used, occupied, traits, trees, self._subtrees.get_state_key(depth)
 
     def _remember_failure(self, depth: int) -> None:
-        """Remember that the current assignment of the slots before `depth` leads to no candidate."""
+        """Memoise that the providers chosen before this search depth lead to no allocation candidate."""
         state = self._get_state_key(depth)
         self._budget.memo -= sum(len(part) for part in state if isinstance(part, frozenset | tuple)) + 1
         if self._budget.memo >= 0:
@@ -168,7 +179,10 @@ class _Search:
     # -- one slot on one row --------------------------------------------------------------------------------------
 
     def _place(self, depth: int, row: int) -> bool:
-        """Assign a provider row to the slot at `depth`; return False and change nothing if it conflicts."""
+        """Assign the provider `row` to the request part (slot) at this search depth.
+
+        Returns False and changes nothing if that conflicts with earlier choices.
+        """
         if self._isolated[depth] and row in self._occupied:
             return False
         if not self._problem.query.nested and not self._is_tree_free(row):
@@ -206,7 +220,7 @@ class _Search:
         self._subtrees.unplace(depth)
 
     def _is_tree_free(self, row: int) -> bool:
-        """Return whether no other provider of the row's tree is in use."""
+        """Return whether the partial candidate uses no other provider from the same tree as the provider `row`."""
         return self._row_of_tree.get(self._get_root(row), row) == row
 
     def _get_root(self, row: int) -> int:

@@ -11,7 +11,7 @@ from kilonova.placement.candidates.snapshot import ProviderRecord, ProviderSnaps
 
 
 def extract_trees(snapshot: ProviderSnapshot, roots: Iterable[str]) -> ProviderSnapshot:
-    """Return a snapshot of only the trees with these root UUIDs. Unknown roots are ignored."""
+    """Return a copy of the provider snapshot with only the trees of these root UUIDs; unknown ones are ignored."""
     rows = [row for uuid in roots if (row := snapshot.row_of_uuid.get(uuid)) is not None]
     return snapshot_update.build(
         _to_record(snapshot, member) for row in rows for member in range(row, row + int(snapshot.subtree_size[row]))

@@ -59,8 +59,9 @@ class Slot:
 
 @dataclass(frozen=True, slots=True)
 class Candidates:
-    """The result of a search. rows: for each candidate, the snapshot row of the provider that serves each slot.
+    """The result of a search for allocation candidates.
 
+    rows: for each candidate, the provider (as its index in the snapshot) that serves each part of the request.
     truncated: the search stopped at its maximum effort or result size, so there may be more candidates.
     """
 
@@ -70,7 +71,10 @@ class Candidates:
 
 
 def make_slots(query: Query) -> tuple[Slot, ...]:
-    """Divide a request into slots, in the order of its groups."""
+    """Split an allocation candidates query into slots, the parts that a single provider must each serve.
+
+    The slots are in the order of the request groups.
+    """
     slots: list[Slot] = []
     for n, group in enumerate(query.groups):
         if group.suffix:

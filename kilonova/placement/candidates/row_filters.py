@@ -1,4 +1,4 @@
-"""Vectorized filters: the rows of a snapshot that satisfy the conditions of a slot or a request group."""
+"""Vectorized filters that select the resource providers (rows of the snapshot) that meet a request's conditions."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ _NONE = np.zeros(0, np.int32)
 
 
 def find_fitting(snapshot: ProviderSnapshot, class_id: int, amount: int) -> Rows:
-    """Return the rows that can allocate this amount of a class, given free capacity, min/max unit and step size."""
+    """Return the providers (snapshot rows) that can allocate this amount of a resource class.
+
+    Checks the free capacity, min_unit, max_unit and step_size.
+    """
     column = snapshot.columns.get(class_id)
     if column is None:
         return _NONE
@@ -29,7 +32,10 @@ def find_fitting(snapshot: ProviderSnapshot, class_id: int, amount: int) -> Rows
 
 
 def find_eligible(snapshot: ProviderSnapshot, slot: Slot, allowed: Mask | None) -> Rows:
-    """Return the allowed rows that could serve a slot on its own; all allowed rows if it needs no resources."""
+    """Return the providers (snapshot rows) in `allowed` that have the resources for one part of a request.
+
+    slot: that part. If it needs no resources, all allowed providers are returned.
+    """
     if not slot.needs:
         return np.nonzero(snapshot.alive if allowed is None else allowed & snapshot.alive)[0].astype(np.int32)
     rows = find_fitting(snapshot, *slot.needs[0])
@@ -41,9 +47,10 @@ def find_eligible(snapshot: ProviderSnapshot, slot: Slot, allowed: Mask | None) 
 
 
 def mask_allowed_rows(snapshot: ProviderSnapshot, group: RequestGroup, *, skip_required: bool) -> Mask | None:
-    """Return the rows that satisfy a group's conditions on traits, aggregates and tree; None if it has no conditions.
+    """Return a mask of the providers that meet a request group's conditions on traits, aggregates and tree.
 
-    skip_required: leave out the required traits, because the group's providers may have them jointly.
+    Returns None if the group has no such conditions. skip_required: ignore the required traits, because several
+    providers may satisfy them together.
     """
     masks: list[Mask] = []
     if not skip_required:
@@ -59,7 +66,7 @@ def mask_allowed_rows(snapshot: ProviderSnapshot, group: RequestGroup, *, skip_r
 
 
 def mask_allowed_roots(snapshot: ProviderSnapshot, query: Query) -> Mask | None:
-    """Return the rows whose root provider satisfies `root_required`; None without that condition."""
+    """Return a mask of the providers whose root satisfies the query's `root_required`; None if it has none."""
     masks = [_mask_traits(snapshot, (trait,)) for trait in query.root_required]
     if query.root_forbidden:
         masks.append(~_mask_traits(snapshot, query.root_forbidden))
@@ -68,12 +75,12 @@ def mask_allowed_roots(snapshot: ProviderSnapshot, query: Query) -> Mask | None:
 
 
 def mask_any_trait(snapshot: ProviderSnapshot, traits: Iterable[int]) -> Mask:
-    """Return the rows that have at least one of the traits."""
+    """Return a mask of the resource providers that have at least one of the traits."""
     return _mask_traits(snapshot, traits)
 
 
 def mask_any_aggregate(snapshot: ProviderSnapshot, aggregates: Iterable[str], *, through_root: bool) -> Mask:
-    """Return the rows in at least one of the aggregates.
+    """Return a mask of the resource providers that are in at least one of the aggregates.
 
     through_root: a provider is also in the aggregates of its root.
     """

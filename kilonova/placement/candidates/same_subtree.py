@@ -1,8 +1,8 @@
-"""Checks `same_subtree` conditions during a search.
+"""Checks `same_subtree` conditions during a search for allocation candidates.
 
-Such a condition lists groups, one of whose providers must be an ancestor of all the others' (or the same provider).
-Rows are in pre-order, so this holds exactly if the last of the chosen rows is in the subtree of the first. It is
-therefore enough to know the first and the last row of each condition.
+Such a condition lists request groups. The provider of one group must be an ancestor of, or the same as, the providers
+of all the others. Providers are numbered (as rows) in pre-order, so this holds exactly if the highest chosen row is in
+the subtree of the lowest. It is therefore enough to track these two rows for each condition.
 """
 
 from __future__ import annotations
@@ -13,7 +13,10 @@ from kilonova.placement.candidates.search_space import SearchSpace
 
 
 class SubtreeConditions:
-    """The same_subtree conditions of one search. `suffixes` and `rows` are in the order in which it assigns slots."""
+    """The `same_subtree` conditions of a query, tracked while a depth-first search chooses providers.
+
+    suffixes, rows: for each search depth, the request group's suffix and the eligible providers.
+    """
 
     def __init__(self, problem: SearchSpace, suffixes: Sequence[str], rows: Sequence[Sequence[int]]) -> None:
         self._size, self._parent = problem.snapshot.subtree_size, problem.snapshot.parent
@@ -38,11 +41,14 @@ class SubtreeConditions:
             self._at_depth.setdefault(n, []).append(condition)
 
     def count(self, depth: int) -> int:
-        """Return the number of same_subtree conditions that include the slot at this search depth."""
+        """Return the number of `same_subtree` conditions on the request group that is assigned at this search depth."""
         return len(self._at_depth.get(depth, ()))
 
     def place(self, depth: int, row: int) -> bool:
-        """Record a slot's provider row; return False and change nothing if a condition becomes unsatisfiable."""
+        """Record that the search chose the provider `row` at this depth.
+
+        Returns False and changes nothing if a `same_subtree` condition could then no longer be met.
+        """
         conditions = self._at_depth.get(depth)
         if conditions is None:
             return True
@@ -58,19 +64,22 @@ class SubtreeConditions:
         return True
 
     def unplace(self, depth: int) -> None:
-        """Remove the provider row that `place` recorded for the slot at this search depth."""
+        """Undo `place`: forget the provider that the search chose at this depth, when it backtracks."""
         for condition in self._at_depth.get(depth, ()):
             condition.ranges.pop()
 
     def get_state_key(self, depth: int) -> tuple[tuple[int, int] | None, ...]:
-        """Return the part of the current state on which the slots from `depth` on depend."""
+        """Return a memoisation key: the state of the `same_subtree` conditions that matters from this depth on."""
         return tuple(
             condition.ranges[-1] if condition.ranges and condition.last_depth >= depth else None
             for condition in self._conditions
         )
 
     def _has_top(self, first: int, last: int, possible_tops: frozenset[int]) -> bool:
-        """Return whether the first row, or a row that can still be chosen, is an ancestor of rows first to last."""
+        """Return whether the providers from row `first` to row `last` can have a common ancestor in the candidate.
+
+        The ancestor must be `first` itself, or one of `possible_tops`, the providers that the search can still choose.
+        """
         if last < first + self._size[first]:
             return True
         above = int(self._parent[first]) if possible_tops else -1
@@ -82,10 +91,11 @@ class SubtreeConditions:
 
 
 class _SubtreeCondition:
-    """One same_subtree condition.
+    """The search state of one `same_subtree` condition of an allocation candidates query.
 
-    last_depth: the depth of its last slot. possible_tops: by depth, the rows with children that later slots may get.
-    ranges: a stack of (first, last) row, with an entry for each of its slots that has a row.
+    last_depth: the search depth at which its last request group is assigned. possible_tops: by depth, the providers
+    with children that can still be chosen. ranges: a stack of the lowest and highest chosen provider row, with one
+    entry per assigned group.
     """
 
     __slots__ = ("last_depth", "possible_tops", "ranges")

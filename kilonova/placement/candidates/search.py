@@ -1,8 +1,11 @@
 """The entry point of the allocation candidates search, which chooses a strategy for each provider tree.
 
-Single providers that can serve the whole request are found with vector operations, candidates of several providers by a
-join of all small scopes (`vectorised_join`) and a search of each large one (`backtracking`). min_unit and step_size
-apply to each slot; the free amount and max_unit apply to the sum of a provider's slots.
+Single providers that can serve the whole request are found with vector operations. Candidates with several providers
+are found by one join over all small trees (`vectorised_join`), and by a depth-first search of each large tree
+(`backtracking`).
+
+min_unit and step_size apply to each part (slot) of the request; the free amount and max_unit apply to the sum of the
+slots that a provider serves.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ MAX_CELLS = 500_000
 
 
 def find(snapshot: ProviderSnapshot, query: Query, *, sharing: int | None = None) -> Candidates:
-    """Find all candidates for a request, or `limit` of them, in the order of the snapshot's rows.
+    """Find the allocation candidates for a query, up to its `limit`, in the order of the snapshot's providers.
 
     sharing: the id of the trait MISC_SHARES_VIA_AGGREGATE; None if it does not exist.
     """
@@ -74,7 +77,10 @@ def find_sharing_rows(snapshot: ProviderSnapshot, sharing: int | None) -> Rows:
 def _find_single_providers(
     snapshot: ProviderSnapshot, query: Query, slots: tuple[Slot, ...], only: Mask | None
 ) -> Rows:
-    """Return the rows (among `only`, if given) that can serve all slots."""
+    """Return the providers (snapshot rows) that can serve the whole request alone.
+
+    only: if given, limits the search to these providers.
+    """
     if query.isolate and sum(1 for slot in slots if slot.suffix) > 1:
         return np.zeros(0, np.int32)
     allowed = only
@@ -127,7 +133,7 @@ def _search_trees(
 
 
 def _mask_isolated_roots(snapshot: ProviderSnapshot, shared: Rows, links: SharingLinks) -> Mask:
-    """Return the roots without children that no sharing provider serves and that do not share."""
+    """Return a mask of the standalone providers: roots with no children that neither share nor are shared with."""
     single: Mask = np.asarray(snapshot.alive & (snapshot.subtree_size == 1) & (snapshot.parent < 0))
     single[shared] = False
     single[links.anchors] = False
@@ -135,7 +141,10 @@ def _mask_isolated_roots(snapshot: ProviderSnapshot, shared: Rows, links: Sharin
 
 
 def _iter_candidates(problem: SearchSpace, budget: Budget, limit: int) -> Iterator[Assignment]:
-    """Yield the candidates of all scopes; with a limit and `breadth`, one of each scope in turn."""
+    """Yield the allocation candidates of all provider trees.
+
+    If the query has a limit and `breadth`, takes one candidate from each tree in turn.
+    """
     is_small = vectorised_join.is_small(problem)
     small = np.nonzero(is_small)[0]
     searches = _start_searches(problem, np.nonzero(~is_small)[0], budget)
@@ -148,7 +157,7 @@ def _iter_candidates(problem: SearchSpace, budget: Budget, limit: int) -> Iterat
 
 
 def _start_searches(problem: SearchSpace, trees: Ints, budget: Budget) -> Iterator[CandidateStream]:
-    """Start a search of each scope, until the budget is spent."""
+    """Start a depth-first search for candidates in each of these provider trees, until the budget is spent."""
     for tree in trees.tolist():
         if budget.left < 0:
             return
@@ -156,7 +165,7 @@ def _start_searches(problem: SearchSpace, trees: Ints, budget: Budget) -> Iterat
 
 
 def _iter_joined(problem: SearchSpace, small: Ints, budget: Budget) -> Iterator[tuple[Ints, Rows]]:
-    """Yield the joined batches of the small scopes, until the budget is spent."""
+    """Yield batches of candidates from the vectorised join of the small provider trees, within the budget."""
     for scope, table in vectorised_join.iter_chunks(problem, small):
         budget.left -= table.size // _CELLS_PER_STEP
         yield scope, table
@@ -165,9 +174,9 @@ def _iter_joined(problem: SearchSpace, small: Ints, budget: Budget) -> Iterator[
 
 
 def _iter_rounds(problem: SearchSpace, small: Ints, budget: Budget, limit: int) -> Iterator[Rows]:
-    """Yield the candidates of the small scopes in rounds: the first of each scope, then the second of each, and so on.
+    """Yield the candidates of the small provider trees in rounds: each tree's first, then its second, and so on.
 
-    Scopes are joined only until there are `most` different candidates in the first round.
+    Further trees are joined only until the first round has `limit` different candidates.
     """
     scopes: list[Ints] = []
     tables: list[Rows] = []
@@ -190,9 +199,10 @@ def _iter_rounds(problem: SearchSpace, small: Ints, budget: Budget, limit: int) 
 
 
 def _alternate(rounds: Iterator[Rows], searches: Iterator[CandidateStream]) -> Iterator[Assignment]:
-    """Alternate between the scopes: each round has a round of the small scopes, then one candidate of each search.
+    """Interleave allocation candidates: one from each small provider tree, then one from each large tree.
 
-    A search also loses its turn if it finds nothing for a while. Searches start when they are first needed.
+    rounds: the small trees' candidates, by round. searches: the large trees' searches, which start when first needed. A
+    search that finds nothing for a while loses its turn.
     """
     ready: Rows | None = next(rounds, None)
     started: list[CandidateStream] = []
@@ -214,7 +224,10 @@ def _alternate(rounds: Iterator[Rows], searches: Iterator[CandidateStream]) -> I
 
 
 def _run_in_sequence(searches: Iterator[CandidateStream]) -> Iterator[Assignment]:
-    """Finish each search before the next one; a search that finds nothing for a while continues after the others."""
+    """Yield the allocation candidates of each provider tree's search in turn, finishing one before the next.
+
+    A search that finds nothing for a while is put off until after the others.
+    """
     turn: Iterable[CandidateStream] = searches
     while True:
         waiting: list[CandidateStream] = []

@@ -1,8 +1,7 @@
-"""Prepares a candidate search: finds the rows of the snapshot that are eligible for each slot of the request.
+"""Prepares a search for allocation candidates: finds the eligible providers for each part (slot) of the request.
 
-A candidate never combines arbitrary providers. It stays in the scope of one anchor: the anchor is the root of a
-provider tree, and its scope consists of that tree and the sharing providers that serve it, which are those in an
-aggregate that any provider of the tree is a member of.
+All providers of a candidate come from one "scope": a provider tree plus the sharing providers that are in an aggregate
+with any provider of that tree. The tree's root is called the scope's "anchor".
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ MAX_PAIRS = 1 << 23
 
 @dataclass(frozen=True, slots=True)
 class SharingLinks:
-    """Parallel arrays that pair each sharing provider's row with the root (anchor) of each other tree it serves."""
+    """Which provider trees each sharing provider serves, as parallel arrays of provider and tree root rows."""
 
     rows: Rows
     anchors: Rows
@@ -31,14 +30,17 @@ class SharingLinks:
 
 @dataclass(frozen=True, slots=True)
 class SearchSpace:
-    """The search space of a candidates query: the providers (snapshot rows) eligible for each slot in each scope.
+    """The providers that are eligible for each part (slot) of an allocation candidates query, per provider tree.
 
-    The eligible rows of slot `s` for `anchors[t]` are `rows[s][start[s][t] : start[s][t] + count[s][t]]`.
+    Providers are given as snapshot rows, and `anchors` are the trees' roots. The eligible providers for slot `s` in
+    tree `t` are `rows[s][start[s][t] : start[s][t] + count[s][t]]`. truncated: some trees were left out.
 
-    limits: for each class that several slots request, by row: the amount that one candidate can allocate, which is the
-    lesser of the free amount and max_unit. joint_traits: the sets of required traits of the unsuffixed group; its
-    providers together need a trait of each. A set is a list of (word, mask). truncated: some anchors were left out.
-    traits_met: a cache, by row, of the sets that the row satisfies, as bits.
+    limits: for each resource class that several slots request, the most that one candidate can take from each provider:
+    the lesser of its free amount and max_unit.
+
+    joint_traits: the unsuffixed group's sets of required traits, each as a list of (word, bit mask); the group's
+    providers together need one trait of each set. traits_met: a cache of the sets that each provider satisfies, as
+    bits.
     """
 
     snapshot: ProviderSnapshot
@@ -54,7 +56,7 @@ class SearchSpace:
     traits_met: dict[int, int] = field(default_factory=dict)
 
     def get_options(self, slot: int, tree: int) -> list[int]:
-        """Return the rows that are eligible for a slot in one scope."""
+        """Return the providers (snapshot rows) that can serve one part of the request (`slot`) for a provider tree."""
         start = int(self.start[slot][tree])
         eligible: list[int] = self.rows[slot][start : start + int(self.count[slot][tree])].tolist()
         return eligible
@@ -84,9 +86,10 @@ def build_search_space(
     links: SharingLinks,
     candidates: Mask,
 ) -> SearchSpace:
-    """Build the search space: the eligible rows among `candidates`, and the trees that can serve every slot.
+    """Find the eligible providers for each part (slot) of a request, and the trees that can serve all parts.
 
-    If the result would exceed MAX_PAIRS, only as many trees are kept as the search budget allows to examine.
+    candidates: the providers to consider. If the result would exceed MAX_PAIRS, it keeps only as many trees as the
+    search budget can examine.
     """
     complete = candidates & (snapshot.root == np.arange(len(snapshot)))
     allowed = row_filters.mask_allowed_roots(snapshot, query)
@@ -132,7 +135,7 @@ def _iter_eligible_by_slot(
     links: SharingLinks,
     candidates: Mask,
 ) -> Iterator[tuple[Rows, SharingLinks]]:
-    """Yield, for each slot, its eligible rows and the links of the sharing providers among them."""
+    """Yield the eligible providers for each part (slot) of a request, with the trees that sharing ones serve."""
     mask: Mask | None = None
     group = -1
     for slot in slots:
@@ -149,7 +152,7 @@ def _filter_links(links: SharingLinks, mask: Mask) -> SharingLinks:
 
 
 def _mask_anchors(snapshot: ProviderSnapshot, own: Rows, served: SharingLinks) -> Mask:
-    """Return the anchors whose scope contains at least one of these rows."""
+    """Return a mask of the tree roots that can use one of the given providers, as their own or through sharing."""
     mask = np.zeros(len(snapshot), np.bool_)
     mask[snapshot.root[own]] = True
     mask[served.anchors] = True
@@ -157,7 +160,7 @@ def _mask_anchors(snapshot: ProviderSnapshot, own: Rows, served: SharingLinks) -
 
 
 def _mask_trees(snapshot: ProviderSnapshot, anchors: Rows) -> Mask:
-    """Return the rows of the anchors' trees."""
+    """Return a mask of all providers in the trees whose roots are `anchors`."""
     mask = np.zeros(len(snapshot), np.bool_)
     mask[anchors] = True
     return mask[snapshot.root]
@@ -174,7 +177,10 @@ def _build_joint_traits(snapshot: ProviderSnapshot, query: Query) -> list[list[t
 
 
 def _pair_with_anchors(snapshot: ProviderSnapshot, rows: Rows, served: SharingLinks) -> tuple[Rows, Rows]:
-    """Return (anchor, row) pairs sorted by anchor, with a tree's own rows before its sharing providers' rows."""
+    """Pair each provider row with the root of every tree that can use it, sorted by root.
+
+    A tree's own providers come before its sharing providers.
+    """
     owners = snapshot.root[rows]
     if len(served.rows):
         owners = np.concatenate([owners, served.anchors])
@@ -196,7 +202,7 @@ def _compute_limits(snapshot: ProviderSnapshot, slots: tuple[Slot, ...]) -> dict
 
 
 def sum_contended_classes(slots: tuple[Slot, ...]) -> dict[int, int]:
-    """Return the total amount of each class that more than one slot requests."""
+    """Return the total amount of each resource class that several parts (slots) of a request ask for."""
     amounts_of: dict[int, list[int]] = {}
     for slot in slots:
         for class_id, amount in slot.needs:
@@ -205,7 +211,7 @@ def sum_contended_classes(slots: tuple[Slot, ...]) -> dict[int, int]:
 
 
 def _mask_allowed(snapshot: ProviderSnapshot, group: RequestGroup, shared: Rows) -> Mask | None:
-    """Return the rows that satisfy a group's conditions, except the traits that its providers may have jointly.
+    """Return a mask of the providers that meet a request group's conditions, except jointly required traits.
 
     For sharing providers, member_of of the unsuffixed group applies to the provider itself, not to its root.
     """

@@ -58,7 +58,10 @@ class ProviderInfo:
 
 @dataclass(frozen=True, slots=True)
 class InventoryColumn:
-    """The inventories of one resource class: `rows` in ascending order, and their values. free = capacity - used."""
+    """All providers' inventories of one resource class, as parallel arrays.
+
+    rows: the providers' indexes in the snapshot, ascending. free: capacity minus used.
+    """
 
     rows: Rows
     capacity: Ints

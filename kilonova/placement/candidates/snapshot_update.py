@@ -1,7 +1,7 @@
-"""Derives a new snapshot from an old one and the changed providers.
+"""Derives a new in-memory snapshot of the resource providers from an old one and the changed providers.
 
-Providers whose tree keeps its shape are updated in their rows; other changed trees are appended, and their old rows
-become dead.
+If a provider tree keeps its shape, its providers keep their rows (array positions). Otherwise the tree is appended in
+new rows, and its old rows are marked as unused ("dead").
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ def replace_trees(
 
 
 def _edit_in_place(old: ProviderSnapshot, edited: dict[int, ProviderRecord]) -> ProviderSnapshot:
-    """Return a snapshot with the same rows, of which those in `edited` have new records."""
+    """Return a copy of a provider snapshot in which the providers in `edited` have new data but the same rows."""
     by_id = {record.id: record for record in edited.values()}
     info, summaries, generation = old.info.copy(), old.encoded_summaries.copy(), old.generation.copy()
     for row, record in edited.items():
@@ -305,7 +305,7 @@ def _update_column(
 
 
 def _replace_values(old: InventoryColumn, positions: Ints, block: Ints) -> InventoryColumn:
-    """Return a column for the same rows, with the values of `block` at `positions`."""
+    """Return a copy of a resource class's inventory arrays, with the values of `block` at `positions`."""
     parts = [part.copy() for part in (old.capacity, old.used, old.min_unit, old.max_unit, old.step_size)]
     for n, part in enumerate(parts, 1):
         part[positions] = block[:, n]

@@ -1,8 +1,8 @@
 """Finds allocation candidates in many small provider trees at once, with a vectorised join.
 
-The join combines the eligible providers of each slot in one table, which is cheaper than a separate search of each
-scope. After each slot, rows that violate a condition are removed before the next slot is joined. `search_space` defines
-scopes, and `request` defines slots.
+A "slot" is a part of the request that one provider must serve. The join combines the eligible providers of each slot in
+one table, which is cheaper than a separate search of each tree. After each slot, combinations that violate a condition
+are removed before the next slot is joined.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ def is_small(problem: SearchSpace) -> Mask:
 
 
 def count_combinations(problem: SearchSpace) -> Ints:
-    """Return, per scope, the number of ways to choose a provider for each slot; capped at 2**40 against overflow."""
+    """Return, per provider tree, the number of ways to choose a provider for each part of the request.
+
+    The numbers are capped at 2**40 to prevent overflow.
+    """
     product = np.ones(len(problem.anchors), np.int64)
     for count in problem.count:
         product = np.minimum(product * count, 1 << 40)
@@ -40,9 +43,10 @@ def count_combinations(problem: SearchSpace) -> Ints:
 
 
 def iter_chunks(problem: SearchSpace, trees: Ints) -> Iterator[tuple[Ints, Rows]]:
-    """Join the scopes `trees` (indexes of anchors) in batches of limited size, and yield each batch's candidates.
+    """Find the allocation candidates of the provider trees `trees` by joins, and yield them in batches.
 
-    Yields (scope of each candidate in ascending order, table with a row per candidate and a column per slot).
+    trees: indexes into `problem.anchors`. A batch has a limited size. It is a pair: each candidate's tree, in ascending
+    order, and a table of providers with a row per candidate and a column per part (slot) of the request.
     """
     sizes = np.cumsum(count_combinations(problem)[trees])
     start = 0
@@ -76,7 +80,10 @@ def _join(problem: SearchSpace, trees: Ints) -> tuple[Ints, Rows]:
 
 
 def _check_slot(problem: SearchSpace, n: int, chosen: list[Rows], rows: Rows) -> Mask | None:
-    """Return a mask of the `rows` that can serve slot `n` given the earlier slots; None if no condition applies."""
+    """Return a mask of the providers (`rows`) that can serve part `n` of the request, given those `chosen`.
+
+    Returns None if no condition applies.
+    """
     slot, fits = problem.slots[n], None
     for before in range(n):
         other = problem.slots[before]
