@@ -94,9 +94,9 @@ def _group_positions(numbers: Ints) -> list[list[int]]:
 
 
 def _compute_pattern_ids(table: Rows) -> Ints:
-    """Number the allocation candidates by pattern: which parts of the request share a resource provider.
+    """Return an id for each allocation candidate's pattern: which parts of the request share a provider.
 
-    Two candidates get the same number exactly if they have the same pattern.
+    Two candidates get the same id exactly if they have the same pattern.
     """
     if table.shape[1] > _MAX_SLOTS_BY_NUMBER:
         seen: dict[Pattern, int] = {}

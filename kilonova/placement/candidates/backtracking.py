@@ -116,7 +116,7 @@ class _Search:
         return sum(limits) < sum(amounts) or sum(most // smallest for most in limits) < len(amounts)
 
     def run(self) -> Iterator[Assignment | None]:
-        """Yield all candidates, and None whenever the searches of other scopes should get a turn."""
+        """Yield the provider tree's allocation candidates, and None when other trees should get a turn."""
         budget, end = self._budget, len(self._slots)
         turn = _STEPS_PER_TURN + 4 * end
         position, found = [0] * end, [False] * end
