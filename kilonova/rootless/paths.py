@@ -65,7 +65,7 @@ class Layout(NamedTuple):
         return inside
 
     def clear(self) -> None:
-        """Terminate the uplink and all processes in the namespace, which destroys it, and remove the sockets."""
+        """Destroy the rootless namespace: terminate its processes and slirp4netns, and remove its sockets."""
         processes.terminate([processes.find_running(self.get_record_path("uplink"))])
         for _ in range(5):  # a member may start another while it ends
             if not (members := self.list_members()):

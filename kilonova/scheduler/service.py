@@ -219,7 +219,8 @@ class Scheduler:
     def compute_board(self, ctx: Context, message: ComputeEligibility) -> EligibilityMatrix:
         """Compute the eligibility matrix: which hosts of each aggregate accept each request.
 
-        Raises BoardBusy if another matrix is being computed, and UnknownAggregate or UnknownPlugin for an unknown name.
+        Raises EligibilityBusy if another matrix is being computed, and UnknownAggregate or UnknownPlugin for an unknown
+        name.
         """
         dry, loader = self._override_filters(message.filters)
 

@@ -50,24 +50,26 @@ class LiveMigration(Protocol):
         ...
 
     def check(self, host: str, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
-        """Check on the source that the guest can migrate to the offered destination, and return the plan.
+        """Check on the source that the guest can migrate to the prepared destination, and return the plan.
 
-        block: whether to copy local disks, which must be true exactly if the hosts do not share them; None detects it.
-        Changes nothing. Raises CannotMigrate or GuestNotFound.
+        offer: the result of `offer` on the destination. block: whether to copy local disks, which must be true exactly
+        if the hosts do not share them; None detects it. Changes nothing. Raises CannotMigrate or GuestNotFound.
         """
         ...
 
     def migrate(self, host: str, server: str, plan: Plan) -> Progress:
         """Start the transfer on the source unless it has started, and return its progress without waiting.
 
-        Raises MigrationAborted, GuestFailed or GuestNotFound if the migration has ended and the guest has not left.
-        After a switch to post-copy it always ends in the phase "left", because the destination has the newer disks;
-        `land` reports whether the guest was lost.
+        Raises MigrationAborted, GuestFailed or GuestNotFound if the migration has ended with the guest still on the
+        source.
+
+        After a switch to post-copy, the final phase is always "left" (the guest has left the source), because the
+        destination has the newer disks. `land` on the destination then reports whether the guest was lost.
         """
         ...
 
     def outgoing(self, host: str) -> Mapping[str, Phase]:
-        """Return the phase of each migration from this host that has started and not failed or been withdrawn."""
+        """Return the phase of each started outgoing migration of the host, except failed or cleaned-up ones."""
         ...
 
     def steer(self, host: str, server: str, migration: str, how: Intervention) -> None:

@@ -24,7 +24,7 @@ _JAVA: Final = "text/html, image/gif, image/jpeg"
 
 
 def describe(req: PageRequest) -> dict[str, Any]:
-    """List the APIs at this address, and say whether one-time keys are accepted."""
+    """List the APIs served at the web UI's address, and say whether one-time sign-in keys are accepted."""
     return {"services": req.api.services, "keys": req.api.owner is not None}
 
 

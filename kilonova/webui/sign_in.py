@@ -42,9 +42,12 @@ class KeySignInSettings:
 class WebUiContext:
     """The web UI's settings and its access to the identity service.
 
-    services: the APIs served at the web UI's address. consoles: URLs of the console proxies. tokens_url: returns the
-    identity service's `/auth/tokens` URL. transport: returns the transport to it for a client's address. service_user:
-    this process's service user. owner: None if one-time keys are not accepted.
+    services: the APIs served at the web UI's address. consoles: URLs of the console proxies.
+
+    tokens_url: returns the identity service's `/auth/tokens` URL. transport: returns an HTTP transport to the identity
+    service, given the browser's address. service_user: this process's service user.
+
+    owner: the settings for sign-in by one-time key; None if such keys are not accepted.
     """
 
     services: tuple[str, ...]
@@ -80,7 +83,7 @@ def by_credential(page: WebUiContext, client: str, credential: Doc) -> Doc:
 
 
 def by_key(page: WebUiContext, client: str, host: str, key: str) -> Doc:
-    """Sign in as administrator with a one-time key; return the session with the next key.
+    """Sign in as administrator with a one-time key; return the session, which includes a new one-time key.
 
     The web UI uses the next key to replace a token that has become invalid. host: the request's Host header, which must
     be a loopback name to prevent DNS rebinding. Raises KeyRefused if the key or the host is not accepted.

@@ -40,8 +40,10 @@ class CellZeroMissing(Unavailable):
 def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     """Assemble a conductor process.
 
-    It runs the workflows of its cell, if `[database]` names one, and those of the API database, if it uses the region's
-    broker. instance: distinguishes several conductors on one host; each keeps its number across restarts.
+    It runs the workflows of the cell that `[database]` names, if any. If it is connected to the region's top-level
+    broker, it also runs the workflows stored in the API database.
+
+    instance: a number that distinguishes several conductors on one host; it must be stable across restarts.
     """
     shared = open_region(conf, of_cell=True)
     try:
@@ -116,7 +118,7 @@ def _create_process(
 
 
 def _list_region_journals(shared: RegionConnections) -> list[str]:
-    """Return the names of the region's workflow journals, the API database and cell0, after checking cell0."""
+    """Return the names of the API database and cell0, which hold region-wide workflows, after checking cell0."""
     cell0 = next((cell for cell in shared.cells.list_all() if cell.uuid == CELL0), None)
     if cell0 is None:
         raise CellZeroMissing

@@ -54,11 +54,12 @@ from kilonova.wiring.www_authenticate import get_auth_uri
 
 @dataclass(frozen=True)
 class EmbeddedSettings:
-    """Settings of the embedded services: URLs, directories, databases and initial resources.
+    """Settings of the embedded identity, image, network and volume services: URLs, storage and initial resources.
 
-    open: opens a service's database. urls: catalogue endpoints of services that run elsewhere, by type. services: the
-    services to run. direct: issue and validate service tokens without HTTP. cheap_hashes: hash passwords with less work
-    (see `Verifier`).
+    services: the services to run. urls: catalogue endpoints of services that run elsewhere, by type. open: a function
+    that opens a service's database.
+
+    direct: issue and validate service tokens without HTTP. cheap_hashes: hash passwords with less work, for speed.
     """
 
     base_url: str
@@ -103,7 +104,7 @@ def build_streamed_router(*prefixes: str) -> Router:
 
 
 class _EmbeddedIdentity:
-    """The embedded identity service. It is usable on construction, because the other services need tokens."""
+    """The embedded identity service. It is ready once constructed, because the other services need its tokens."""
 
     def __init__(self, settings: EmbeddedSettings, database: Database, conf: Any, transport: Transport) -> None:
         self._settings, self._conf, self._transport, self.url = settings, conf, transport, settings.identity_url
@@ -173,10 +174,11 @@ class _ExternalIdentity:
 
 
 class EmbeddedServices:
-    """The embedded services of one process.
+    """The embedded identity, image, network and volume services of one process.
 
-    Identity works right after construction, because the others need its tokens; `build` creates the rest. route: wraps
-    a transport so that requests to these services stay in the process.
+    The constructor creates the identity service, because the others need its tokens; `build` creates the others.
+
+    route: wraps an HTTP transport so that requests to these services stay in the process.
     """
 
     def __init__(
@@ -230,7 +232,7 @@ class EmbeddedServices:
         return apps, parts
 
     def remove_quotas(self) -> None:
-        """Remove the quotas of volumes, and the quotas of the network service for the projects that exist."""
+        """Lift the volume service's quotas, and the network service's quotas for all existing projects."""
         with self.databases["identity"].read() as connection:
             projects = PROJECTS.find(connection)
         with self.databases["network"].write() as connection:

@@ -63,7 +63,7 @@ class Cloud:
     """A service process with its components, databases and HTTP server; for `kilonova up`, a whole cloud.
 
     app: all its HTTP APIs as one WSGI application; None without an HTTP server. mounted: additional ASGI applications
-    by path prefix. reload: reloads the data that was read at start-up; None if unsupported.
+    by path prefix. reload: a callback that reloads the data that was read at start-up; None if unsupported.
     """
 
     def __init__(self, base_url: str, parts: list[Any], databases: list[Database], http: HttpServer | None) -> None:
@@ -191,7 +191,7 @@ def mount_apps(
 
 
 def strip_path_prefix(prefix: str, app: WsgiApp) -> WsgiApp:
-    """Wrap a WSGI application to strip a prefix from each request path. Links get it from the base URL."""
+    """Wrap a WSGI application to strip a prefix from each request path. Response links use the base URL instead."""
     if not prefix:
         return app
 

@@ -118,13 +118,14 @@ class RegionBrokerUnknown(Unavailable):
 def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> RegionConnections:
     """Open the databases, message buses and API clients that the configuration names.
 
-    The API database's schema must match this release: raises DatabaseEmpty or DatabaseOlder until `kilonova db sync`
-    has run, or DatabaseNewer. From then on the process uses the API database's clock.
+    Raises DatabaseEmpty, DatabaseOlder or DatabaseNewer unless the API database's schema matches this release;
+    `kilonova db sync` fixes the first two. Afterwards the process uses the API database's clock.
 
     for_clients: fail bus calls after about two seconds without a broker, because API clients are waiting.
 
-    of_cell: the process belongs to the cell in `[database]`, if that is set, and `transport_url` is the cell's broker.
-    Other processes publish their `transport_url` as the region's; raises RegionBrokerUnknown until one has done so.
+    of_cell: the process belongs to the cell in `[database]`, if that is set, so `transport_url` is the cell's broker.
+    It then needs the region's broker URL, which processes outside cells publish, and raises RegionBrokerUnknown until
+    one has done so.
     """
     opened: list[Database] = []
     open_cell = database_urls.build_opener(conf)

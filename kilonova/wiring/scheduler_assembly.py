@@ -33,7 +33,8 @@ class SchedulerCore:
 def create_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalServices, me: str) -> SchedulerCore:
     """Assemble a scheduler.
 
-    me: the name under which it records its decisions.
+    me: the scheduler's name, which is stored with each of its scheduling decisions. others: the clients of the other
+    services whose data some filters need.
     """
     retention = Retention.from_conf(conf)
     recorder = Recorder(cells.api, retention, me) if retention.number else None

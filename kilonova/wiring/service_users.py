@@ -26,8 +26,10 @@ CREDENTIALS: Final = ("service_user", "keystone_authtoken")
 class ServiceUsers:
     """A factory of token sources and REST clients, by option group such as `glance` or `neutron`.
 
-    Each user logs in with the TLS options and the timeout of its own group. route: wraps each transport, to keep some
-    requests in the process. default: a service account to use instead of the groups in `CREDENTIALS`.
+    Each service user logs in with the TLS options and the timeout of its own group.
+
+    route: wraps each HTTP transport, to keep requests to embedded services in the process. default: a service account
+    to use instead of the option groups listed in `CREDENTIALS`.
     """
 
     def __init__(

@@ -50,9 +50,9 @@ def add_web_ui_with_keystone(apis: WsgiApp, services: Iterable[str], conf: Any, 
 
 
 def _create_client_transport(apis: WsgiApp, address: str) -> WsgiTransport:
-    """Create an in-process transport whose requests appear to come from the client's address.
+    """Create an in-process transport whose requests appear to come from the browser's address.
 
-    The process's own requests would be exempt from the limit on wrong passwords.
+    Otherwise sign-ins would count as the process's own requests, which are exempt from the limit on wrong passwords.
     """
     return WsgiTransport(lambda environ, start: apis(environ | {IN_PROCESS: False, "REMOTE_ADDR": address}, start))
 

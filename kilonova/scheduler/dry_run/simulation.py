@@ -77,7 +77,7 @@ class DryRunPlacement:
         """Do nothing: a simulated server has no allocations to restore."""
 
     def take(self, requested: Mapping[tuple[str, str], int]) -> bool:
-        """Subtract the amounts (by provider and resource class) if all are free; return whether they were."""
+        """Subtract the requested amounts from the simulated free capacity if all fit; return whether they did."""
         if self.find_exhausted(requested):
             return False
         for key, amount in requested.items():

@@ -1,7 +1,7 @@
 """Resize and cold migration of simulated guests (`virt.driver.ColdMigration`).
 
-If one host has both the original and the copy, the inactive version's rows are stored under the server's id plus the
-suffix ASIDE. So they still count in the host's usage, and keep their CPUs and devices.
+If one host has both the original guest and its resized copy, the inactive one is stored under the server's id plus the
+suffix ASIDE. So it still counts in the host's usage, and keeps its CPUs and devices.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _MARK: Final = "INSERT OR REPLACE INTO versions VALUES (?, ?, ?, ?)"
 
 
 def pack(store: GuestStore, guest: Guest, migration: str) -> dict[str, Any]:
-    """Mark a guest as the migration's original, and return its simulated disk content: the boot count."""
+    """Mark a guest as a cold migration's source, and return its simulated disk content: the boot count."""
     with store.file.transaction() as db:
         _delete(db, guest.host, guest.spec.uuid + ASIDE)
         db.execute(_MARK, (guest.host, guest.spec.uuid, migration, "original"))
@@ -39,7 +39,7 @@ def unpack(store: GuestStore, host: str, guest: GuestSpec, migration: str, packe
 
 
 def activate(store: GuestStore, host: str, server: str, migration: str, version: Version) -> None:
-    """Make the migration's original or copy the guest's current version. Raises GuestNotFound."""
+    """Make one `version` of a resized guest, the original or the copy, the active one. Raises GuestNotFound."""
     with store.file.transaction() as db:
         key = _find_key(db, host, server, migration, version)
         if key == server + ASIDE:
@@ -49,7 +49,7 @@ def activate(store: GuestStore, host: str, server: str, migration: str, version:
 
 
 def discard(store: GuestStore, host: str, server: str, migration: str, version: Version) -> None:
-    """Delete the migration's original or copy, and make the other version current if this host has it."""
+    """Delete one `version` of a resized guest (original or copy), and activate the other if it is on this host."""
     with store.file.transaction() as db:
         key = _find_key(db, host, server, migration, version)
         if key is not None:
@@ -59,7 +59,7 @@ def discard(store: GuestStore, host: str, server: str, migration: str, version: 
 
 
 def _find_key(db: sqlite3.Connection, host: str, server: str, migration: str, version: Version) -> str | None:
-    """Return the store's key for the guest's original or copy, or None if the host does not have it."""
+    """Return the key under which a resized guest's original or copy is stored; None if the host lacks it."""
     sql = "SELECT server FROM versions WHERE host = ? AND server IN (?, ?) AND migration = ? AND version = ?"
     row = db.execute(sql, (host, server, server + ASIDE, migration, version)).fetchone()
     return None if row is None else str(row[0])
@@ -71,7 +71,7 @@ def _delete(db: sqlite3.Connection, host: str, key: str) -> None:
 
 
 def _swap(db: sqlite3.Connection, host: str, server: str) -> None:
-    """Switch the current version off and set it aside, and make the other one current."""
+    """Swap a resized guest's original and copy: power off the active one, and activate the other."""
     db.execute("UPDATE guests SET power_state = ? WHERE host = ? AND server = ?", (states.SHUTDOWN, host, server))
     for table in VERSIONED_TABLES:
         for old, new in ((server, ""), (server + ASIDE, server), ("", server + ASIDE)):

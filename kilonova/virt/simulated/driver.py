@@ -361,7 +361,10 @@ class SimulatedDriver:
         self._set_active_file(host, server, volume, lambda now: into if now == file else now)
 
     def _set_active_file(self, host: str, server: str, volume: str, chosen: Callable[[str | None], str | None]) -> None:
-        """Change a volume's active file to `chosen(current file name)`."""
+        """Change the file to which a guest writes a volume's data, to simulate a volume snapshot.
+
+        chosen: returns the new file name, given the current one.
+        """
 
         def update(disk: Disk) -> Disk:
             connection = disk.connection or {}

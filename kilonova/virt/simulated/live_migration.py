@@ -1,7 +1,7 @@
 """Live migration between simulated hosts. Progress is computed from elapsed time and a configured speed.
 
-The two hosts share no state, so they may be in different processes. A simulated guest's memory, which is its start time
-and console lines, is passed in the handover. So the guest runs on the destination only after `land`.
+The two hosts share no state, so they may be in different processes. A simulated guest's "memory" is its start time and
+console lines. The destination receives it when the migration completes (`land`), and only then runs the guest.
 """
 
 from __future__ import annotations
@@ -44,9 +44,10 @@ class _IncomingState(msgspec.Struct, frozen=True, tag="incoming"):
 
 
 class _OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
-    """The source's record of a migration.
+    """The source host's record of a simulated live migration.
 
-    amounts: the progress at `seconds` after `begun`. memory: the guest's state when the migration began.
+    begun: the start time. amounts: the transfer progress, as of `seconds` after the start. memory: the guest's state at
+    the start.
     """
 
     migration: str
@@ -169,9 +170,10 @@ class SimulatedMigrations:
         return guest
 
     def withdraw(self, host: str, server: str, migration: str) -> bool:
-        """Remove the migration's stopped guest from a host. Return False if it has arrived or is still being sent.
+        """Clean up after a live migration by removing its stopped guest from a host.
 
-        A guest that does not belong to this migration is left alone.
+        Returns False if the guest has arrived on this host or is still being sent. A guest that does not belong to this
+        migration is left alone.
         """
         record = self._read_record(host, server, migration)
         if record is None:

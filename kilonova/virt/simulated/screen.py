@@ -33,7 +33,7 @@ class PixelFormat:
 
     @classmethod
     def unpack(cls, data: bytes) -> PixelFormat:
-        """Read the 16 bytes of the protocol. Raises ValueError for pixels that are not 8, 16 or 32 bits."""
+        """Parse a pixel format from the RFB protocol's 16 bytes. Raises ValueError unless it has 8, 16 or 32 bits."""
         bits, _depth, big_endian, true_colour, *colours = cls._PACKED.unpack(data)
         if bits not in (8, 16, 32) or not true_colour or max(colours[3:]) >= bits:
             raise ValueError("unusable pixel format")
@@ -52,7 +52,7 @@ class PixelFormat:
 
 
 class Screen:
-    """Text on a screen, with a cursor. `changed` has the numbers of the lines that were written to."""
+    """The text screen of a simulated guest, with a cursor. `changed` holds the numbers of modified lines."""
 
     def __init__(self) -> None:
         self._lines = [[" "] * COLUMNS for _ in range(LINES)]

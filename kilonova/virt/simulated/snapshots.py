@@ -25,9 +25,9 @@ def upload(sources: Sources | None, guest: Guest, image: str) -> None:
 
 
 def read_boot_count(sources: Sources | None, image: Image) -> int:
-    """Read the boot count from a snapshot of a simulated guest; return 0 for any other image.
+    """Return the boot count stored in a snapshot image of a simulated guest, or 0 for any other image.
 
-    Only snapshots of servers, and images that differ from the server's base image, are downloaded. Raises Unavailable.
+    The image is downloaded only if its properties mark it as a snapshot. Raises Unavailable.
     """
     is_snapshot = "instance_uuid" in image.properties or image.properties.get("base_image_ref", image.id) != image.id
     if sources is None or not image.id or not is_snapshot:
@@ -42,7 +42,7 @@ def read_boot_count(sources: Sources | None, image: Image) -> int:
 
 
 def is_frozen(store: GuestStore, guest: Guest) -> bool:
-    """Return whether the file systems of a guest are frozen, as its console says."""
+    """Return whether a simulated guest's file systems are frozen, according to its console log."""
     lines = [line for line in store.list_console_lines(guest.host, guest.spec.uuid) if line in (_FROZEN, _THAWED)]
     return lines[-1:] == [_FROZEN]
 

@@ -230,18 +230,18 @@ class GuestStore:
             db.execute(sql, (incident.server, incident.power_state, incident.reason))
 
     def list_incidents(self) -> list[tuple[int, Incident]]:
-        """List the pending incidents with their sequence numbers, oldest first."""
+        """List the queued incidents, such as guest crashes, with their sequence numbers, oldest first."""
         with self._file.connection() as db:
             rows = db.execute("SELECT number, server, power_state, reason FROM incidents ORDER BY number").fetchall()
         return [(row[0], Incident(*row[1:])) for row in rows]
 
     def remove_incident(self, number: int) -> None:
-        """Remove an incident from the queue after it has been applied."""
+        """Remove an incident, such as a guest crash, from the queue after the driver has simulated it."""
         with self._file.connection() as db:
             db.execute("DELETE FROM incidents WHERE number = ?", (number,))
 
     def held(self, hosts: Iterable[str]) -> dict[str, list[DedicatedResources]]:
-        """Return the dedicated resources of the guests on these hosts, by host and ordered by server."""
+        """Return the CPUs, memory pages and PCI devices dedicated to each guest, by host and ordered by server."""
         by_host: dict[str, list[DedicatedResources]] = {}
         for chunk in _chunks(list(hosts)):
             sql = f"SELECT * FROM held WHERE host IN ({','.join('?' * len(chunk))}) ORDER BY host, server"

@@ -256,9 +256,9 @@ def _create_control_plane(
     conductor: Conductor,
     process_meters: Meters,
 ) -> list[Any]:
-    """Return the control plane's components in start order: scheduler, conductor, then `used`.
+    """Return the control plane's components in start order: scheduler, conductor, then those in `used`.
 
-    used: the components that workflows call.
+    used: further components, on which the conductor's workflows depend.
     """
     cells, bus = api.cells, api.bus
     external_services = ExternalServices(api.identity, api.network, api.placement)

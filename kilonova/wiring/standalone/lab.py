@@ -1,4 +1,7 @@
-"""Assembly of an all-in-one cloud's lab (fault injection, call recording, snapshots), on loopback only."""
+"""Assembly of an all-in-one cloud's lab: test features (fault injection, API call recording, snapshots).
+
+The lab exists only if the cloud listens on loopback.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,7 @@ _OPERATIONS: Final[Operations] = {
 def create_lab(
     settings: AllInOneSettings, api: ApiContext, agent: Agent, directory: AgentDirectory, controls: CloudControls
 ) -> LabContext | None:
-    """Create the lab of a cloud that has not started yet; return None if other machines can reach the cloud."""
+    """Create a cloud's test features (the lab) before it starts; return None if other machines can reach it."""
     if not is_loopback(settings.host):
         return None
     return LabContext(
@@ -56,7 +59,10 @@ def create_lab(
 
 
 def _create_replay(settings: AllInOneSettings, recording: Recording) -> Replay:
-    """Create a replay that calls the cloud through its socket, so faults and seeds apply as to any client."""
+    """Create the replayer of a recording of API calls.
+
+    It calls the cloud through its socket, so that injected faults and random seeds apply as for any client.
+    """
     authority, secrets = settings.certificate.authority if settings.certificate else None, settings.secrets
     passwords = {"admin": secrets.admin_password, "demo": secrets.demo_password, "alt_demo": secrets.alt_demo_password}
     transport = SocketTransport(cafile=str(authority) if authority else None)
@@ -64,14 +70,14 @@ def _create_replay(settings: AllInOneSettings, recording: Recording) -> Replay:
 
 
 def create_lab_apps(lab: LabContext | None, embedded: EmbeddedServices) -> dict[str, WsgiApp]:
-    """Return the lab's WSGI application by its URL prefix, or an empty dict if the cloud has no lab."""
+    """Return the WSGI application of the lab (test control API) by URL prefix; empty if the cloud has no lab."""
     if lab is None:
         return {}
     return {"lab": make_app(lab, auth_uri=embedded.settings.identity_url, behind=embedded.build_middleware("lab"))}
 
 
 def instrument_apis(apis: WsgiApp, lab: LabContext | None) -> WsgiApp:
-    """Wrap a cloud's APIs with the request log and, if it has a lab, with fault injection and call recording."""
+    """Wrap a cloud's APIs with the request log and, if `lab` is given, fault injection and API call recording."""
     if lab is None:
         return with_request_log(apis)
     return with_request_log(add_fault_injection(apis, lab.faults.active), lab.recorder.add)

@@ -64,9 +64,9 @@ class _RunningCloud(NamedTuple):
 
 
 class LabClouds:
-    """The thread-safe manager of a process's lab clouds; implements `lab.reset_and_snapshot_protocols.CloudManager`.
+    """The thread-safe manager of lab clouds: temporary, isolated test clouds in the main cloud's process.
 
-    main: the settings of the main cloud.
+    Implements `lab.cloud_controls.CloudManager`. main: the settings of the main cloud.
     """
 
     def __init__(self, main: AllInOneSettings, shared: SharedResources) -> None:

@@ -1,6 +1,7 @@
-"""Monitoring of the rootless namespace of QEMU guests: restarts its supervisor and uplink if they die.
+"""Monitoring of the rootless namespace in which QEMU guests run: restarts its helper processes if they die.
 
-It also serves the cloud's URL inside the namespace, for `kilonova inside`.
+These are its supervisor and its slirp4netns uplink. This module also serves the cloud's URL inside the namespace, for
+`kilonova inside`.
 """
 
 from __future__ import annotations
@@ -24,10 +25,10 @@ _INTERVAL: Final = 1.0  # seconds
 
 
 class NamespaceMonitor:
-    """A process component that repairs the rootless namespace every second and serves the APIs inside it.
+    """A component that keeps the guests' rootless namespace running, and serves the cloud's APIs inside it.
 
-    serve: creates an HTTP server of the cloud for a listening socket. renewed: starts the daemons after the namespace
-    was recreated.
+    It checks every second. serve: creates an HTTP server of the cloud for a listening socket. renewed: a callback that
+    starts the daemons again after the namespace was recreated.
     """
 
     def __init__(

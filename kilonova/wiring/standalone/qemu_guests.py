@@ -57,9 +57,9 @@ class QemuHosts:
             libvirtd.start(self.rootless, host.name, number, home, kvm=host.settings.virt_type == "kvm")
 
     def create_parts(self, embedded: EmbeddedServices, metadata: WsgiApp, secret: str) -> list[Any]:
-        """Return the components to start between the embedded services and the agent: data plane, guest resume.
+        """Return the components that set up the guests' networking and resume saved guests.
 
-        secret: signs metadata requests.
+        They must start after the embedded services and before the agent. secret: the key that signs metadata requests.
         """
         proxy = MetadataProxy(self.rootless, metadata, partial(sign, secret))
         data_plane = DataPlane(
@@ -81,7 +81,7 @@ class QemuHosts:
             offline_guest_control.save(host, _get_resume_path(host))
 
     def resume_guests(self) -> None:
-        """Resume the guests that `save_guests` saved, also in another process or a snapshot.
+        """Resume the guests that `save_guests` saved, even if an earlier process or a cloud snapshot saved them.
 
         Call it before the agent starts.
         """

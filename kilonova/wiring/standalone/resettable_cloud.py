@@ -52,9 +52,9 @@ class CloudNotRunning(TryAgain):
 
 @dataclass(frozen=True, slots=True)
 class _Replacement:
-    """A reset or restore whose new cloud has not started yet.
+    """A reset or snapshot restore in progress, after which the cloud has not started yet.
 
-    issued: the clients' tokens, which stay valid.
+    issued: the identity tokens that clients hold, which are carried over so that they stay valid.
     """
 
     snapshot: str | None
@@ -232,9 +232,9 @@ class ReplaceableCloud:
         self._shared.record_discarded()
 
     def _finish(self, replacement: _Replacement, *, again: bool = False) -> None:
-        """Assemble and start the cloud's new components, completing a reset, restore or save.
+        """Assemble and start the cloud's new components, to complete a reset, or a restore or save of a snapshot.
 
-        again: an earlier attempt has used the files, so they are prepared anew. Raises CloudNotRunning.
+        again: this is a retry, so the cloud's state files are prepared anew. Raises CloudNotRunning.
         """
         try:
             if again and not replacement.same_files:

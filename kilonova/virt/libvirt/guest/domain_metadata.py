@@ -39,7 +39,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def to_element(record: Record, *, qualified: bool = True) -> ET.Element:
-    """Serialize a record as a child element of <metadata>.
+    """Serialize the driver's record of a guest as a child element of the domain's <metadata>.
 
     qualified: include the XML namespace. libvirt's `setMetadata` needs the element without it.
     """
@@ -50,12 +50,12 @@ def to_element(record: Record, *, qualified: bool = True) -> ET.Element:
 
 
 def from_element(node: ET.Element) -> Record:
-    """Parse a record from its metadata element."""
+    """Parse the driver's record of a guest (its spec and rescue image) from a domain's metadata element."""
     return msgspec.json.decode(node.text or "", type=Record)
 
 
 def from_xml(domain_xml: str) -> Record | None:
-    """Return the record in the XML of a domain; None for a domain that this driver did not create."""
+    """Return the driver's record of a guest from a domain's XML; None if this driver did not create the domain."""
     node = ET.fromstring(domain_xml).find(f"metadata/{{{NAMESPACE}}}guest")
     return None if node is None else from_element(node)
 

@@ -59,7 +59,7 @@ class Watcher:
 
     @property
     def unreachable(self) -> bool:
-        """Whether libvirt has been unreachable for longer than a restart of it takes."""
+        """Whether libvirt has been unreachable for longer than a normal restart of its daemon would take."""
         since = self._unreachable_since
         return since is not None and clock.monotonic() - since > _RESTART_SECONDS
 
@@ -75,7 +75,7 @@ class Watcher:
     def run_command(self, server: str, command: Callable[[], T]) -> T:
         """Run a command that changes a guest, without reporting the guest's intermediate power states.
 
-        Afterwards, a change is reported only if the state differs from the one that the command returned.
+        The command returns the guest's resulting state. Afterwards, only a deviation from that state is reported.
         """
         with self._lock:
             self._busy[server] += 1

@@ -1,4 +1,4 @@
-"""One host of the libvirt driver. Every function of the driver takes it as its first argument."""
+"""The Hypervisor class: one host of the libvirt driver, and the first argument of every driver function."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Hypervisor:
     disk_gb: int | None = None
 
     def may_clean(self, leftover: str) -> bool:
-        """Return whether cleanup may delete `leftover`. In report-only mode, log it and return False."""
+        """Return whether an orphaned resource (`leftover`) may be deleted. In report-only mode, only log it."""
         if self.settings.report_only:
             LOG.warning("%s on %s would be deleted without [reconcilers] report_only", leftover, self.name)
         return not self.settings.report_only
@@ -66,11 +66,14 @@ class Hypervisor:
         return self.tap_prefix + port[:11]
 
     def get_directory(self, server: str) -> GuestDirectory:
-        """Return the guest's directory under `instances_path`. During a resize it holds the current version."""
+        """Return the guest's directory under `instances_path`.
+
+        If a resize has left both the original and the resized copy on this host, it is the directory of the active one.
+        """
         return GuestDirectory(self.instances_path / server)
 
     def list_inactive_versions(self, server: str = "*") -> list[GuestDirectory]:
-        """List the guest directories that resizes have set aside on this host, for one server or for all."""
+        """List the directories of inactive guests (originals or copies) of resizes, for one server or for all."""
         directories = (
             GuestDirectory(path) for path in sorted(self.instances_path.glob(f"{server}.*")) if path.is_dir()
         )

@@ -1,4 +1,4 @@
-"""Lists a host's guests and their resource usage, from the records in their domains."""
+"""Lists a host's guests and their resource usage, from the guest specs stored in their domains' metadata."""
 
 from __future__ import annotations
 
@@ -55,7 +55,10 @@ def list_dedicated_resources(host: Hypervisor) -> list[DedicatedResources]:
 
 
 def _read_specs(host: Hypervisor) -> dict[str, GuestSpec]:
-    """Return the specs of guests by server id, and those of inactive resize versions by directory name."""
+    """Return the specs of the host's guests by server id.
+
+    The inactive guest of a resize (the original or the copy) is included under its directory name.
+    """
     specs = {guest_record.spec.uuid: guest_record.spec for _, guest_record in domains.list_with_records(host)}
     for version in host.list_inactive_versions():
         with suppress(FileNotFoundError):

@@ -15,7 +15,7 @@ _MAX_LISTED_NAMES: Final = 5
 
 
 class NovaDomainsFound(Conflict):
-    """libvirt has domains with Nova's metadata and without Kilonova's record."""
+    """The host has libvirt domains that Nova created and Kilonova does not manage."""
 
     code = "nova_domains_found"
     message = (

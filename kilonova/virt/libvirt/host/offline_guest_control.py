@@ -61,7 +61,7 @@ def get_used_memory(host: Hypervisor) -> int:
 def save(host: Hypervisor, note: Path) -> None:
     """Save the memory of all running and paused guests to disk, and stop them.
 
-    note: the file that receives their ids, for `resume`.
+    note: the path of a file to which the guests' ids are written, so that `resume` can find them.
     """
     active = [domain for domain, _ in domains.list_with_records(host) if domain.isActive()]
     note.write_text("\n".join(domain.UUIDString() for domain in active))

@@ -14,7 +14,7 @@ LOG = logging.getLogger(__name__)
 
 
 def sweep(host: Hypervisor) -> None:
-    """Delete half-written files, and unused taps without a domain. No command may be under way."""
+    """Delete half-written files, and unused tap devices without a domain. No other driver call may be running."""
     for directory in (*map(host.get_directory, list_servers_with_files(host)), *host.list_inactive_versions()):
         for path in list(directory.path.glob(f"*{guest_files.PARTIAL}")) if directory.owner == host.name else ():
             if host.may_clean(f"The half-written file {path}"):

@@ -126,7 +126,7 @@ def _build_identity(host: Hypervisor, version: int, cpu_info: Mapping[str, Any])
 
 
 def _get_guest_cpu_flags(host: Hypervisor, domain_caps: ET.Element) -> set[str]:
-    """Return the flags of the guests' CPU model, with those that the host and the options add and remove."""
+    """Return the CPU flags that guests see: those of their CPU model, adjusted by host features and options."""
     configured = build_cpu_model(host.settings)
     like_host = configured.get("mode", "").startswith("host-")
     layers = [*(domain_caps.iterfind("cpu/mode[@name='host-model']") if like_host else ()), configured]

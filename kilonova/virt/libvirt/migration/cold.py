@@ -1,9 +1,11 @@
 """Resize and cold migration of libvirt guests (`virt.driver.ColdMigration`).
 
-The guest's two versions, the original and the copy, each have a directory with disks, UEFI variables and TPM state. If
-both are in one `instances_path`, on one host or on shared storage, the inactive version is renamed to
-`SERVER.MIGRATION.VERSION`. Directories are filled and deleted only under such a name, so the current version is
-complete whenever the agent is killed.
+During a resize a guest has two versions, the original and the resized copy. Each has a directory with its disks, UEFI
+variables and TPM state. If both are in one `instances_path` (one host, or shared storage), the inactive version's
+directory is renamed to `SERVER.MIGRATION.VERSION`.
+
+A directory is filled or deleted only while it has such a name, so killing the agent never leaves the active version
+incomplete.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from kilonova.virt.libvirt.storage.guest_files import GuestDirectory
 
 
 def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
-    """Stop a guest and mark it as the migration's original. Return the data that `unpack` needs to fetch it."""
+    """Stop a guest and mark it as a cold migration's source. Return the data the destination needs to fetch it."""
     domain = domains.get(host, server)
     if _find(host, server, migration, "original") is None:
         domains.stop(domain)
@@ -42,9 +44,9 @@ def pack(host: Hypervisor, server: str, migration: str) -> Mapping[str, Any]:
 
 
 def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[str, Any]) -> None:
-    """Copy the original's disks to this host and define the resized guest as the current version.
+    """Copy a migrating guest's disks from the source to this host, and define the resized guest as the active one.
 
-    After a failure, `discard` deletes the partial copy.
+    packed: the data that `pack` returned on the source. After a failure, `discard` deletes the partial copy.
     """
     origin, server = msgspec.convert(packed, Origin), guest.uuid
     discard(host, server, migration, "copy", guest.disks)
@@ -69,7 +71,7 @@ def unpack(host: Hypervisor, guest: GuestSpec, migration: str, packed: Mapping[s
 
 
 def activate(host: Hypervisor, server: str, migration: str, version: Version) -> None:
-    """Make the migration's original or copy the guest's current version. Raises GuestNotFound."""
+    """Make one `version` of a resized guest, the original or the copy, the active one. Raises GuestNotFound."""
     directory = _find(host, server, migration, version)
     if directory is None:
         raise GuestNotFound(server=server)
@@ -78,7 +80,7 @@ def activate(host: Hypervisor, server: str, migration: str, version: Version) ->
 
 
 def discard(host: Hypervisor, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
-    """Delete the migration's original or copy, and make the other version current if this host has it."""
+    """Delete one `version` of a resized guest (original or copy), and activate the other if it is on this host."""
     directory, current = _find(host, server, migration, version), host.get_directory(server)
     if directory is not None:
         if directory == current or current.owner != host.name:  # otherwise the domain is that of the other version
@@ -101,7 +103,7 @@ def _get_inactive_directory(host: Hypervisor, server: str, mark: str) -> GuestDi
 
 
 def _find(host: Hypervisor, server: str, migration: str, version: Version) -> GuestDirectory | None:
-    """Return the directory of a guest's original or copy, or None if this host does not own it."""
+    """Return the directory of a resized guest's original or copy, or None if this host does not own it."""
     mark, current = _format_version(migration, version), host.get_directory(server)
     directory = current if current.version == mark else _get_inactive_directory(host, server, mark)
     return directory if directory.path.exists() and directory.belongs_to(host.name) else None
@@ -127,7 +129,10 @@ def _rename_aside(host: Hypervisor, server: str) -> GuestDirectory:
 
 
 def _undefine(host: Hypervisor, server: str) -> None:
-    """Move the definition of the current version into its directory: libvirt has only one domain for each server."""
+    """Save a guest's domain XML in its directory and undefine the domain.
+
+    This makes room for the other guest of a resize, because libvirt allows only one domain per server.
+    """
     if (domain := domains.find(host, server)) is not None:
         with files.create_atomically(host.get_directory(server).domain_xml) as partial:
             partial.write_text(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE), encoding="utf-8")

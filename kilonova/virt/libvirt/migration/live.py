@@ -1,6 +1,7 @@
 """Prepares both hosts for a live migration, and cleans up after it. `live_monitor` runs the transfer.
 
-From `offer` until `withdraw`, both hosts have a domain for the guest, so both account for its memory and CPUs.
+From preparation (`offer`) until cleanup (`withdraw`), both hosts have a domain for the guest, so both account for its
+memory and CPUs.
 """
 
 from __future__ import annotations
@@ -90,9 +91,10 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
 
 
 def check(host: Hypervisor, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
-    """Validate the destination's offer on the source, and return the migration plan. Raises CannotMigrate.
+    """Check on the source that the prepared destination suits the guest, and return the live migration plan.
 
-    The hosts share storage if the source can see the destination's migration state file.
+    offer: the destination's description of what it has prepared. block: whether to copy local disks. The hosts share
+    storage if the source can see the destination's migration state file. Raises CannotMigrate.
     """
     domain, destination = _get_migratable_domain(host, server), msgspec.convert(offer, Destination)
     if destination.shared != (
@@ -131,7 +133,7 @@ def land(host: Hypervisor, server: str, migration: str, handover: DriverData) ->
 
 
 def withdraw(host: Hypervisor, server: str, migration: str, disks: Sequence[Disk]) -> bool:
-    """Remove this host's side of a live migration. Return False and do nothing if the guest runs here."""
+    """Clean up this host after a live migration. Return False and do nothing if the guest runs here."""
     domain, note = domains.find(host, server), read_state(get_state_path(host, server), migration)
     if note is None:
         return True

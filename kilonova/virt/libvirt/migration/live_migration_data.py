@@ -46,10 +46,12 @@ class Description(msgspec.Struct, frozen=True):
 
 
 class Destination(msgspec.Struct, frozen=True):
-    """The destination's offer: how to reach it, and what it has prepared for the guest.
+    """A live migration destination's data for the source: its address, and what it has prepared for the guest.
 
-    kernel: see `get_kernel_id`. shared: whether it can see the source's disks. copied: the disks to copy to it. domain:
-    the XML that it would define for the guest, with its own taps, volumes, consoles and CPUs.
+    kernel: its kernel's boot id, which shows whether both hosts are on one machine. shared: whether it can see the
+    source's disks. copied: the disks to copy to it.
+
+    domain: the domain XML that it would define for the guest, with its own tap devices, volumes, consoles and CPUs.
     """
 
     host: str
@@ -72,8 +74,9 @@ class IncomingState(msgspec.Struct, frozen=True, tag="incoming"):
 class OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
     """The state of a live migration on its source host.
 
-    ran: the guest was running, not paused, at the start. shared_with: the destination, if it takes over the same
-    directory. trouble_since: when it became unclear which host has the guest, or when post-copy was interrupted.
+    ran: whether the guest was running, not paused, at the start. shared_with: the destination host, if it takes over
+    the guest's directory on shared storage. trouble_since: when it became unclear which host has the guest, or when
+    post-copy was interrupted.
     """
 
     migration: str

@@ -72,9 +72,9 @@ def outgoing(host: Hypervisor) -> Mapping[str, Phase]:
 
 
 def steer(host: Hypervisor, server: str, migration: str, how: Intervention) -> None:
-    """Abort a live migration, switch it to post-copy, or pause its guest. Has an effect only in pre-copy.
+    """Abort a live migration, switch it to post-copy, or pause its guest, as `how` says.
 
-    If libvirt is not ready for the intervention yet, `migrate` retries it.
+    This has an effect only in the pre-copy phase. If libvirt is not ready yet, the next call of `migrate` tries again.
     """
     note = read_state(get_state_path(host, server), migration)
     if isinstance(note, OutgoingState) and note.phase == "pre-copy" and note.intervention not in (how, "abort"):

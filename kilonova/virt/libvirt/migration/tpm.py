@@ -1,7 +1,7 @@
 """Moves the state of a guest's emulated TPM between libvirt's swtpm directory and the guest's directory.
 
-In the guest's directory, the state is migrated, preserved and deleted with the disks. If a copy is there, it is
-authoritative.
+In the guest's directory, the TPM state is migrated, preserved and deleted together with the disks. If both directories
+have a copy, the one in the guest's directory wins.
 """
 
 from __future__ import annotations

@@ -49,9 +49,10 @@ def unplug(host: Hypervisor, vif: Vif) -> None:
 
 
 def unplug_guest(host: Hypervisor, server: str, known: Collection[Vif], keep: Collection[Vif] = ()) -> None:
-    """Delete a guest's taps, except those of the ports in `keep`.
+    """Delete a guest's tap devices, except those of the ports in `keep`.
 
-    known: the ports in the guest's record. A tap that now belongs to another guest is not deleted.
+    known: the guest's ports according to its domain metadata. A tap device that now belongs to another guest is not
+    deleted.
     """
     taps = {
         host.get_tap_name(vif.id): (server, str(vif.vif_type)) for vif in known if vif.vif_type in _JOINS

@@ -1,4 +1,7 @@
-"""Reads and changes the source of an attached volume in the domain XML; the guest's record may be stale."""
+"""Reads and changes the source (file, device or network disk) of an attached volume in the domain XML.
+
+The XML is read because the guest spec stored in the domain's metadata may be stale.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ from kilonova.virt.libvirt.storage.prepared_disk import Drive
 
 @dataclass(frozen=True, slots=True)
 class AttachedVolume:
-    """A volume attached to a guest. Each property queries libvirt anew. disk: its entry in the guest's record."""
+    """A volume attached to a guest. Each property queries libvirt anew.
+
+    disk: the volume's entry in the guest spec that is stored in the domain's metadata.
+    """
 
     host: Hypervisor
     domain: Domain
@@ -44,11 +50,11 @@ class AttachedVolume:
         return self._get_attributes("driver")["type"]
 
     def build_xml(self, drive: Drive) -> str:
-        """Build the <disk> XML that `drive` would have in this guest."""
+        """Build the <disk> XML for attaching `drive` to this guest in place of this volume."""
         return domain.build_disk_xml(self.host, domains.read_record(self.domain).spec, drive, ())
 
     def redefine(self, drive: Drive) -> None:
-        """Give the disk another source in the domain's definition and record. A running QEMU is not changed."""
+        """Point the volume at `drive` in the domain's definition and metadata. A running QEMU is not changed."""
         flags = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE
         definition, new = ET.fromstring(self.domain.XMLDesc(flags)), ET.fromstring(self.build_xml(drive))
         element, source_tags = self._find_element(definition), ("driver", "source", "auth", "backingStore")
@@ -61,7 +67,7 @@ class AttachedVolume:
         self.update_record(drive.disk)
 
     def update_record(self, disk: Disk) -> None:
-        """Replace the disk in the guest's record."""
+        """Replace this volume's entry in the guest spec that is stored in the domain's metadata."""
         record = domains.read_record(self.domain)
         disks = tuple(disk if other.volume_id == self.disk.volume_id else other for other in record.spec.disks)
         domains.write_record(self.domain, replace(record, spec=replace(record.spec, disks=disks)))

@@ -61,12 +61,12 @@ class GuestDirectory:
 
     @property
     def tpm(self) -> Path:
-        """The path of the guest's TPM state between `tpm.save` and the next start."""
+        """The path where the guest's TPM state is saved until its next start, when it returns to libvirt."""
         return self.path / "tpm"
 
     @property
     def domain_xml(self) -> Path:
-        """The path of the saved domain XML of an inactive resize version, which is not defined in libvirt."""
+        """The path of the saved domain XML of a resize's inactive guest, which is not defined in libvirt."""
         return self.path / "domain.xml"
 
     @property
@@ -81,7 +81,7 @@ class GuestDirectory:
 
     @property
     def version(self) -> str | None:
-        """The version label `MIGRATION.original` or `MIGRATION.copy` of the latest resize, if any."""
+        """The directory's role in the latest resize, if any: `<migration id>.original` or `<migration id>.copy`."""
         return self._read(_VERSION)
 
     @property
@@ -117,9 +117,9 @@ class GuestDirectory:
             self._write(_OWNER, to)
 
     def claim_tentatively(self, host: str) -> None:
-        """Claim the directory, recording its previous owner if that is another host, as in an evacuation.
+        """Make the host the directory's owner, remembering a different previous owner, as in an evacuation.
 
-        `restore_owner` reverts the claim until `confirm_claim` is called.
+        Until `confirm_claim` is called, `restore_owner` can give the directory back.
         """
         if (owner := self.owner) and owner != host and self._read(_LENDER) is None:
             self._write(_LENDER, owner)
@@ -171,7 +171,8 @@ class GuestDirectory:
 def delete(path: Path) -> None:
     """Delete a file or directory tree if it exists.
 
-    A removal does not wait for a start, so files may appear in a tree and disappear from it during the deletion.
+    Files may appear in the tree and disappear during the deletion, because a guest can be removed while it is still
+    starting.
     """
     for attempts_left in reversed(range(_DELETE_ATTEMPTS)):
         try:

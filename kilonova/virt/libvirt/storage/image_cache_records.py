@@ -27,7 +27,7 @@ def remove(host: Hypervisor, name: str) -> None:
 
 
 def list_names(host: Hypervisor) -> list[str]:
-    """Return the names of the recorded files. Some may not exist."""
+    """Return the names of the image cache files recorded as created by Kilonova. Some may not exist."""
     return sorted(path.name for path in _get_records_dir(host).glob("*"))
 
 

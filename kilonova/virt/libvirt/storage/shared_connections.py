@@ -48,7 +48,10 @@ class ConnectionReference:
 
     @contextmanager
     def release(self) -> Iterator[bool]:
-        """Lock the connection and yield whether this is its last reference. Drop the reference on success."""
+        """Lock the shared connection, and yield whether this is its last reference, so that the block can close it.
+
+        The reference is dropped if the block succeeds.
+        """
         with files.locked(self.marker.parent):
             last = list(self.marker.parent.glob("*.*")) == [self.marker]
             yield last
@@ -56,7 +59,7 @@ class ConnectionReference:
 
 
 def list_references(host: Hypervisor, server: str, device: str) -> list[ConnectionReference]:
-    """List a guest's recorded references. device: a glob pattern for volume or share ids."""
+    """List a guest's references to shared storage connections. device: a glob pattern for volume or share ids."""
     return [ConnectionReference(marker) for marker in _get_directory(host).glob(f"*/{server}.{device}")]
 
 

@@ -39,9 +39,10 @@ def take_snapshot(host: Hypervisor, server: str, volume: str, file: str) -> None
 
 
 def merge_snapshot(host: Hypervisor, server: str, volume: str, file: str | None, into: str | None) -> None:
-    """Delete a volume snapshot: commit `file` into `into`, or pull files into the active file.
+    """Delete a volume snapshot by merging files of the volume's qcow2 backing chain.
 
-    If only one of `file` and `into` is given, it names the file that remains as the active file's backing file.
+    With both `file` and `into`, `file` is committed into its backing file `into`. With only one of them, the files
+    above the named file are pulled into the active file. With neither, all backing files are.
     """
     with open_attached_volume(host, server, volume) as attached:
         block_jobs.cancel(attached.domain, attached.target)  # started by an agent that was killed
