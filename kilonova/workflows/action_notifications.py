@@ -24,7 +24,8 @@ _EXISTS: Final = NOTIFICATIONS["exists"]
 class ActionNotifications:
     """Sender of the start, end and error notifications of server actions.
 
-    The recorder calls it inside the journal's transactions. It reads the server and sends only after the commit.
+    Its methods are called inside the transactions that store a workflow's progress. It reads the server and sends the
+    notifications only after the commit.
     """
 
     def __init__(self, api: ApiContext) -> None:

@@ -34,7 +34,7 @@ class ServerRecorder:
         self._notifications = notifications
 
     def attempt_started(self, connection: Connection, run: AnyRun) -> None:
-        """Open the event of the workflow's action."""
+        """Record the start of the instance action event for a workflow's attempt."""
         action, event = _get_action_and_event(run)
         if run.database != API and event:
             actions.open_event(connection, run.subject, action, run.ctx.request_id, event, run.order.host)

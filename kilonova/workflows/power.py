@@ -69,9 +69,10 @@ def power() -> Workflow[NoParams, NoState]:
 class PowerOutcome:
     """The agent command of a power action, and the server's states after it.
 
-    command: the power state to request from the agent. vm_state, power_state: the server's states after success. error:
-    a failure ends in ERROR, because the guest's state is unknown. starts: the guest may be off, and is started with the
-    current connections of its devices.
+    command: the power state to request from the agent. vm_state, power_state: the server's states after success.
+
+    error: whether a failure puts the server into ERROR, because the guest's state is then unknown. starts: whether the
+    action may start a stopped guest, which needs the current connections of its devices.
     """
 
     command: Literal["running", "paused", "shutdown", "suspended", "reboot-soft", "reboot-hard"]
@@ -147,7 +148,7 @@ def on_failed(api: ApiContext, run: PowerRun, failure: Failure) -> Write:
 
 
 def _is_guest_unchanged(run: PowerRun, failure: Failure) -> bool:
-    """Return whether the guest is known to be unchanged: its agent reports so, or has not received a command."""
+    """Return whether a failed power action left the guest unchanged: the agent says so, or got no command."""
     not_sent = (
         failure.step == "power" and OUTCOMES[run.order.row].starts and not guest_spec.has_refreshed_connections(run)
     )

@@ -85,7 +85,7 @@ def rebuild() -> Workflow[RebuildParams, NoState]:
 
 
 def mark_rebuild_start(step: AnyStep) -> AnyStep:
-    """Return the step with the event and notifications that mark the start of a rebuild or evacuation on the host."""
+    """Return `step` with the action event and notifications that mark the start of a rebuild or evacuation."""
     return replace(step, event="compute_rebuild_instance", notifies=("rebuild_scheduled", "rebuild.start"))
 
 

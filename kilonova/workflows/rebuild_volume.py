@@ -190,8 +190,8 @@ def _delete_unused(api: ApiContext, run: AnyRun, created: list[str]) -> None:
 def reimage(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
     """Have the volume service reimage the root volume, and wait for the volume-reimaged event.
 
-    The volume's metadata may already name the image, so a note records that reimaging has begun. Without the note the
-    call is repeated, which is harmless while the guest is off.
+    The workflow stores a flag once reimaging has begun, since the volume's metadata may have named the image before. If
+    the flag is missing the request is repeated, which is harmless while the guest is off.
     """
     image, volume = run.params.image, _get_root_device(api, run).volume_id or ""
     details, event = api.volumes.show(run.ctx, volume), run.event(_EVENT, volume)
@@ -213,7 +213,7 @@ def reimage(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
 
 
 def _has_image(volume: dict[str, Any], run: RebuildRun) -> bool:
-    """Return whether the metadata of the volume name the image."""
+    """Return whether the volume's image metadata names the image of this rebuild."""
     return bool((volume.get("volume_image_metadata") or {}).get("image_id") == run.params.image.id)
 
 
@@ -230,7 +230,10 @@ def connect(api: ApiContext, run: AnyRun) -> Done[Any]:
 
 
 def attach_when_idle(api: ApiContext, run: AnyRun) -> Outcome[Any]:
-    """Reattach the root volume, after waiting for any timed-out reimage, which sets the volume's status at its end."""
+    """Reattach the root volume once the volume service has finished reimaging it.
+
+    A reimage that timed out may still be running, and would overwrite the volume's status when it ends.
+    """
     if servers.get(api.cells.database(run.database), run.subject) is None:
         return Done()
     volume = _get_root_device(api, run).volume_id or ""

@@ -1,6 +1,7 @@
 """The timeline of a server: its actions, each with its scheduling decisions and the timings of its workflow steps.
 
-The request id links the three. The journal retains ended workflows for an hour; older actions have no steps.
+Actions, scheduling decisions and workflows are linked by their request id. Ended workflows are stored for an hour, so
+older actions show no steps.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ RUNNING: Final = "running"
 class ActionTimeline:
     """The timeline of one action on a server. Times are milliseconds since 1970.
 
-    result: "running", "done", "failed" or "cancelled". error: why it failed. decisions: by decision number.
+    result: "running", "done", "failed" or "cancelled". error: why it failed. periods: the timings of its workflow
+    steps. decisions: the stored scheduling decisions made for the action, by their id.
     """
 
     name: str

@@ -95,7 +95,7 @@ _UPLOAD = root_image.upload(lambda run: run.params.image, lambda _api, run: run.
 
 
 def settle(api: ApiContext, run: SnapshotRun) -> Outcome[NoState]:
-    """Wait for cancelled workflows to end, then set the task_state to image_uploading."""
+    """Wait for the workflows that this snapshot cancelled to end, then set the task_state to image_uploading."""
     outcome = _OTHERS_END(api, run)
     if isinstance(outcome, Done):
         return Done(write=change_unless_overridden(api, run, {"task_state": "image_uploading"}))
@@ -140,7 +140,7 @@ def rotate(api: ApiContext, run: SnapshotRun) -> None:
 
 
 def record(_api: ApiContext, run: Run[VolumeImageParams, NoState]) -> None:
-    """Fail the workflow if the API request has failed."""
+    """Fail the workflow if the API request's snapshot of a volume-backed server has failed."""
     if run.params.error:
         raise StepFailed(run.params.error)
 

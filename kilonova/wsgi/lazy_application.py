@@ -1,8 +1,9 @@
 """A WSGI application that reads its configuration and opens its connections at the first request.
 
-WSGI servers fork their workers after they have imported the application, and processes must not share connections. All
-modules, however, are imported at once, by the main thread: the broker's library loads a second copy of `threading`, and
-a thread that has done this can never be joined, so that the worker would not end.
+WSGI servers fork their workers after importing the application, and processes must not share connections.
+
+Imports are not deferred, however: the main thread does them all. The broker's library loads a second copy of
+`threading`, and any other thread that imported it could never be joined, so the worker would not exit.
 """
 
 from __future__ import annotations

@@ -2,9 +2,11 @@
 
 The hand-over writes to two databases, in a fixed order:
 
-1. In the cell: insert the server and its workflow `build`, on hold.
+1. In the cell: insert the server and its workflow `build`, marked as not yet runnable (on hold).
+
 2. In the API database: delete the build request and set the cell in the instance mapping.
-3. In the cell: release the workflow `build`.
+
+3. In the cell: allow the workflow `build` to start.
 
 A build request that is missing in part 2 was deleted by the user, so part 1 is undone and the allocation deleted. A
 server without a host goes to cell0 in the same way, in ERROR with a fault. Each part is idempotent, so the step can be
@@ -149,9 +151,9 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
 def _find_in_cells(
     api: ApiContext, pending: Mapping[str, request_queries.BuildRequest]
 ) -> dict[str, tuple[Selection, ...]]:
-    """Return the hosts of servers that already exist in a cell, even as deleted, although a build request remains.
+    """Return the hosts of those `pending` servers that already exist in a cell, even as deleted.
 
-    Only old build requests are checked.
+    Such a server should no longer have a build request. Only old build requests are checked.
     """
     old = [uuid for uuid, request in pending.items() if request.server.created_at < clock.after(-_OLD_REQUEST_AGE_S)]
     placed: dict[str, tuple[Selection, ...]] = {}
@@ -170,7 +172,7 @@ def _release_claims(api: ApiContext, uuids: Collection[str]) -> None:
 
 
 def _add_member_hosts(api: ApiContext, group: GroupSpec) -> GroupSpec:
-    """Return the group with the hosts of its members."""
+    """Return the server group with the hosts of its members filled in."""
     hosts = {host for _, host in group_hosts.list_member_hosts(api.cells, group.uuid)}
     return msgspec.structs.replace(group, hosts=tuple(sorted(hosts)))
 
@@ -376,7 +378,7 @@ def _remove_from_cell(api: ApiContext, run: BootRun, cell: str, uuid: str) -> No
 
 
 def _release_builds(api: ApiContext, run: BootRun, cells: dict[str, str]) -> None:
-    """Start the `build` workflows that are on hold.
+    """Start the servers' `build` workflows, which were held back until the servers were mapped to their cells.
 
     cells: the cell uuid by server uuid.
     """
@@ -390,7 +392,10 @@ def _release_builds(api: ApiContext, run: BootRun, cells: dict[str, str]) -> Non
 
 
 def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
-    """Put unmapped servers into cell0 in ERROR, and release their claims. Mapped servers continue to build."""
+    """After a failed boot, put servers that have no cell yet into cell0 in ERROR, and release their claims.
+
+    Servers that are already mapped to a cell continue to build.
+    """
     fault = {"code": 500, "text": failure.text}
     uuids = run.params.servers
     LOG.error("Failed to schedule instances %s: %s", ", ".join(uuids), failure.text)
@@ -419,6 +424,6 @@ def _get_mapped_cells(api: ApiContext, uuids: Sequence[str]) -> dict[str, str]:
 
 
 def _release_unused_claims(api: ApiContext, uuids: Sequence[str]) -> None:
-    """Release the claims of servers that are unmapped or in cell0."""
+    """Release the Placement claims of servers that are not mapped to any cell, or are in cell0."""
     cells = _get_mapped_cells(api, uuids)
     _release_claims(api, [uuid for uuid in uuids if uuid not in cells])

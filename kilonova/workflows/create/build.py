@@ -56,7 +56,8 @@ def build() -> Workflow[Build, BuildState]:
 def build_with_accelerators() -> Workflow[Build, BuildState]:
     """Build a server whose flavor has a device profile, and bind its accelerators.
 
-    It is separate from workflow `build` because journals store the index of a step.
+    This is a separate workflow because running workflows store their position as a step index, so adding a step to
+    `build` would break them.
     """
     return _build_workflow(
         "build_with_accelerators",
@@ -273,7 +274,10 @@ def _get_vifs(run: BuildRun) -> tuple[dict[str, Any], ...]:
 
 
 def skip_plug_if_running(api: ApiContext, run: BuildRun) -> Done[BuildState] | None:
-    """Skip the step `plug` if the guest was not started paused and no volume attachment has to be completed."""
+    """Skip the build step that waits for ports and unpauses the guest, if it has nothing to do.
+
+    That is the case if the guest was not started paused and no volume attachment has to be completed.
+    """
     return None if run.state.attachments or vif_plugging.should_start_paused(api, run.state.vifs) else Done()
 
 

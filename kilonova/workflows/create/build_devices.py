@@ -26,7 +26,7 @@ class VolumeCreationFailed(KilonovaError):
 
 
 class NoUserToken(KilonovaError):
-    """The user's token is unavailable: an older API accepted the request, or the conductor lacks the API's key."""
+    """The user's token is unavailable: an older API release accepted the request, or it cannot be decrypted."""
 
     code = "no_user_token"
     message = "A new volume needs the request's token, which is not available. Create the server again."

@@ -16,12 +16,17 @@ from kilonova.workflows.engine.step import Run
 
 
 class Build(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The parameters of a build.
+    """The parameters of the workflow that builds a server.
 
-    selections: the host of each attempt; the scheduler has claimed the first. interfaces: the requested networks and
-    ports. groups: names of security groups. group: uuid of the server group. sealed_password: the guest's administrator
-    password, encrypted. password: the same in plain text, from journals of release 0.1.0. device_profile, project_id:
-    set for accelerators only. has_volumes: False if the server has none.
+    selections: the hosts to try, in order; the scheduler has claimed the first. group: the uuid of the server group.
+
+    interfaces: the requested networks and ports. groups: the names of security groups. has_volumes: False if the server
+    has no volumes.
+
+    sealed_password: the guest's administrator password, encrypted. password: the same in plain text, only in workflows
+    started by release 0.1.0.
+
+    device_profile, project_id: set only for servers with accelerators.
     """
 
     selections: tuple[Selection, ...]
@@ -65,5 +70,5 @@ def get_server(api: ApiContext, run: BuildRun) -> Server:
 
 
 def is_repeated(run: BuildRun) -> bool:
-    """Return whether an earlier call of the step may have created something in another service."""
+    """Return whether this workflow step may have run before, and so may have created resources in other services."""
     return run.epoch > 1 or run.tries > 0

@@ -58,9 +58,10 @@ def release(api: ApiContext, run: AnyRun, host: str) -> None:
 
 
 def store_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
-    """Store a scheduler decision for `kilonova explain` if a failed build had a host rejected by its group policy.
+    """If a failed build had a host rejected by its server group's policy, store that for `kilonova explain`.
 
-    Errors are logged and ignored. A retried closing hook stores the decision twice, which is harmless.
+    It is stored as a scheduling decision record. Errors are logged and ignored. A retry stores the record twice, which
+    is harmless.
     """
     if _FORBIDDEN_HOSTS not in run.notes or failure.code == "cancelled" or not api.settings.decisions_kept:
         return

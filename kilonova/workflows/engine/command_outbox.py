@@ -1,11 +1,12 @@
-"""Delivers commands to agents at least once: each is sent again until the agent reports or the step ends.
+"""Delivers commands to compute agents at least once: each is resent until its result arrives or its step ends.
 
-The bus may lose or duplicate a cast. A command is therefore sent again when the agent's epoch changes, because its
-process has restarted, when two heartbeats in a row do not list the command, and after a back-off. Agents execute a
-command id once and repeat the report. At most `limit` commands are open per agent; others queue here, urgent ones
-first.
+The bus may lose or duplicate a message. A command is therefore resent when the agent has restarted, when two heartbeats
+in a row do not list the command, and after a back-off. Agents execute each command id only once, and repeat the result
+for duplicates.
 
-The outbox is in memory only. After a restart of the conductor the steps are called again and open their commands anew.
+At most `limit` commands are in flight per agent; the others queue here, urgent ones first.
+
+The outbox is in memory only. After a restart of the conductor, the workflow steps run again and resend their commands.
 """
 
 from __future__ import annotations
@@ -35,10 +36,11 @@ MAX_OMISSIONS = 2
 
 @dataclass(slots=True, eq=False)
 class OpenCommand:
-    """A command that the agent has not reported on yet.
+    """A command to a compute agent whose result has not arrived yet.
 
-    epoch: the agent's epoch when the command was last sent, None while it is queued. omissions: the number of
-    consecutive heartbeats that did not list it.
+    epoch: identifies the run of the agent's process to which the command was last sent, and changes when the agent
+    restarts; None while the command is queued. omissions: the number of consecutive agent heartbeats that did not list
+    the command.
     """
 
     id: str
@@ -55,7 +57,7 @@ class OpenCommand:
 
 
 class CommandOutbox:
-    """The open commands of one conductor. All methods are thread-safe. Casts are made outside the lock."""
+    """A conductor's commands to compute agents that await a result. Thread-safe; sends outside its lock."""
 
     def __init__(
         self,
@@ -76,9 +78,10 @@ class CommandOutbox:
     def open(
         self, workflow: tuple[str, str], host: str, id_: str, row: Call[Any, Any], request: Any, ctx: Context
     ) -> bool:
-        """Send or queue a command. Returns False if the host never had an agent.
+        """Send a command to a host's agent, or queue it. Returns False if the host never had an agent.
 
-        An open command with the same id and a request from an older epoch is replaced.
+        row: the RPC method. A pending command with the same id is replaced if its request differs, as it does after the
+        workflow has changed owners.
         """
         address = self._find_agent(host)
         if address is None:
@@ -118,7 +121,7 @@ class CommandOutbox:
             self._resend(next_command)
 
     def close_all(self, workflow: tuple[str, str]) -> None:
-        """Close every command of a workflow."""
+        """Stop resending all agent commands of a workflow."""
         if workflow in self._by_workflow:
             for id_ in list(self._by_workflow.get(workflow, ())):
                 self.close(id_)
@@ -126,7 +129,7 @@ class CommandOutbox:
     def on_heartbeat(self, agent: str, epoch: int, in_hand: Collection[str]) -> int:
         """Process an agent's heartbeat, and resend the commands that it has lost. Returns how many were resent.
 
-        in_hand: ids of the commands that the agent is working on.
+        epoch: a value that changes when the agent restarts. in_hand: ids of the commands that the agent is working on.
         """
         in_progress = set(in_hand)
         lost = []
@@ -146,7 +149,7 @@ class CommandOutbox:
             return len(self._sent.get(agent, ())), sum(command.id in self._commands for command in waiting)
 
     def _pop_next(self, command: OpenCommand) -> OpenCommand | None:
-        """Free a sent command's slot, and return the queued command that takes it. The lock must be held."""
+        """Remove a command from its agent's in-flight set; return the next queued one. The lock must be held."""
         sent = self._sent.get(command.agent)
         if sent is None or sent.pop(command.id, None) is None:
             return None

@@ -1,4 +1,4 @@
-"""Step functions that send a command to an agent and wait for the agent's report."""
+"""Workflow step functions that send a command to a compute agent and wait for its result."""
 
 from __future__ import annotations
 
@@ -30,15 +30,19 @@ def command(
     seconds: float = 3600.0,
     done: Callable[[Any, AnyRun, dict[str, Any]], Done[Any]] | None = None,
 ) -> StepFunction[Any, Any]:
-    """Return a step function that sends one command to the agent of `host(run)` and waits for its report.
+    """Return a workflow step function that sends one command to a host's agent and waits for the result.
 
-    build(api, run, ticket) builds the request. It is called again after a restart or an adoption, and must then return
-    an equal request, except for the ticket's epoch. done(api, run, result) converts the agent's result to the step's
-    outcome. host(run) returns None if there is nothing to do, as in undo functions that run before a host was chosen.
+    row: the RPC method. host(run): returns the host, or None if there is nothing to do, as in an undo before a host was
+    chosen.
 
-    The step raises CommandFailed with the code that the agent reports, which is GUEST_UNHARMED if the guest is
-    unchanged. The code is "command_timeout" if no report arrives within `seconds` of the step's start, and "no_agent"
-    if the host never had an agent; these two are retriable.
+    build(api, run, command_id): builds the request. It is called again after a conductor restart or takeover, and must
+    then return an equal request, apart from the ownership epoch in the command id.
+
+    done(api, run, result): converts the agent's result to the step's outcome.
+
+    The step raises CommandFailed with the agent's error code, which is GUEST_UNHARMED if the guest is unchanged. Two
+    other codes are retriable: "command_timeout" if no result arrives within `seconds` of the step's start, and
+    "no_agent" if the host never had an agent.
     """
     if row.name not in COMMANDS:
         raise ValueError(f"{row.name} is no command to an agent")
@@ -66,7 +70,7 @@ def command(
 
 
 def to_event_payload(report: CommandReport) -> dict[str, Any]:
-    """Return the payload of the event that carries an agent's report."""
+    """Convert an agent's report on a finished command to the payload of a workflow event."""
     return {
         "ok": report.ok,
         "result": report.result,
@@ -78,7 +82,7 @@ def to_event_payload(report: CommandReport) -> dict[str, Any]:
 
 
 def _get_result(report: DeliveredEvent) -> dict[str, Any]:
-    """Return the result in an agent's report. Raises CommandFailed if the command failed."""
+    """Return the result from an agent's report on a command. Raises CommandFailed if the command failed."""
     if report.payload["ok"]:
         return dict(report.payload["result"])
     code = report.payload["error_code"] or CommandFailed.code

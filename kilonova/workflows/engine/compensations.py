@@ -29,7 +29,7 @@ _MAX_DELAY_S: Final = 60.0
 
 @dataclass(slots=True, eq=False)
 class _PendingCompensation:
-    """A compensation that has not run successfully yet.
+    """A workflow's cleanup callback (compensation) that has not run successfully yet.
 
     due: the earliest monotonic time at which to call it.
     """
@@ -48,10 +48,11 @@ class Compensations:
         self._pending: list[_PendingCompensation] = []
 
     def begin(self, run: ActiveRun, *, fenced: bool) -> None:
-        """Queue or run the compensations of a step that an error has interrupted.
+        """Run or queue the cleanup callbacks that a workflow step registered before an error interrupted it.
 
-        fenced: another conductor is known to have adopted the workflow. If False, only the compensations that wait for
-        the workflow's end are queued. They are harmless if this conductor continues the workflow.
+        Callbacks that wait for the workflow's end are always queued; they are harmless if this conductor continues the
+        workflow. The others run now, but only if `fenced`, which means that another conductor has taken the workflow
+        over.
         """
         for compensation in run.compensations:
             pending = _PendingCompensation(run, compensation)
@@ -61,7 +62,7 @@ class Compensations:
                 self._call(pending)
 
     def poll(self) -> int:
-        """Submit the due compensations of ended workflows to the thread pool. Returns how many were submitted."""
+        """Submit the due cleanup callbacks of ended workflows to the thread pool, and return their number."""
         now, called = clock.monotonic(), 0
         for pending in [pending for pending in self._pending if pending.due <= now]:
             journal = self._journal(pending.run.database)

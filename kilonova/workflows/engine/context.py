@@ -1,4 +1,4 @@
-"""The interfaces that the engine needs from its process: databases, agents' addresses, and a recorder."""
+"""The interfaces that the workflow engine needs: databases, agent addresses, and a writer of action records."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from kilonova.workflows.engine.step import Failure, Run, Step, Workflow
 
 
 class AgentAddress(NamedTuple):
-    """The agent process that serves a host: its bus address, its current epoch, and whether it sends heartbeats."""
+    """The compute agent that serves a host: its bus address, its epoch, and whether it sends heartbeats.
+
+    The epoch changes each time the agent's process restarts.
+    """
 
     agent: str
     epoch: int
@@ -27,7 +30,7 @@ class EngineContext(Protocol):
     def bus(self) -> Bus: ...
 
     def databases(self) -> Sequence[str]:
-        """Return the names of the databases that have a journal: "api" and the uuid of every cell."""
+        """Return the names of the databases that store workflows: "api" and the uuid of every cell."""
         ...
 
     def database(self, name: str) -> tuple[Database, JournalTables]:
@@ -42,9 +45,9 @@ class EngineContext(Protocol):
 class Recorder(Protocol):
     """Writer of a workflow's user-visible records: task_state, instance actions with their events, and faults.
 
-    The methods run inside the journal's transaction on `run.database` and make no remote call. `attempt_started` comes
-    before the first step, and again for each further candidate of `Alternates`. Undo steps are not reported. An error
-    of None means success.
+    Its methods run inside the transaction that stores the workflow's progress, and make no remote calls.
+    `attempt_started` is called before the first step, and again for each retry on an alternate host. Undo steps are not
+    recorded. An `error` argument of None means success.
     """
 
     def attempt_started(self, connection: Connection, run: Run[Any, Any]) -> None: ...

@@ -1,8 +1,8 @@
-"""Runs journaled workflows: claims them, advances each in one thread at a time, parks and wakes them.
+"""Runs workflows: takes ownership of them, advances each in one thread at a time, suspends and resumes them.
 
-The journal is the only durable state. In memory the engine has an `Entry` for each workflow that this conductor runs.
-A conductor owns its workflows for as long as it renews its lease; after that others adopt them, and the fenced writes
-of the former owner raise LostWorkflow.
+The journal (database tables) is the only durable state; in memory there is one `Entry` per running workflow. A
+conductor owns its workflows while it renews its lease. After that other conductors take them over, and writes by the
+former owner raise LostWorkflow.
 
 `start` begins a housekeeping thread. Tests and simulations pass their own executor and timers instead, and call
 `renew`, `poll` and `sweep` themselves.
@@ -105,7 +105,7 @@ class Engine:
     # -- interface of the conductor ----------------------------------------------------------------------------------
 
     def wake(self, database: str, workflow: str) -> None:
-        """Run a new workflow, or call the step of a parked workflow again. Raises KeyError for an unknown database."""
+        """Run a new workflow, or resume a waiting one. Raises KeyError for an unknown database."""
         self.journal(database)
         caller = current()
         with self._lock:
@@ -125,7 +125,7 @@ class Engine:
         self.wake(database, new.id)
 
     def cancel(self, database: str, subject: str, workflow: str) -> None:
-        """Fail and undo a workflow, unless it is past its point of no return (`last_return`)."""
+        """Fail and undo a workflow of a server (`subject`), unless it is past its point of no return."""
         self.deliver([Event(database, subject, CANCEL, workflow)])
 
     def deliver(self, events: Sequence[Event]) -> None:
@@ -147,7 +147,7 @@ class Engine:
                 self._wake_receivers(database, live, event.name, event.key)
 
     def deliver_report(self, report: CommandReport) -> None:
-        """Deliver an agent's report to its workflow.
+        """Deliver an agent's report on a finished command to the workflow that sent the command.
 
         If another conductor owns the workflow, store the report and notify that conductor.
         """
@@ -165,17 +165,17 @@ class Engine:
     def on_heartbeat(self, agent: str, epoch: int, in_hand: Sequence[str] = ()) -> None:
         """Process an agent's heartbeat, and resend the commands that the agent seems to have lost.
 
-        in_hand: ids of the commands that the agent is working on.
+        epoch: changes when the agent restarts. in_hand: ids of the commands that the agent is working on.
         """
         self.outbox.on_heartbeat(agent, epoch, in_hand)
 
     @property
     def live(self) -> int:
-        """The number of workflows that this conductor runs, including parked ones."""
+        """The number of workflows that this conductor runs, including those that wait for an event."""
         return len(self._entries)
 
     def journal(self, name: str) -> sql.Journal:
-        """Return the journal of a database. Raises KeyError for an unknown database."""
+        """Return the workflow journal (storage) of the named database. Raises KeyError for an unknown database."""
         journal = self._journals.get(name)
         if journal is None:
             database, tables = self._api.database(name)
@@ -185,20 +185,20 @@ class Engine:
     # -- housekeeping ------------------------------------------------------------------------------------------------
 
     def recover(self) -> None:
-        """Take a lease in every database, and resume the workflows that this conductor owned before its restart."""
+        """Take an ownership lease in every database, and resume the workflows owned before this conductor's restart."""
         for name in self._api.databases():
             self._leases.write(name, self.settings.lease_s)
             self._adopt_own(name)
 
     def renew(self) -> None:
-        """Renew the lease in every database. If a lease had expired, claim that database's workflows again."""
+        """Renew this conductor's ownership lease in every database; where it had expired, reclaim the workflows."""
         for name in self._api.databases():
             self._renew_lease(name)
 
     def poll(self, limit: int = 500) -> int:
-        """Adopt workflows that have no owner or whose owner's lease has expired.
+        """Take over workflows that have no owning conductor, or whose owner's lease has expired.
 
-        Also runs the compensations of ended workflows. Returns the number of workflows and compensations found.
+        Also runs the cleanup callbacks of ended workflows. Returns the number of workflows and callbacks found.
         """
         count = self._compensations.poll()
         for name in self._api.databases():
@@ -212,7 +212,7 @@ class Engine:
         return count
 
     def sweep(self) -> None:
-        """Wake parked workflows that have stored events, in case a wake-up was lost."""
+        """Resume waiting workflows that have events in the database, in case a wake-up message was lost."""
         for name in self._api.databases():
             journal = self.journal(name)
             with journal.database.read() as connection:
@@ -247,7 +247,7 @@ class Engine:
                 log_failure(LOG, error, "The lease in database %s could not be ended", name)
 
     def _store_report(self, database: str, workflow: str, subject: str, event: DeliveredEvent) -> None:
-        """Store a report for a workflow that another conductor runs, and notify that conductor."""
+        """Store an agent's command result for a workflow that another conductor runs, and notify that conductor."""
         journal = self.journal(database)
         with journal.database.write() as connection:
             live = [
@@ -296,7 +296,7 @@ class Engine:
                 return
 
     def _run_until_parked(self, entry: Entry) -> float | None:
-        """Advance a workflow until it parks or ends. Returns the retry delay in seconds after an error, else None."""
+        """Advance a workflow until it waits or ends. Returns the retry delay in seconds after an error, else None."""
         try:
             self._advance(entry)
         except sql.LostWorkflow as error:
@@ -400,7 +400,7 @@ class Engine:
         self.outbox.close_all(entry.key)
 
     def _unload(self, entry: Entry) -> None:
-        """Unload a parked run from memory if there are more than `kept_runs` workflows. The lock must be held."""
+        """Evict a waiting workflow's state from memory if over `kept_runs` are running. The lock must be held."""
         if len(self._entries) > self.settings.kept_runs:
             entry.run, entry.stale = None, True
 
@@ -467,7 +467,7 @@ class Engine:
             raise CommandFailed("no_agent", "No agent serves the host of the server.", retriable=True)
 
     def _get_owned_run(self, entry: Entry) -> ActiveRun | None:
-        """Return the run of a workflow if this conductor owns it, else None.
+        """Return the in-memory state of a workflow if this conductor owns the workflow, else None.
 
         If the lease has expired in the meantime, the workflow is claimed again.
         """
@@ -493,7 +493,7 @@ class Engine:
                 self.wake(name, id_)
 
     def _recheck_entries(self, name: str) -> None:
-        """Schedule all workflows of a database, so that each is claimed again or dropped."""
+        """Queue all in-memory workflows of the named database, so that each is reclaimed or else dropped."""
         with self._lock:
             for entry in [entry for entry in self._entries.values() if entry.database == name]:
                 self._schedule(entry)

@@ -1,4 +1,8 @@
-"""Writes the journal for the engine: each checkpoint in one transaction with the SQL of the step and the recorder."""
+"""Stores workflow progress (checkpoints) in the database journal.
+
+Each checkpoint is committed in one transaction with the step's own SQL and the updates to task_state and instance
+actions.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,7 @@ LOG = logging.getLogger(__name__)
 
 
 class WriteFailed(Exception):
-    """The SQL of a step or of the recorder raised the exception `cause`. The transaction was rolled back."""
+    """A workflow step's SQL, or the update of its action records, raised `cause`, and was rolled back."""
 
     def __init__(self, cause: Exception) -> None:
         super().__init__(str(cause))
@@ -36,11 +40,12 @@ def commit(
     keep_events: bool = True,
     writes: Sequence[Write | None] = (),
 ) -> list[sql.WorkflowSummary]:
-    """Store a run's next checkpoint, with `writes` in the same transaction.
+    """Store a workflow's progress (`checkpoint`), and run the SQL callbacks `writes` in the same transaction.
 
-    wake_ms: the deadline of a parked run, in milliseconds from now. consume: ids of events to delete. When the workflow
-    ends with this checkpoint, the subject's other unfinished workflows are returned. Raises LostWorkflow, WriteFailed
-    or a database error, and the run then keeps its previous checkpoint.
+    wake_ms: the timeout of a waiting workflow, in milliseconds from now. consume: ids of events to delete.
+
+    If this checkpoint ends the workflow, returns the other unfinished workflows of the same server. Raises
+    LostWorkflow, WriteFailed or a database error; `run` then keeps its previous checkpoint.
     """
     before, others = run.checkpoint, []
     run.checkpoint = checkpoint  # before the writes, which read the new state from the run
@@ -63,10 +68,13 @@ def commit(
 def claim(
     journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], ActiveRun | None], recorder: Recorder
 ) -> ActiveRun | None:
-    """Take ownership of a workflow with a new epoch, and start its first step if the workflow is new.
+    """Make this conductor the owner of a workflow, and start the first step if the workflow is new.
 
-    Returns None if the workflow has ended, is on hold or has a live owner, or if `new_run` returns None. After an error
-    of the database or the recorder, the owner is unchanged.
+    The workflow's ownership epoch is incremented, which blocks writes by earlier owners. new_run: builds the in-memory
+    workflow from its database row.
+
+    Returns None if the workflow has ended, may not start yet or has a live owner, or if `new_run` returns None. After
+    an error the owner is unchanged.
     """
     with journal.database.write() as connection:
         row = journal.claim(connection, entry.id)
@@ -90,7 +98,7 @@ def claim(
 
 
 def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], ActiveRun | None]) -> ActiveRun | None:
-    """Load a workflow that this conductor owns. Raises LostWorkflow if another conductor has adopted it."""
+    """Load a workflow that this conductor owns. Raises LostWorkflow if another conductor has taken it over."""
     with journal.database.read() as connection:
         row = journal.load(connection, entry.id)
     if row is None or row.owner != journal.me or row.epoch != entry.epoch or row.state not in journal_statements.LIVE:
@@ -99,7 +107,7 @@ def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], Acti
 
 
 def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoint] | None:
-    """Return the plan and checkpoint of a journal row.
+    """Return the step list (plan) and the stored progress (checkpoint) for a workflow's database row.
 
     Logs an error and returns None if only another release can run the workflow.
     """
@@ -114,7 +122,7 @@ def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoin
 
 
 def record_attempt_start(recorder: Recorder, run: ActiveRun, first: Step[Any, Any]) -> Write:
-    """Return the SQL callback that records the start of an attempt and of its first step."""
+    """Return the SQL callback that records, in the instance action, that a workflow attempt and step began."""
 
     def write(connection: Connection) -> None:
         recorder.attempt_started(connection, run)
@@ -149,7 +157,7 @@ def _execute(write: Write | None, connection: Connection) -> None:
 
 
 def _publish_end(journal: sql.Journal, connection: Connection, run: ActiveRun) -> list[sql.WorkflowSummary]:
-    """Send the event ENDED to the subject's other unfinished workflows, and return those workflows."""
+    """Notify the other unfinished workflows of the same server that this workflow has ended, and return them."""
     others = [live for live in sql.list_live(connection, journal.tables, run.subject) if live.id != run.id]
     if others:
         sql.add_event(connection, journal.tables, run.subject, ENDED, run.id, {"state": run.checkpoint.state})

@@ -9,7 +9,7 @@ from kilonova.db.queries.journal import Journal
 
 
 class Leases:
-    """Writes a conductor's leases, and remembers when they end and how often they have expired."""
+    """The leases by which a conductor owns its workflows, one per database, with their end times and expiry counts."""
 
     def __init__(self, get_journal: Callable[[str], Journal], host: str) -> None:
         self._get_journal, self._host = get_journal, host
@@ -17,7 +17,10 @@ class Leases:
         self._ends: dict[str, float] = {}  # monotonic; measured before the renewal, so never too late
 
     def write(self, database: str, seconds: float) -> bool:
-        """Let the lease in a database end in `seconds`. Returns whether an earlier one of this process had expired."""
+        """Set this conductor's lease on its workflows in a database to end in `seconds`.
+
+        Returns whether this process's previous lease had already expired.
+        """
         journal, before = self._get_journal(database), clock.monotonic()
         known = database in self._ends
         with journal.database.write() as connection:
@@ -28,9 +31,9 @@ class Leases:
         return remaining_ms < 0 and known
 
     def has_ended(self, database: str) -> bool:
-        """Return whether the lease in a database has ended by this process's clock, or was never taken."""
+        """Return whether this conductor's workflow lease in a database has ended (by the local clock) or is absent."""
         return clock.monotonic() > self._ends.get(database, -1.0)
 
     def count_lapses(self, database: str) -> int:
-        """Return how often the lease in a database had expired before it was renewed."""
+        """Return how often this conductor's workflow lease in a database expired before it was renewed."""
         return self._lapses.get(database, 0)

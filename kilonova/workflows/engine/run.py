@@ -1,6 +1,7 @@
-"""A workflow in memory: `ActiveRun` is the `step.Run` that step functions get, `Entry` is the engine's bookkeeping.
+"""The in-memory state of a running workflow.
 
-The engine's lock guards the fields of an entry. A run is used only by the thread that advances the workflow.
+`ActiveRun` is the object that step functions get; only the thread that advances the workflow uses it. `Entry` is the
+engine's scheduling state for the workflow, guarded by the engine's lock.
 """
 
 from __future__ import annotations
@@ -31,14 +32,18 @@ def now_ms() -> int:
 
 @dataclass(slots=True, eq=False)
 class Entry:
-    """A workflow that this conductor runs, or is about to claim.
+    """The engine's in-memory scheduling state for a workflow that this conductor runs, or is about to claim.
 
-    epoch: None until the workflow is claimed. run: None while it is not loaded. busy: a thread is advancing it.
-    signalled: it was woken while busy, so it runs again. dropped: this conductor no longer runs it. stale: the database
-    may hold events that the run has not read. expired: the deadline of the last `Parked` has passed. waits: the events
-    that a parked run waits for. inbox: agents' reports, kept in memory only, because agents repeat them. failures:
-    consecutive database or system errors. lapses: how often the conductor's lease had expired at the time of the claim.
-    project: the project of the request that first woke it, if known. source: its random number source, if seeded.
+    Ownership. epoch: the workflow's count of owners; None until it is claimed. lapses: how often the conductor's lease
+    had expired when it was claimed. dropped: this conductor no longer runs it.
+
+    Execution. run: its loaded state, or None. busy: a thread is advancing it. signalled: it was woken while busy, so it
+    must run again. failures: the number of consecutive database or system errors.
+
+    Waiting. waits: the events that it waits for. expired: the wait has timed out. stale: the database may hold unread
+    events. inbox: results of agent commands, kept only in memory because agents repeat them.
+
+    project: the project of the request that first woke it, if known. source: its seeded random number source, if any.
     """
 
     database: str
@@ -65,7 +70,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Compensation:
-    """A cleanup callback registered with `Run.on_fenced`.
+    """A cleanup callback that a workflow step registers in case another conductor takes the workflow over.
 
     at_end: call it only after the workflow has ended.
     """
@@ -76,7 +81,7 @@ class Compensation:
 
 @dataclass(frozen=True, slots=True)
 class EngineCallbacks:
-    """Functions of the engine that a run calls."""
+    """The callbacks through which a running workflow uses the workflow engine."""
 
     read_events: Callable[[ActiveRun], list[sql.StoredEvent]]
     commit_note: Callable[[ActiveRun, Checkpoint], None]
@@ -84,10 +89,10 @@ class EngineCallbacks:
 
 
 class ActiveRun:
-    """The engine's implementation of `step.Run`.
+    """A running workflow as its step functions see it; the engine's implementation of `step.Run`.
 
-    looked_up: (name, key) of the events that the current step has asked for. inbox_seen: length of the entry's inbox
-    when the step function was called.
+    looked_up: (name, key) of the events that the current step has asked for. inbox_seen: the number of agent command
+    results that had arrived when the step function was called.
     """
 
     __slots__ = (
@@ -218,13 +223,13 @@ class ActiveRun:
     # -- for the engine ----------------------------------------------------------------------------------------------
 
     def record_report_phases(self) -> None:
-        """Copy the phase timings from the agent reports that the current step has read into the workflow's timeline."""
+        """Add to the workflow's timeline the timings that agents reported for the current step's commands."""
         for event in (*(event for _, event in self._stored), *self.entry.inbox):
             if (event.name, event.key) in self.looked_up and event.payload.get("phases"):
                 self.checkpoint = state_machine.update_activity(self.checkpoint, phases=event.payload["phases"])
 
     def reload_events(self) -> bool:
-        """Reload the subject's events from the database if they may be stale. Returns whether any were new."""
+        """Reload the events for the workflow's server from the database if needed. Returns whether any were new."""
         if not self.entry.stale:
             return False
         self.entry.stale = False  # before reading, so that an event that arrives meanwhile sets it again
@@ -234,16 +239,16 @@ class ActiveRun:
         return any(id_ not in known for id_, _ in self._stored)
 
     def has_new_event(self, waits: Sequence[tuple[str, str]]) -> bool:
-        """Return whether one of these events has arrived since the step function was called."""
+        """Return whether one of the events in `waits` has arrived since the step function was called."""
         return (self.reload_events() or len(self.entry.inbox) > self.inbox_seen) and self.has_event(waits)
 
     @property
     def may_have_events(self) -> bool:
-        """Whether the database may hold events for the subject."""
+        """Whether the database may hold events for the workflow's server."""
         return self.entry.stale or bool(self._stored)
 
     def has_event(self, waits: Sequence[tuple[str, str]]) -> bool:
-        """Return whether one of these events has arrived."""
+        """Return whether one of the events in `waits`, given as (name, key), has arrived for this workflow."""
         awaited = set(waits)
         return any((event.name, event.key) in awaited for event in self.events)
 
@@ -253,7 +258,7 @@ class ActiveRun:
         return [id_ for id_, event in self._stored if (event.name, event.key) in consumed]
 
     def discard_events(self, ids: Sequence[int]) -> None:
-        """Drop these stored events and all agents' reports from memory, after the end of a step."""
+        """Drop the events with these ids, and all agent command results, from memory after a step has ended."""
         discarded = set(ids)
         self._stored = [(id_, event) for id_, event in self._stored if id_ not in discarded]
         self.entry.inbox[:] = [event for event in self.entry.inbox if event.name != COMMAND]

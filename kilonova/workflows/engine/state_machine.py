@@ -1,8 +1,8 @@
 """The state machine of a workflow: pure functions that turn a checkpoint and an event into the next checkpoint.
 
-The journal stores each checkpoint: the workflow's state, the index of its current step, and a log. While the workflow
-runs forward, the current step has started and is not done. While it is undone, it is the step whose undo comes next.
-When `log.end` is set, only the closing hook is left to run. Nothing here reads the clock or does I/O.
+A checkpoint is a workflow's stored progress: its state, the index of its current step, and a log. Normally the current
+step is the one in progress. During a rollback, it is the next step to undo. When `log.end` is set, only the final
+failure handler is left to run. Nothing here reads the clock or does I/O.
 """
 
 from __future__ import annotations
@@ -24,9 +24,10 @@ _IDLE = Activity()
 
 
 class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The extent of a rollback in progress.
+    """The extent of a workflow's rollback in progress.
 
-    to: index of the last step to undo. alternate: `Alternates` may try its next candidate afterwards.
+    to: the index of the last step to undo. alternate: whether the steps may afterwards be retried with the next
+    candidate, such as an alternate host.
     """
 
     to: int
@@ -34,11 +35,15 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Log(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The part of a checkpoint that the journal stores as JSON.
+    """The details of a workflow's progress, stored as JSON in its database row.
 
-    since: start of the current step or undo, in milliseconds since 1970; 0 before the first step. outputs: for each
-    finished step, the fields of the workflow's state that it has set. back: set while steps are undone. end: set when
-    only the closing hook is left. timeline: the tries of steps that have ended. activity: data of the current try.
+    since: the start of the current step or undo, in milliseconds since 1970; 0 before the first step. outputs: for each
+    finished step, the fields of the workflow's state that it has set.
+
+    back: the rollback in progress, if any. end: the workflow's outcome, set when only its final failure handler is left
+    to run.
+
+    timeline: the timings of past tries of steps. activity: the timing data of the current try.
     """
 
     attempt: int = 1
@@ -56,7 +61,7 @@ class Log(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class _Header(msgspec.Struct):
-    """The field that all versions of the log format have in common."""
+    """The format version of a workflow's stored JSON log: the one field that all versions have in common."""
 
     format: int = 1
 
@@ -90,8 +95,8 @@ class Checkpoint(msgspec.Struct, frozen=True):
 class Plan:
     """A workflow as a flat list of steps.
 
-    group: indexes of the steps inside `Alternates`, empty when the workflow has none. last_return: index of the step
-    that is the point of no return: later failures undo nothing.
+    group: the indexes of the steps that can be retried with another candidate, such as an alternate host; empty if
+    there are none. last_return: the index of the step that is the point of no return: later failures undo nothing.
     """
 
     workflow: Workflow[Any, Any]
@@ -113,12 +118,12 @@ _DECODER, _HEADER_DECODER = msgspec.json.Decoder(Log), msgspec.json.Decoder(_Hea
 
 
 def encode(log: Log) -> str:
-    """Encode a log in the current format."""
+    """Encode a workflow's progress log as JSON, in the current format version."""
     return _ENCODER.encode(msgspec.structs.replace(log, format=FORMAT)).decode()
 
 
 def decode(text: str) -> Log:
-    """Decode a log. Raises JournalNewer."""
+    """Decode a workflow's progress log from JSON. Raises JournalNewer if a newer release has written it."""
     version = _HEADER_DECODER.decode(text).format
     if version > FORMAT:
         raise JournalNewer(found=version, known=FORMAT)
@@ -140,12 +145,12 @@ def flatten(workflow: Workflow[Any, Any]) -> Plan:
 
 
 def start(checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """Return the checkpoint at the start of the first step."""
+    """Return a workflow's progress (checkpoint) as it is when its first step starts."""
     return Checkpoint("running", 0, msgspec.structs.replace(checkpoint.log, since=now))
 
 
 def adopt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """Return the checkpoint after a conductor has adopted the workflow.
+    """Return a workflow's progress (checkpoint) after a conductor has taken the workflow over.
 
     The current step's elapsed time is reset, because the workflow made no progress without an owner.
     """
@@ -173,10 +178,10 @@ def finish_step(plan: Plan, checkpoint: Checkpoint, state: Any, now: int) -> Che
 
 
 def fail_step(plan: Plan, checkpoint: Checkpoint, failure: Failure, now: int) -> Checkpoint:
-    """Return the checkpoint after the current step has failed.
+    """Return a workflow's progress (checkpoint) after its current step has failed.
 
-    The step's undo comes next, or the closing hook if the step is past the point of no return. After a retriable
-    failure inside `Alternates`, only the steps inside it are undone.
+    The step's undo comes next or, past the point of no return, the workflow's failure handler. If the failure can be
+    retried with another candidate, such as an alternate host, only the steps in the `Alternates` group are undone.
     """
     if checkpoint.log.back is None and plan.is_past_last_return(checkpoint.step):
         return Checkpoint(
@@ -202,13 +207,13 @@ def finish_undo(plan: Plan, checkpoint: Checkpoint, now: int, *, abandoned: bool
 
 
 def needs_candidate(checkpoint: Checkpoint) -> bool:
-    """Return whether all steps of `Alternates` have been undone, so that the next candidate can be tried."""
+    """Return whether the steps of a failed attempt are all undone, so that the next alternate host can be tried."""
     back = checkpoint.log.back
     return back is not None and back.alternate and checkpoint.step < back.to
 
 
 def start_next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """Return the checkpoint that restarts the steps of `Alternates` for the next candidate, without their outputs."""
+    """Return the checkpoint that restarts a workflow's retriable steps on the next alternate, without old outputs."""
     inner = {plan.steps[index].name for index in plan.group}
     outputs = {name: value for name, value in checkpoint.log.outputs.items() if name not in inner}
     log = msgspec.structs.replace(
@@ -225,7 +230,7 @@ def start_next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoi
 
 
 def abandon_alternates(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
-    """Return the checkpoint that undoes the steps before `Alternates`, because no candidate is left."""
+    """Return the checkpoint that rolls back the rest of a workflow, because no alternate host is left to try."""
     return _skip_empty_undos(
         plan, Checkpoint("undoing", checkpoint.step, msgspec.structs.replace(checkpoint.log, back=Rollback(0)))
     )
@@ -240,13 +245,13 @@ def park(checkpoint: Checkpoint, waits: tuple[tuple[str, str], ...], now: int) -
 
 
 def update_activity(checkpoint: Checkpoint, **fields: Any) -> Checkpoint:
-    """Return the checkpoint with the given fields of the current step's `Activity` updated."""
+    """Return the checkpoint with updated timeline details (host, waits, phase timings) for the current step."""
     activity = msgspec.structs.replace(checkpoint.log.activity, **fields)
     return Checkpoint(checkpoint.state, checkpoint.step, msgspec.structs.replace(checkpoint.log, activity=activity))
 
 
 def schedule_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: int) -> Checkpoint:
-    """Return the checkpoint after a failed try of a step, undo or closing hook that is retried at time `since`."""
+    """Return the checkpoint for retrying a failed step, undo or failure handler at the time `since`."""
     log = _append_period(checkpoint.log, build_period(checkpoint.log, failure.step, "retried", now, failure))
     return Checkpoint(
         "parked", checkpoint.step, msgspec.structs.replace(log, waits=(), tries=log.tries + 1, since=since)
@@ -254,7 +259,7 @@ def schedule_retry(checkpoint: Checkpoint, failure: Failure, now: int, since: in
 
 
 def set_note(checkpoint: Checkpoint, key: str, value: Any) -> Checkpoint:
-    """Return the checkpoint with a note set, or removed if the value is None."""
+    """Return the checkpoint with a note (a key and value saved by a step) set, or removed if the value is None."""
     notes = {name: old for name, old in checkpoint.log.notes.items() if name != key}
     if value is not None:
         notes[key] = value
@@ -294,7 +299,10 @@ def _advance_log(checkpoint: Checkpoint, name: str, result: str, now: int, **cha
 
 
 def _skip_empty_undos(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
-    """Skip steps whose undo is NOTHING. When no step is left to undo, the closing hook or the next candidate is due."""
+    """Return the checkpoint with the rollback advanced past the steps that have no undo.
+
+    When no step is left to undo, the failure handler or the attempt with the next candidate comes next.
+    """
     back = checkpoint.log.back or Rollback(0)
     step = checkpoint.step
     while step >= back.to and plan.steps[step].undo is NOTHING:

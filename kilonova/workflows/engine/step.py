@@ -77,11 +77,15 @@ class Done(Generic[State]):
 
 @dataclass(frozen=True, slots=True)
 class Parked:
-    """The outcome of a step that waits: the engine calls it again after an event or a timeout.
+    """The outcome of a workflow step that must wait: the engine calls it again after an event or a timeout.
 
-    waits: the awaited events, as (name, key). An event that arrived earlier counts immediately. Without waits the step
-    polls. seconds: the timeout, after which `run.expired` is true. Each `Parked` sets a new deadline; to limit the
-    whole step, compare with `run.elapsed`. write: SQL to commit together with the parked checkpoint.
+    waits: the awaited events, as (name, key). An event that arrived earlier counts immediately. With no events, the
+    step just polls.
+
+    seconds: the timeout, after which `run.expired` is true. Each `Parked` sets a new deadline; to limit the whole step,
+    compare with `run.elapsed`.
+
+    write: SQL to commit when the wait is stored.
     """
 
     waits: Sequence[tuple[str, str]] = ()
@@ -101,10 +105,10 @@ def NOTHING(_api: Any, _run: Run[Any, Any]) -> None:
 
 
 class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The journaled form of a step's exception, which survives a restart.
+    """A workflow step's exception, in the form that is stored in the database and survives a restart.
 
     code, status and text come from a KilonovaError; for other exceptions they are "internal", 500 and the exception's
-    message. retriable: `Alternates` may try its next candidate. details: the end of the traceback.
+    message. retriable: another candidate, such as an alternate host, may be tried. details: the end of the traceback.
     """
 
     step: str
@@ -147,9 +151,9 @@ class CommandFailed(StepFailed):
 
 
 class DeliveredEvent(NamedTuple):
-    """An event that was delivered to a workflow.
+    """An event that was delivered to a workflow, such as network-vif-plugged or an agent's command result.
 
-    payload: {"status": …} for a bus Event, and the report's fields for an agent's command report.
+    payload: {"status": …} for an external event, or the fields of the agent's report on the command.
     """
 
     name: str
@@ -160,12 +164,15 @@ class DeliveredEvent(NamedTuple):
 class Run(Protocol[Params_co, State_co]):
     """A running workflow as its step functions see it. Only `note`, `on_fenced` and `open_command` have effects.
 
-    params: the parameters it was started with. state: the fields that finished steps have set. notes: see `note`.
-    attempt: 1, and one more for every candidate of `Alternates`. tries: how often this do (or undo) has failed already.
-    epoch: 1, and one more for every adoption, also by the same conductor after a restart. While epoch is 1 and tries is
-    0, a step that does not park is called for the first time. expired: the deadline of the last `Parked` has passed.
-    elapsed: seconds since the step (or its undo) began, or began again after a failed try or an adoption. failure: the
-    reason, in undo functions and hooks.
+    params: the parameters that it was started with. state: the fields that finished steps have set. notes: the values
+    saved with `note`. failure: the cause of the rollback, in undo functions and hooks.
+
+    attempt: counts the candidates (such as hosts) tried, from 1. tries: how often the current step or undo has already
+    failed. epoch: counts the workflow's owners, from 1; a conductor restart counts too. If epoch is 1 and tries is 0, a
+    step that never waits is being called for the first time.
+
+    expired: the step's last wait has timed out. elapsed: seconds since the step or its undo began; reset by a retry or
+    a change of owner.
     """
 
     @property
@@ -214,8 +221,8 @@ class Run(Protocol[Params_co, State_co]):
     def on_fenced(self, compensation: Callable[[], object], *, at_end: bool = False) -> None:
         """Register a cleanup callback to run if another conductor takes the workflow over during this call.
 
-        A process that stalled while creating a resource learns only at its next commit that it has been fenced off. By
-        then the new owner may have found no resource and created a duplicate.
+        A conductor that stalls while creating a resource learns only at its next commit that it has lost the workflow.
+        By then the new owner may have found no resource and created a duplicate.
 
         at_end: run the callback after the workflow has ended. `run.state` then shows which resources are in use; it is
         empty if the workflow was undone. Such a callback may also run when no other conductor was involved.
@@ -234,9 +241,9 @@ class Run(Protocol[Params_co, State_co]):
         ...
 
     def open_command(self, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
-        """Send a command to the agent of `ticket.host`, and resend it until the agent reports.
+        """Send a command to a host's agent, and resend it until the agent reports the result.
 
-        Used by `commands.command`.
+        row: the RPC method. ticket: the command's id, which names the host. Used by `commands.command`.
         """
         ...
 
@@ -250,20 +257,20 @@ AnyRun = Run[Any, Any]
 
 @dataclass(frozen=True, slots=True)
 class Step(Generic[Params, State]):
-    """One step of a workflow, with its undo. The undo is mandatory; pass `NOTHING` if none is needed.
+    """One step of a workflow: a function `do` and its mandatory `undo` (pass `NOTHING` if none is needed).
 
-    why: the reason for the step and for its place in the list, in a sentence or two for the reference of workflows.
-    task_state: set by the Recorder when the step starts; None leaves it. tries: how often `do` is tried when another
-    service is unavailable, with a back-off of 1, 2, 4 … 30 s. retries: reads from the settings how often it is tried
-    again after any error. An undo that raises is repeated with a back-off of 1, 2, 4 … 60 s up to `undo_tries` times;
-    then the engine gives it up, logs it, and marks it in the journal.
+    why: a sentence or two for the reference manual, on why the step exists and has this position.
 
-    at_once: a shortcut that returns the step's outcome if the step needs no work outside the databases, else None. The
-    engine calls it before it commits the previous step, so that one transaction finishes both steps.
+    task_state: the server's task_state from the start of the step; None leaves it unchanged. event: the instance action
+    event that begins with the step and ends the previous event. notifies: notifications sent when the step starts, such
+    as "resize.start".
 
-    event: an event of the instance action that begins with the step, and ends the previous event. notifies:
-    notifications that are sent when the step starts, with their phase, such as "resize.start". Neither works with
-    `at_once`.
+    tries: how often `do` is tried while another service is unavailable, with a back-off of 1 to 30 s. retries: reads
+    from the settings how often `do` is retried after any error. undo_tries: how often a failing undo is tried, with a
+    back-off of 1 to 60 s, before it is logged and recorded as abandoned.
+
+    at_once: an optional shortcut that returns the step's outcome if the step needs only the databases, else None. It
+    saves a commit, because it shares the previous step's transaction. It cannot be combined with `event` or `notifies`.
     """
 
     name: str
@@ -281,12 +288,13 @@ class Step(Generic[Params, State]):
 
 @dataclass(frozen=True, slots=True)
 class Alternates(Generic[Params, State]):
-    """Steps that are undone and tried again with the next candidate after a retriable failure inside them.
+    """A group of workflow steps that is undone and retried with the next candidate (such as a host) on failure.
 
-    next_candidate(api, run) says whether there is a candidate for attempt + 1. It is called after the undo, with
-    `run.attempt` still that of the failed attempt and `run.failure` set, and must have no effects. When it says no, the
-    steps before are undone too. When it says yes, the inner steps lose their state and run again. retriable: decides in
-    the place of `Failure.retriable`.
+    next_candidate(api, run): returns whether another candidate is left, without side effects. It is called after the
+    undo, with `run.attempt` and `run.failure` still those of the failed attempt. If true, the group's steps lose their
+    state and run again; if false, the steps before the group are undone too.
+
+    retriable: decides which failures are retried, overriding `Failure.retriable`.
     """
 
     steps: tuple[Step[Params, State], ...]
@@ -300,16 +308,20 @@ FailureHook = Callable[[Any, Run[Params, State], Failure], Write | None]
 
 @dataclass(frozen=True, slots=True)
 class Workflow(Generic[Params, State]):
-    """A named list of steps. The journal stores the name, so it never changes.
+    """A named list of steps. The name is stored in the database, so it must never change.
 
-    params, state: structs whose fields the journal stores by name. Every field of the state has a default.
-    last_return: name of the step that is the point of no return; a later failure undoes nothing and calls `on_error`.
-    The hooks follow the rules of step functions and return SQL for the closing transaction:
-    on_done(api, run) after the last step; an exception counts as the last step's failure.
-    on_failed(api, run, failure) after everything was undone.
-    on_error(api, run, failure) after a failure beyond last_return; without it on_failed is called.
-    An on_failed or on_error that raises is repeated with back-off, ten times at most.
-    notifies(run): notifications, named as those of a step, that are sent when the workflow has ended.
+    params, state: the struct types of its parameters and state, stored by field name. Every field of the state has a
+    default. last_return: the name of the step that is the point of no return; a later failure undoes nothing.
+    notifies(run): the notifications to send when the workflow has ended.
+
+    Three hooks follow the rules of step functions, and return SQL for the final transaction:
+
+    on_done(api, run) runs after the last step; an exception counts as that step's failure.
+
+    on_failed(api, run, failure) runs after all steps were undone.
+
+    on_error(api, run, failure) runs after a failure past the point of no return; it defaults to on_failed. If either of
+    these two raises, it is retried with back-off, ten times at most.
     """
 
     name: str

@@ -1,7 +1,7 @@
-"""Advances a workflow by one step: calls the step function and commits the checkpoint that follows from its outcome.
+"""Advances a workflow by one step: calls the step function, and commits the resulting progress.
 
-Only one thread advances a workflow at a time. A bool result says whether the workflow can continue immediately;
-False means that it is parked or has ended. LostWorkflow, and errors that the engine retries, are raised to the caller.
+Only one thread advances a workflow at a time. The functions return True if the workflow can continue immediately, and
+False if it waits or has ended. LostWorkflow, and errors that the engine retries, are raised to the caller.
 """
 
 from __future__ import annotations
@@ -40,10 +40,11 @@ class Cancelled(StepFailed):
 
 @dataclass(frozen=True, slots=True)
 class EngineServices:
-    """The engine's components and callbacks that `run_step` uses.
+    """The workflow engine's components and callbacks that `run_step` uses.
 
-    on_parked(run, waits, seconds, expired) wakes the run after `seconds`; `expired` says if that is its deadline.
-    on_ended is called after the commit. unjournaled_s: see `EngineSettings`.
+    on_parked(run, waits, seconds, expired): arranges to wake a waiting workflow after `seconds`; `expired` says whether
+    the wait has then timed out. on_ended: called after a workflow's last commit. unjournaled_s: how long a step may
+    wait before the wait is written to the database.
     """
 
     api: Any
@@ -57,7 +58,7 @@ class EngineServices:
 
 
 def run_step(services: EngineServices, run: ActiveRun) -> bool:
-    """Advance a run by one step, undo, or closing hook."""
+    """Advance a workflow by running its next step, undo function or failure handler."""
     run.entry.source = run.entry.source or seeded_random.derive_source("workflow", run.id)
     with seeded_random.use(run.entry.source):
         return _run_step(services, run)
@@ -94,7 +95,7 @@ def _call_step(services: EngineServices, run: ActiveRun, step: Step[Any, Any]) -
 
 
 def fail_at_start(run: ActiveRun, error: Exception) -> Checkpoint:
-    """Return the failed checkpoint of a new workflow whose start the recorder could not record."""
+    """Return a failed checkpoint for a new workflow whose instance action could not be recorded."""
     step = run.plan.steps[0]
     return state_machine.fail_step(
         run.plan, state_machine.start(run.checkpoint, now_ms()), _to_failure(error, step), now_ms()
@@ -125,7 +126,7 @@ def _handle_outcome(services: EngineServices, run: ActiveRun, step: Step[Any, An
 def _try_at_once(
     services: EngineServices, run: ActiveRun, step: Step[Any, Any], checkpoint: Checkpoint
 ) -> Done[Any] | None:
-    """Call the `at_once` shortcut of the next step. Returns its outcome, or None if the step must run normally."""
+    """Try the next step's shortcut, which saves a commit. Returns its outcome, or None to run the step normally."""
     if step.at_once is None:
         return None
     before = run.checkpoint
@@ -174,7 +175,7 @@ def _commit_transition(
     *,
     new_attempt: bool = False,
 ) -> bool:
-    """Commit a checkpoint that leaves the current step.
+    """Commit a workflow's progress from its current step to the next step, undo or end.
 
     new_attempt: also delete the events of the previous attempt.
     """
@@ -199,7 +200,7 @@ def _commit_done(
     writes: Sequence[Write | None],
     records: Sequence[Write],
 ) -> bool:
-    """Call `on_done`, and commit the last step's SQL, the hook's and the end of the workflow in one transaction."""
+    """Finish a successful workflow: call its `on_done` hook, and commit all remaining SQL in one transaction."""
     hook, before = run.plan.workflow.on_done, run.checkpoint
     closing = None
     if hook is not None:
@@ -248,7 +249,7 @@ def _get_max_tries(api: Any, step: Step[Any, Any], error: Exception) -> int:
 
 
 def _commit_failure(services: EngineServices, run: ActiveRun, checkpoint: Checkpoint, record: Write) -> bool:
-    """Commit a failed step, also when the recorder cannot record it, for example because the server is deleted."""
+    """Commit a step's failure, even if the instance action cannot be updated, as when the server is deleted."""
     try:
         return _commit_transition(services, run, checkpoint, (record,))
     except WriteFailed as error:
@@ -272,7 +273,7 @@ def _commit_undone(services: EngineServices, run: ActiveRun, write: Write | None
 
 
 def _try_next_candidate(services: EngineServices, run: ActiveRun) -> bool:
-    """Start the next attempt of `Alternates`, or undo the steps before it when there is no other candidate."""
+    """Retry the undone steps with the next candidate (such as a host), or roll back further if none is left."""
     plan = run.plan
     try:
         another = plan.alternates is not None and plan.alternates.next_candidate(services.api, run)
@@ -293,7 +294,7 @@ def _try_next_candidate(services: EngineServices, run: ActiveRun) -> bool:
 
 
 def _run_closing_hook(services: EngineServices, run: ActiveRun) -> bool:
-    """Call on_failed or on_error, and end the workflow."""
+    """Call a failed workflow's failure handler (`on_failed` or `on_error`), and end the workflow."""
     workflow, log = run.plan.workflow, run.checkpoint.log
     failure = log.failure or Failure("", "internal", "The workflow failed.")
     hook: FailureHook[Any, Any] | None = workflow.on_failed

@@ -51,7 +51,7 @@ class Period(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def add_wait(activity: Activity, event: str, now: int) -> Activity:
-    """Return the activity with a wait for `event` appended. Consecutive waits for the same event count as one."""
+    """Return a step's timeline details with a wait for `event` appended; consecutive equal waits are merged."""
     if len(activity.waits) >= _MAX_WAITS or (activity.waits and activity.waits[-1][0] == event):
         return activity
     return msgspec.structs.replace(activity, waits=(*activity.waits, (event, now)))

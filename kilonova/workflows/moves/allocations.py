@@ -1,4 +1,4 @@
-"""Placement allocations during a move: the migration holds the source's, and the server the destination's."""
+"""Placement allocations during a move: the migration holds those on the source, the server those on the destination."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Workflow `move_batch`, in a host's cell: moves many servers off or onto the host, a few at a time.
 
-Each move is an ordinary action with its own workflow. It is accepted in the transaction that records it in the batch,
-so no move is started twice or lost if a conductor dies.
+Each move is an ordinary server action with its own workflow. That workflow is created in the same transaction that
+records the move in the batch, so no move is started twice or lost if a conductor dies.
 """
 
 from __future__ import annotations
@@ -132,9 +132,9 @@ def _has_incoming_servers(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
 
 
 def _check_member(api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None) -> Member:
-    """Check whether a waiting member of the batch can move, and return it with an updated status.
+    """Check whether a waiting server of a batch move can move now, and return its updated batch entry.
 
-    It is ready to move if its status is "waiting" and its `reason` is None.
+    The server is ready to move if the entry's status is "waiting" and its `reason` is None.
     """
     kind = KINDS[batch.kind]
     if server is None or server.host is None or (server.host == batch.host) == kind.inwards:
@@ -155,7 +155,7 @@ def _mark_busy(member: Member, reason: str) -> Member:
 
 
 def _refresh_member(api: ApiContext, run: BatchRun, member: Member, server: Server | None) -> Member:
-    """Return a moving member with its status updated from its migration. Confirms a finished cold migration."""
+    """Return a server's batch entry, updated from its migration's status. Confirms a finished cold migration."""
     with api.cells.database(run.database).read() as connection:
         migration = migrations.get(connection, member.migration or "")
     if server is None or migration is None:
@@ -184,7 +184,7 @@ def _get_failure_reason(api: ApiContext, run: BatchRun, migration: Migration) ->
 def _store(
     api: ApiContext, run: BatchRun, members: list[Member], ready: Mapping[str, Server], connection: Connection
 ) -> None:
-    """Store the batch's members, and start the moves of the ready members unless the batch was paused meanwhile."""
+    """Store the status of a batch's servers, and start moving the `ready` ones unless the batch was paused."""
     batch = move_batches.read(connection, run.subject, lock=True)
     if batch.status == "running":
         members = [
@@ -197,7 +197,10 @@ def _store(
 def _start_move(
     api: ApiContext, run: BatchRun, connection: Connection, batch: Batch, member: Member, server: Server
 ) -> Member:
-    """Start a member's move, and return the updated member. It keeps waiting if its server changed since the check."""
+    """Start moving one server of a batch, and return its updated batch entry (`member`).
+
+    The move is postponed if the server has changed since it was checked.
+    """
     kind, ctx = KINDS[batch.kind], _create_context(run)
     method = kind.ways[server.vm_state]
     params = Move(ids.new_uuid(), batch.host if kind.inwards else None, stopped=server.vm_state == states.STOPPED)
@@ -213,7 +216,7 @@ def _start_move(
 
 
 def _create_context(run: BatchRun) -> Context:
-    """Return the administrator's context with a new request id, because that id identifies an instance action."""
+    """Return the batch's request context with a new request id, so that each move gets its own instance action."""
     request_ids = {"request_id": ids.new_request_id(), "global_request_id": run.ctx.request_id}
     return from_message(run.ctx.to_message() | request_ids, overwrite=False)
 

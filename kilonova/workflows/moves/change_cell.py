@@ -1,8 +1,8 @@
-"""Workflow `change_cell`: moves the rows of a server to the cell of its host, after a resize or revert across cells.
+"""Workflow `change_cell`: moves a server's database rows to its host's cell, after a cross-cell resize or revert.
 
 No transaction spans two databases. So the rows are frozen, then copied, and then the instance mapping decides which of
-the two cells keeps them. A server works also while its rows are in the wrong cell: after a failure, the reconciler of
-guests starts this workflow again.
+the two cells keeps them. The server remains usable while its rows are in the wrong cell. After a failure, a periodic
+reconciler starts this workflow again.
 """
 
 from __future__ import annotations

@@ -104,7 +104,7 @@ def _get_destination_shares(api: ApiContext, run: MoveRun) -> tuple[ServerShare,
 def revoke_shares(
     api: ApiContext, run: MoveRun, shares: tuple[ServerShare, ...], kept: tuple[ServerShare, ...]
 ) -> None:
-    """Start revoking one host's access to shares, except for the access rules in `kept`, which the other host uses."""
+    """Start revoking a host's access to shares, except for the access rules in `kept`, which the move still needs."""
     for share in shares:
         if share not in kept:
             share_access.revoke(api, api.cells.database(run.database), share)

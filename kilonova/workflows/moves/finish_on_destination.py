@@ -118,7 +118,10 @@ def _get_awaited_vifs(run: MoveRun) -> tuple[dict[str, Any], ...]:
 
 
 def switch(api: ApiContext, run: MoveRun) -> Done[MoveState]:
-    """Write the destination into the server's rows. Fails with Cancelled if a later action has overridden the move."""
+    """Write the destination host into the server's database rows.
+
+    Fails with Cancelled if a later action on the server has overridden the move.
+    """
 
     def write(connection: Connection) -> None:
         if is_overridden(api, run, connection):  # that action relies on the server's current host
@@ -197,7 +200,10 @@ def end_task(api: ApiContext, run: AnyRun, values: dict[str, Any], *more: Write)
 
 
 def try_once(api: ApiContext, run: MoveRun, step_function: StepFunction[Any, Any]) -> None:
-    """Call a failed or skipped step function once, logging any error. Reconcilers finish its work later."""
+    """Make one best-effort call of a workflow step that failed or was skipped, logging any error.
+
+    If it fails, periodic reconcilers finish its work later.
+    """
     try:
         sync_if_fenced(step_function)(api, run)
     except KilonovaError as error:

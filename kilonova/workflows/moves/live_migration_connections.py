@@ -1,7 +1,7 @@
 """Port bindings and volume attachments during a live migration. The source keeps its own until the guest has left.
 
-Each port gets an inactive binding on the destination, and that host's name in the profile of its active binding. So the
-network follows the guest without a conductor. Each volume gets a second attachment.
+Each port gets an inactive binding on the destination, and `migrating_to` in the profile of its active binding. So
+network traffic follows the guest without help from a conductor. Each volume gets a second attachment.
 """
 
 from __future__ import annotations
@@ -50,9 +50,10 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
 
 
 def announce(api: ApiContext, run: MoveRun) -> None:
-    """Set the destination as `migrating_to` on the ports that do not have it yet.
+    """Set `migrating_to` to the destination host in the binding profile of each port that lacks it.
 
-    OVN ports get it only after the hypervisors' checks, because Neutron shows them as DOWN once it is removed again.
+    For OVN ports this is delayed until the hypervisors' checks have passed, because Neutron shows them as DOWN if the
+    key is removed again.
     """
     for port in api.network.list_ports(id=[vif["id"] for vif in run.state.vifs], device_id=run.subject):
         with suppress(PortNotFound):
@@ -86,7 +87,10 @@ def _compare_hypervisors(api: ApiContext, run: MoveRun) -> None:
 
 
 def _prepare_port(api: ApiContext, server: Server, vif: Vif, port: dict[str, Any] | None) -> Vif:
-    """Return the vif on the destination, `server.host`. port: None if the network service does not list it."""
+    """Prepare a port for the destination host (`server.host`), and return its VIF there.
+
+    port: Neutron's data for the port; None if Neutron does not list it.
+    """
     if port is None:
         return port_binding.refresh_vif(vif, None)
     host, kind = server.host or "", vif.get("vnic_type", "normal")

@@ -68,7 +68,7 @@ def get_final_state(run: MoveRun) -> dict[str, Any]:
 
 
 class _RunProxy:
-    """A proxy of a run that derives its command id from another step name."""
+    """A wrapper of a running workflow that makes agent commands use the command id of another step."""
 
     def __init__(self, run: MoveRun, step: str) -> None:
         self._run, self._step = run, step

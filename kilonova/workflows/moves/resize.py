@@ -283,7 +283,7 @@ def on_resize_done(api: ApiContext, run: MoveRun, power_state: int | None = None
 
 
 def on_resize_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Set the server to VERIFY_RESIZE despite a failure after the host switch, so that the user can revert."""
+    """Set the server to VERIFY_RESIZE despite a failure after it got its new host, so that the user can revert."""
     finish_on_destination.try_once(api, run, finish_on_destination.disconnect_source)
     return on_resize_done(api, run, states.POWER_PAUSED if failure.step == "run" and not run.params.stopped else None)
 
@@ -333,7 +333,7 @@ def _start_cell_change(api: ApiContext, run: MoveRun) -> Write:
 
 
 def _update_flavor_usage(api: ApiContext, run: MoveRun, reached: Location | None = None) -> None:
-    """Count the server against quotas with its present size, and store a new flavor in its request spec."""
+    """Update the server's quota usage to its current flavor; store the flavor of `reached` in its request spec."""
     server = servers.get(api.cells.database(run.database), run.subject) if run.params.flavor else None
     if server is None:
         return

@@ -62,7 +62,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
 
 
 def schedule(api: ApiContext, run: MoveRun) -> Done[MoveState]:
-    """Give the source's allocations to the migration, and have the scheduler claim a host. Raises NoValidHost."""
+    """Transfer the server's allocations to the migration, and claim a destination host. Raises NoValidHost."""
     server, source = get_server(api, run), get_source(run)
     spec = migration_setup.build_request_spec(api, server, run.database, run.params)
     migration_allocations = {run.params.migration: source.allocations} if run.params.migration else {}
@@ -85,7 +85,7 @@ def unschedule(api: ApiContext, run: MoveRun) -> None:
 
 
 def claim(api: ApiContext, run: MoveRun) -> Done[MoveState]:
-    """Check the host of this attempt against the server's group, and claim it unless the scheduler has done so."""
+    """Check this attempt's destination against the server group's policy; claim it if the scheduler has not."""
     selection, group = get_selection(run), run.state.group
     if run.attempt > 1:
         set_group_hosts(api, group, run.subject, get_source(run).host)
@@ -155,5 +155,5 @@ _CLAIM: Final[MoveStep] = Step(
 
 
 def try_on_each_host(*steps: MoveStep) -> Alternates[migration_setup.Move, MoveState]:
-    """Return an `Alternates` that runs `claim` and these steps on each selected host until one succeeds."""
+    """Return a group of steps that claims a host and runs the given steps, for each host until one succeeds."""
     return Alternates((_CLAIM, *steps), next_candidate=lambda _api, run: run.attempt < len(run.state.selections))

@@ -18,14 +18,18 @@ from kilonova.workflows.engine.step import Run, Step, Write
 
 
 class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """State of a move workflow. Its fields are listed by the step that sets them.
+    """The data that the steps of a workflow that moves a server pass to later steps.
 
-    `settle`: source; source_disks and source_shares, as they are connected there; group, the uuid of the server group.
-    `schedule`: selections, the host of each attempt; interfaces, the server's ports with their resource requests.
-    `claim`: destination. `connect`: vifs, devices and shares as the server will have them; mounts, the shares as its
-    hypervisor needs them. `accelerators`: arqs. `pack`: packed, data from the source's driver for the destination's
-    driver. In a live migration, `describe`: description, `offer`: offer, and `check`: plan. The step that creates the
-    guest: numa_topology.
+    source, destination: the server's host, flavor and allocations before and after the move. selections: the hosts to
+    try, in order. group: the uuid of the server group. interfaces: the server's ports with their resource requests.
+
+    source_disks, source_shares: the disks and shares as connected on the source.
+
+    For the destination: vifs, devices, shares: the server's interfaces, block devices and shares. mounts: the shares in
+    the hypervisor's form. arqs: the accelerator requests. numa_topology: the new guest's NUMA topology.
+
+    Data exchanged by the two hosts' drivers: `packed` in a cold migration; `description`, `offer` and `plan` in a live
+    migration.
     """
 
     source: Location | None = None
@@ -75,7 +79,7 @@ def get_destination_host(run: MoveRun) -> str | None:
 
 
 def get_selection(run: MoveRun) -> Selection:
-    """Return the scheduler's choice for this attempt."""
+    """Return the host that the scheduler selected for the move's current attempt."""
     return run.state.selections[run.attempt - 1]
 
 

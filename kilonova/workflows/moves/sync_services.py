@@ -44,9 +44,10 @@ def sync_volumes(
 ) -> None:
     """Complete the volume attachments in the server's block devices, and delete other attachments of those volumes.
 
-    check: called before any attachment is deleted; it raises if the other attachments may belong to a later workflow.
-    The default checks that this conductor still owns the workflow. before: the disks on the source, if the run's state
-    no longer has them.
+    check: called before any attachment is deleted; it must raise if the attachments may belong to a later workflow. The
+    default checks that this conductor still owns the workflow.
+
+    before: the server's disks on the source host, if the workflow's state no longer has them.
     """
     if not any(disk.volume_id for disk in run.state.source_disks) and check is None:
         return
@@ -73,9 +74,10 @@ def set_group_hosts(api: ApiContext, group: str | None, server: str, *hosts: str
 
 
 def sync_if_fenced(step_function: StepFunction[Any, MoveState]) -> StepFunction[Any, MoveState]:
-    """Wrap a step function so that other services are resynchronized if the workflow is lost during the step.
+    """Wrap a step function to repair other services' state if another conductor takes over during the step.
 
-    If another conductor adopts the workflow, the synchronization runs after the workflow has ended.
+    Ports, volumes, allocations and the server group are then synchronized with the server's database row, after the
+    workflow has ended.
     """
 
     def do(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
@@ -112,9 +114,10 @@ def _sync_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
 
 
 def _get_needed_allocations(api: ApiContext, server: Server, known: Iterable[Location | None]) -> Mapping[str, Any]:
-    """Return the allocations to assign to the server, or an empty mapping if they need no change.
+    """Return the Placement allocations to assign to the server, or an empty mapping if they need no change.
 
-    If the server's location is not among `known`, a reconciler claims it later.
+    known: the move's source and destination, with their allocations. If the server is at neither, a periodic reconciler
+    claims its resources later.
     """
     if server.deleted or server.host is None:
         return {server.uuid: {}}

@@ -1,8 +1,8 @@
 """The step `accelerators` of a build: creates accelerator requests (ARQs) and binds them to the claimed providers.
 
-A repeated step finds bound ARQs by their server. Unbound ARQs do not name a server, so the step notes which ones exist
-before it creates its own, and then the ids of its own. If the conductor dies between the two notes, orphaned ARQs may
-remain. The conductor that adopts the build deletes the ARQs that are new since the first note and stay unbound.
+A retried step finds bound ARQs by their server, but unbound ARQs name no server. So the step first saves the ids of the
+existing unbound ARQs, then creates its own and saves their ids. If the conductor dies in between, the conductor that
+takes over deletes the ARQs that have appeared since the first save and stay unbound.
 """
 
 from __future__ import annotations
@@ -115,9 +115,9 @@ def _list_unbound(api: ApiContext, profile: str) -> set[str]:
 
 
 def _remove_orphans(api: ApiContext, run: AnyRun, profile: str) -> Parked | None:
-    """Delete ARQs that an earlier call of the step created but did not record.
+    """Delete the accelerator requests (ARQs) that an interrupted call of this step created but did not record.
 
-    Returns `Parked` while other builds may still bind the suspected ARQs, and None when finished.
+    Returns a wait (`Parked`) while the suspected ARQs may still be bound by other builds, and None when finished.
     """
     if _UNBOUND_BEFORE not in run.notes:
         return None
@@ -160,7 +160,10 @@ def _start_binding(
 
 
 def _check_binding(api: ApiContext, run: AnyRun, requests: Sequence[Doc]) -> Outcome[Any]:
-    """Return `Done` if all ARQs are bound, else `Parked`. Raises AcceleratorsNotBound on failure or timeout."""
+    """Finish the step if all accelerator requests are bound, else make it wait.
+
+    Raises AcceleratorsNotBound on failure or timeout.
+    """
     failed = [
         arq["uuid"] for arq in requests if arq["state"] in FAILED or _get_event_status(run, arq["uuid"]) == "failed"
     ]

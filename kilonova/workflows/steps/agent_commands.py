@@ -35,9 +35,10 @@ HostGetter = Callable[[AnyRun], str | None]
 def while_agent_up(
     act: StepFunction[Any, Any], host: HostGetter, on_agent_down: Callable[[AnyRun, str], Outcome[Any]]
 ) -> StepFunction[Any, Any]:
-    """Wrap `act`, a command to the agent of `host(run)`, so that the step ends if that agent stays down.
+    """Wrap a workflow step that commands a host's agent, so that it stops waiting if the agent stays down.
 
-    The step's outcome is then that of `on_agent_down(run, host)`.
+    act: the step function. host(run): returns the host. on_agent_down(run, host): provides the step's outcome in that
+    case.
     """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
@@ -89,7 +90,10 @@ def retry_while_unreachable(act: StepFunction[Any, Any], host: HostGetter) -> St
 
 
 def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: RequestBuilder, host: str | None) -> None:
-    """Send a command that removes a guest, and do not wait for its report. If it is lost, a reconciler removes it."""
+    """Send a host's agent a command that removes a guest, without waiting for the result.
+
+    If the command is lost, a periodic reconciler removes the guest. row: the RPC method. build: builds the request.
+    """
     agent = api.agent_of(host) if host else None
     if host and agent is not None and agent.alive:
         request = build(api, run, msgspec.structs.replace(run.ticket(host), step="closing"))
@@ -126,7 +130,7 @@ def _get_downtime(run: AnyRun, host: str) -> float:
 
 
 def _shorten_wait(outcome: Outcome[Any]) -> Outcome[Any]:
-    """Shorten a long wait, so that the agent is checked meanwhile."""
+    """Cap the timeout of a waiting step, so that it periodically checks whether the host's agent is down."""
     if isinstance(outcome, Parked):
         return Parked(outcome.waits, min(outcome.seconds, CHECK_INTERVAL_S), outcome.write)
     return outcome

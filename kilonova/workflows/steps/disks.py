@@ -50,9 +50,9 @@ def store_volume_ids(devices: Iterable[BlockDevice], volumes: Mapping[str, dict[
 
 
 def delete_replaced(api: ApiContext, database: Database, server: str, created: dict[str, str]) -> None:
-    """Delete the created volumes whose block devices now refer to other volumes.
+    """Delete newly created volumes that the server does not use, because their block devices name other volumes.
 
-    created: volume ids by block device uuid. Deleted volumes are removed from this dict.
+    created: the new volumes' ids by block device uuid. Deleted volumes are removed from this dict.
     """
     volume_ids = {device.uuid: device.volume_id for device in block_devices.list_for_server(database, server)}
     for uuid, volume in list(created.items()):

@@ -19,7 +19,7 @@ _USABLE: Final = (INACTIVE, ACTIVE, ERROR)
 
 
 def load(api: ApiContext, run: AnyRun) -> None:
-    """Load the server's mountable shares into a note of the workflow, unless they are loaded already."""
+    """Save the server's mountable shares with the workflow for later steps, unless that has been done already."""
     if _NOTE not in run.notes:
         granted = [
             share for share in rows.list_for_server(api.cells.database(run.database), run.subject) if share.access_to
@@ -30,12 +30,12 @@ def load(api: ApiContext, run: AnyRun) -> None:
 
 
 def get_loaded(run: AnyRun) -> tuple[Share, ...]:
-    """Return the shares that `load` has stored in the workflow's notes."""
+    """Return the server's mountable shares, which an earlier call of `load` saved with the workflow."""
     return msgspec.convert(run.notes.get(_NOTE, ()), tuple[Share, ...])
 
 
 def set_status(run: AnyRun, connection: Connection, status: str) -> None:
-    """Set the status of the loaded shares: ACTIVE when they are mounted, INACTIVE when they are not."""
+    """Set the status of the server's mountable shares: ACTIVE when they are mounted, INACTIVE when not."""
     rows.set_status(connection, run.subject, [share.id for share in get_loaded(run)], status, before=_USABLE)
 
 

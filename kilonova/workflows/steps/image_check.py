@@ -23,7 +23,10 @@ class ImageRefused(KilonovaError):
 
 
 def check_host(api: ApiContext, run: AnyRun, server: Server, image: ImageSpec) -> None:
-    """Raise ImageRefused if the server's host must not run this image. The scheduler records its decision as usual."""
+    """Raise ImageRefused if the server's host must not run this image.
+
+    The scheduler makes the check, and stores it like any other scheduling decision.
+    """
     _check_traits(api, server, image)
     stored = build_requests.get_specs(api.cells.api, [server.uuid]).get(server.uuid)
     spec = stored or RequestSpec(server.project_id, server.user_id, msgspec.convert(server.flavor, FlavorSpec))

@@ -88,9 +88,10 @@ def _list_build_ports(api: ApiContext, server: Server, interfaces: Sequence[dict
 
 
 def _is_from_old_release(port: dict[str, Any], project: str, interfaces: Sequence[dict[str, Any]]) -> bool:
-    """Return whether release 0.1.0, which did not mark its ports, created the port for a build that has not finished.
+    """Return whether release 0.1.0 created the port for this unfinished build, without tagging it with the server.
 
-    Only services and administrators can bind a port to a host, and nobody can attach one to a server in a build.
+    Such a port is recognized by its host binding. A user cannot fake that: only services and administrators can bind a
+    port, and no port can be attached to a server that is still building.
     """
     return (
         SERVER_PROFILE_KEY not in (port.get("binding:profile") or {})
@@ -148,10 +149,10 @@ def release(
     *,
     building: Sequence[dict[str, Any]] = (),
 ) -> None:
-    """Delete the ports that were created for a server, and unbind the others that are bound for it.
+    """Delete the ports that were created for a server, and unbind its other ports.
 
-    given: ids of ports that a user has provided. made: ids of ports that were created for the server according to its
-    row, also when the owner has since changed the port's profile or device. building: the requested interfaces, if the
+    given: ids of the ports that the user supplied. made: ids of the ports that the database records as created for the
+    server; they count even if their profile or device has changed since. building: the requested interfaces, if the
     server's build has not finished.
     """
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server)}
@@ -168,9 +169,10 @@ def release(
 
 
 def rebind(api: ApiContext, run: AnyRun, given: Collection[str]) -> None:
-    """Rebind the user-supplied ports of a build after a stale undo has unbound them.
+    """Bind a server's user-supplied ports (`given`) again after a stalled conductor has wrongly unbound them.
 
-    A stalled conductor may unbind them after another conductor has already built the server on its next host.
+    Such a conductor may roll back its failed build after another conductor has already built the server on the next
+    host.
     """
     server = servers.get(api.cells.database(run.database), run.subject)
     selection = next(

@@ -49,10 +49,11 @@ def wait_for_cancelled(
 
     The step raises PreemptionTimeout after `seconds`.
 
-    all_before: wait for all older workflows if the journal entry is from release 0.1.0, which does not list the
-    overridden workflows. starts: returns whether the guest is started from a new spec. If so, the step also waits up to
-    DEVICE_WAIT_S seconds for disks, interfaces and shares that are being attached or detached, so that the spec matches
-    the guest's devices.
+    all_before: if this workflow was started by release 0.1.0, which did not list the cancelled workflows, wait for all
+    older workflows.
+
+    starts: returns whether this workflow starts the guest from a new spec. If so, the step also waits up to
+    DEVICE_WAIT_S seconds for running attaches and detaches of devices, so that the spec is accurate.
     """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:
@@ -72,8 +73,8 @@ def wait_for_cancelled(
 def wait_for_all_others(api: Any, run: AnyRun) -> Outcome[Any]:
     """Wait until all other workflows of the server have ended, including those that this workflow has cancelled.
 
-    A step function for actions that set a task_state, which blocks new workflows. A later workflow that cancels this
-    workflow also wakes it.
+    Meant as a step of actions that set a task_state, which prevents new workflows from starting. The wait also ends if
+    a later workflow cancels this one.
     """
     others = [other.id for other in _list_unfinished(api, run) if other.id != run.id]
     if not others:

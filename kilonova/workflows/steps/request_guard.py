@@ -1,4 +1,7 @@
-"""A guard for the first step of a workflow whose API request calls another service (`compute.crash_safe_call`)."""
+"""Fails a workflow if the API request that started it got no response from another service that it called.
+
+The check wraps the workflow's first step. See `compute.journaled_call`.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
 """Management of the access rules by which the shared file system service (Manila) lets hosts mount shares.
 
-NFS identifies hosts by address, so all servers of a host use one rule; with CEPHFS each server has its own. A server
-records the rule in its share's row (`access_to`) before using it. Revocation checks these rows last, so that access is
-granted again for a server whose share was attached concurrently.
+NFS identifies hosts by address, so all servers of a host use one rule; with CEPHFS each server has its own.
+
+Before a server uses a rule, the rule is recorded in the database (`access_to` of the share). After revoking a rule,
+these records are checked, and access is granted again if another server attached the share concurrently.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ def get_host_address(api: ApiContext, ctx: Context, host: str) -> str:
 
 
 def wait(api: ApiContext, run: AnyRun, share: ServerShare, state: str) -> Parked:
-    """Return the `Parked` outcome for polling an access rule again. Raises AccessRefused after the timeout."""
+    """Return the outcome that makes a workflow step poll a share's access rule again after a delay.
+
+    Raises AccessRefused, with the rule's `state`, once the step has timed out.
+    """
     if run.elapsed > api.settings.share_apply_policy_timeout:
         raise AccessRefused(share=share.share_id, to="its host", state=state)
     first, later = _POLL_INTERVALS_S

@@ -1,6 +1,6 @@
 """Records of ports and volume attachments that were detached from a server but could not be released.
 
-The records are in the server's system metadata. A reconciler uses them as evidence to release the resources later.
+The records are in the server's system metadata. They show a periodic reconciler which resources it may release later.
 """
 
 from __future__ import annotations

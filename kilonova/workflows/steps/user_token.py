@@ -1,8 +1,8 @@
-"""Access to the requesting user's token, so that a step can call other services as that user.
+"""Access to the requesting user's token, so that a workflow step can call other services as that user.
 
-The API request stores the token encrypted in the workflow's `Order`, and the journal erases it when the workflow ends.
-A service token keeps it usable after it expires, but not after it is revoked. So it is sent only with calls that other
-services must attribute to the user, never by undo or cleanup.
+The API stores the token, encrypted, in the workflow's parameters, and it is erased when the workflow ends. A service
+token keeps it usable after it expires, but not after it is revoked. So it is sent only with calls that other services
+must attribute to the user, never for undo or cleanup.
 """
 
 from __future__ import annotations

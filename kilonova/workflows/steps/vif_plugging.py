@@ -38,8 +38,8 @@ def wait_until_plugged(
 ) -> Callable[[ApiContext, AnyRun], Outcome[Any]]:
     """Return a step function that waits for the event network-vif-plugged of every port, and then calls `resume`.
 
-    Events may be lost. So the network service is also asked at intervals, and after an adoption. A guest that has not
-    started paused needs nothing. Raises VifsNotPlugged.
+    Events may be lost, so the ports are also polled, at intervals and after a change of conductor. The step does
+    nothing if the guest was not started paused. Raises VifsNotPlugged.
     """
 
     def do(api: ApiContext, run: AnyRun) -> Outcome[Any]:
