@@ -25,7 +25,7 @@ def _load_workflows() -> tuple[Workflow[Any, Any], ...]:
 def check(declared: tuple[Workflow[Any, Any], ...]) -> None:
     """Raise ValueError unless workflow names are unique and every server action has a valid workflow.
 
-    An action's workflow must exist, and must have no parameter with the name of a field of `Order`.
+    An action's workflow must exist, and none of its parameters may be named like a field of `ActionRecord`.
     """
     names = [workflow.name for workflow in declared]
     if duplicates := {name for name in names if names.count(name) > 1}:

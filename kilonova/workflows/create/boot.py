@@ -392,7 +392,7 @@ def _release_builds(api: ApiContext, run: BootRun, cells: dict[str, str]) -> Non
 
 
 def on_failed(api: ApiContext, run: BootRun, failure: Any) -> None:
-    """After a failed boot, put servers that have no cell yet into cell0 in ERROR, and release their claims.
+    """Put a failed boot's servers that have no cell yet into cell0 in ERROR, and release their claims.
 
     Servers that are already mapped to a cell continue to build.
     """

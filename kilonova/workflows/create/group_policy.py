@@ -58,7 +58,7 @@ def release(api: ApiContext, run: AnyRun, host: str) -> None:
 
 
 def store_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
-    """If a failed build had a host rejected by its server group's policy, store that for `kilonova explain`.
+    """Record for `kilonova explain` that a failed build had a host rejected by its server group's policy, if so.
 
     It is stored as a scheduling decision record. Errors are logged and ignored. A retry stores the record twice, which
     is harmless.

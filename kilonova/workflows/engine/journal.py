@@ -44,8 +44,8 @@ def commit(
 
     wake_ms: the timeout of a waiting workflow, in milliseconds from now. consume: ids of events to delete.
 
-    If this checkpoint ends the workflow, returns the other unfinished workflows of the same server. Raises
-    LostWorkflow, WriteFailed or a database error; `run` then keeps its previous checkpoint.
+    If this checkpoint ends the workflow, returns the other unfinished workflows on the same object (usually a server).
+    Raises LostWorkflow, WriteFailed or a database error; `run` then keeps its previous checkpoint.
     """
     before, others = run.checkpoint, []
     run.checkpoint = checkpoint  # before the writes, which read the new state from the run
@@ -157,7 +157,7 @@ def _execute(write: Write | None, connection: Connection) -> None:
 
 
 def _publish_end(journal: sql.Journal, connection: Connection, run: ActiveRun) -> list[sql.WorkflowSummary]:
-    """Notify the other unfinished workflows of the same server that this workflow has ended, and return them."""
+    """Notify the other unfinished workflows on the same object (usually a server) of this one's end; return them."""
     others = [live for live in sql.list_live(connection, journal.tables, run.subject) if live.id != run.id]
     if others:
         sql.add_event(connection, journal.tables, run.subject, ENDED, run.id, {"state": run.checkpoint.state})
