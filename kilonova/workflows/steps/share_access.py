@@ -2,8 +2,8 @@
 
 NFS identifies hosts by address, so all servers of a host use one rule; with CEPHFS each server has its own.
 
-Before a server uses a rule, the rule is recorded in the database (`access_to` of the share). After revoking a rule,
-these records are checked, and access is granted again if another server attached the share concurrently.
+Before a server uses a rule, the rule is recorded in the database (`access_to` of the share). Each poll of a revocation
+reads the rule and then these records, and grants access again if another server has attached the share concurrently.
 """
 
 from __future__ import annotations
