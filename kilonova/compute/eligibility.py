@@ -52,7 +52,7 @@ def compute_eligibility(
 ) -> tuple[RequestSpec, EligibilityMatrix]:
     """Compute which aggregates accept each flavor, image and project; return that and the base request spec.
 
-    Raises Invalid for an unknown name, and BoardBusy.
+    Raises Invalid for an unknown name, and EligibilityBusy.
     """
     flavor = request.flavor or _pick_simplest_flavor(_resolve_flavors(api, ctx, None))
     base_request = scheduling_dry_run.DryRunRequest(flavor=flavor, image=request.image, project_id=request.project_id)

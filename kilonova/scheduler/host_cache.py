@@ -43,7 +43,7 @@ class _CellCache:
     """The cached rows of one cell."""
 
     def __init__(self) -> None:
-        self.mark: queries.ChangeMarker = ()  # of `queries.host_mark`: differs when a host or service changed
+        self.mark: queries.ChangeMarker = ()  # of `get_host_marker`: differs when a host or service changed
         self.loaded = float("-inf")  # monotonic time at which all rows were read
         self.newest: datetime | None = None  # latest change among the rows
         self.checked: datetime | None = None

@@ -33,7 +33,9 @@ def check(declared: tuple[Workflow[Any, Any], ...]) -> None:
     params = {workflow.name: getattr(workflow.params, "__struct_fields__", ()) for workflow in declared}
     for row in ACTIONS:
         if reserved := set(params.get(row.workflow, ())) & set(ActionRecord.__struct_fields__):
-            raise ValueError(f"Rename these parameters of workflow {row.workflow}, Order has them: {sorted(reserved)}.")
+            raise ValueError(
+                f"Rename these parameters of workflow {row.workflow}, ActionRecord has them: {sorted(reserved)}."
+            )
         if row.workflow and row.workflow not in names:
             raise ValueError(
                 f"The action {row.name} names the workflow {row.workflow!r}, which is not there: "

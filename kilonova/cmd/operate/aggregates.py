@@ -1,7 +1,7 @@
 """`kilonova aggregates audit|sync`: checks host aggregates for mistakes, or syncs them to Placement.
 
 `audit` finds aggregate properties that no scheduler filter reads, and isolation rules that work in one direction only.
-`sync` repairs the mirror of the aggregates in Placement (`aggregate_mirror`).
+`sync` repairs the mirror of the aggregates in Placement (`aggregates_sync`).
 
 The Compute API and Placement are read as an administrator, and the enabled filters come from the configuration file.
 Exit code 0 without findings, 1 with findings, 2 if the aggregates could not be read.

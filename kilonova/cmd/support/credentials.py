@@ -61,7 +61,7 @@ class Login:
 def from_client_config(cloud: str | None) -> Login:
     """Return a login for a named clouds.yaml entry (default: `OS_CLOUD`), or else for the `OS_*` variables.
 
-    Raises CredentialsMissing, NoSuchCloud, CloudFileUnusable and CredentialsIncomplete.
+    Raises CredentialsMissing, CloudEntryNotFound, CloudFileUnusable and CredentialsIncomplete.
     """
     cloud = cloud or os.environ.get("OS_CLOUD")
     if not cloud and not os.environ.get("OS_AUTH_URL"):
@@ -123,7 +123,7 @@ def _refuse_skipped_file(record: logging.LogRecord) -> bool:
 def from_state_dir(path: Path, cloud: str | None) -> Login:
     """Return a login for an entry of a state directory's clouds.yaml, by default the administrator's.
 
-    Raises NoSuchCloud and CloudFileUnusable.
+    Raises CloudEntryNotFound and CloudFileUnusable.
     """
     from keystoneauth1.identity import v3
     from keystoneauth1.session import Session
@@ -137,7 +137,7 @@ def from_state_dir(path: Path, cloud: str | None) -> Login:
 def read_entry(path: Path, cloud: str = ADMIN) -> dict[str, Any]:
     """Return the settings of a cloud from the clouds.yaml of a state directory.
 
-    Raises NoSuchCloud and CloudFileUnusable.
+    Raises CloudEntryNotFound and CloudFileUnusable.
     """
     import yaml
 

@@ -1,6 +1,6 @@
 """Delivery of external events, such as `network-vif-plugged`, to the conductors that wait for them.
 
-Some events trigger an action instead (`event_actions`).
+Some events trigger an action instead (`external_event_actions`).
 """
 
 from __future__ import annotations

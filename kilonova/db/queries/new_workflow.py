@@ -19,7 +19,7 @@ class ActionRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     event. host: the server's host when the action began.
 
     overrides: ids of the workflows that this action cancelled; None if written by release 0.1.0. answered: False while
-    the API request still waits for an external service's response (`compute.journaled_call`). sealed_token: the user's
+    the API request still waits for an external service's response (`compute.crash_safe_call`). sealed_token: the user's
     encrypted token (`workflows.steps.user_token`).
     """
 

@@ -2,7 +2,7 @@
 
 The source is read in one snapshot, and everything is written in one transaction. If an import is interrupted, or if its
 result differs from the source, the local database is left unchanged. A repeated import writes only differences. It
-deletes objects that a previous import created and that the source no longer has (see `import_record`). Objects that
+deletes objects that a previous import created and that the source no longer has (see `last_import`). Objects that
 others created or changed locally are only touched with --overwrite or --merge.
 """
 

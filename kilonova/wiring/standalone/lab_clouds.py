@@ -66,7 +66,7 @@ class _RunningCloud(NamedTuple):
 class LabClouds:
     """The thread-safe manager of lab clouds: temporary, isolated test clouds in the main cloud's process.
 
-    Implements `lab.cloud_controls.CloudManager`. main: the settings of the main cloud.
+    Implements `CloudManager`. main: the settings of the main cloud.
     """
 
     def __init__(self, main: AllInOneSettings, shared: SharedResources) -> None:

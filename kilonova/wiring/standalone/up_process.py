@@ -1,6 +1,6 @@
 """Assembly of the `kilonova up` process: configuration, logging and one HTTP server for all its clouds.
 
-The module `all_in_one` assembles a cloud, `replaceable_cloud` reassembles it at each reset, and `lab_clouds` manages
+The module `all_in_one` assembles a cloud, `resettable_cloud` reassembles it at each reset, and `lab_clouds` manages
 the additional clouds.
 """
 

@@ -404,7 +404,7 @@ class Engine:
         if len(self._entries) > self.settings.kept_runs:
             entry.run, entry.stale = None, True
 
-    # -- callbacks of `advance` --------------------------------------------------------------------------------------
+    # -- callbacks of `step_runner` ----------------------------------------------------------------------------------
 
     def _on_parked(self, run: ActiveRun, waits: Sequence[tuple[str, str]], seconds: float, expired: bool) -> None:
         entry = run.entry

@@ -1,6 +1,6 @@
 """Fails a workflow if the API request that started it got no response from another service that it called.
 
-The check wraps the workflow's first step. See `compute.journaled_call`.
+The check wraps the workflow's first step. See `compute.crash_safe_call`.
 """
 
 from __future__ import annotations
