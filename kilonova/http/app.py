@@ -38,9 +38,10 @@ RawResponse = tuple[int, Sequence[tuple[str, str]], bytes | Iterable[bytes]]
 class HttpService(Generic[Api]):
     """The definition of an HTTP service: its operations, error format, microversions and policy.
 
-    api: the context that handlers get as `req.api`. project_in_path: every path may have the prefix `/{project_id}`.
-    relaxed: behave as the legacy API `/v2`, which has no microversions and drops unknown keys. auth_uri: the identity
-    service URL to name in 401 responses. checks: the request checks, in order.
+    api: the object that handlers receive as `req.api`. project_in_path: whether every path may have the prefix
+    `/{project_id}`. relaxed: behave as Nova's legacy API `/v2`, which has no microversions and drops unknown body keys.
+    auth_uri: the identity service URL to name in 401 responses. checks: the checks that each request must pass before
+    its handler runs, in order.
     """
 
     name: str
@@ -59,9 +60,9 @@ class HttpService(Generic[Api]):
 def _get_routing(
     ops: tuple[AnyOp, ...], relaxed: bool
 ) -> tuple[Router, dict[tuple[int, Version | None], CompiledOp | None]]:
-    """Return the router for the operations, and an initially empty cache for their compiled forms.
+    """Return the URL router for a set of API operations, and the cache of their per-microversion forms.
 
-    Both are shared by all applications that have the same operations.
+    The cache starts empty. Applications with the same operations share the router and the cache.
     """
     return Router(ops), {}
 
@@ -117,7 +118,7 @@ class App:
             return faults.handle_unexpected_error(request, error)
 
     def _route(self, request: AnyRequest) -> Route | None:
-        """Find the route of the request's path, and store the operations for its method in the request."""
+        """Match the request's path, and store in the request the API operations for that path and HTTP method."""
         environ = request.environ
         path = _decode_path(environ.get("PATH_INFO", ""))
         segments = path.split("/")[1:]

@@ -1,9 +1,12 @@
 """Token authentication: keystonemiddleware validates a token, and the result is cached for up to a minute.
 
 The cache stores the identity headers that keystonemiddleware set, by token and service token. Only a fixed list of
-headers is stored, so nothing else leaks from one request to another. Code that revokes a token in this process calls
-`Auth.invalidate`; a counter covers revocations that happen during a validation. This module must not depend on routes
-or policies.
+headers is stored, so nothing else leaks from one request to another.
+
+Code that revokes a token in this process calls `Auth.invalidate`. A validation that overlaps with a revocation is not
+cached.
+
+This module must not depend on routes or policies.
 """
 
 from __future__ import annotations
@@ -79,7 +82,7 @@ class TokenCache:
                 del self._entries[key]
 
     def clear(self) -> None:
-        """Remove all entries."""
+        """Remove all cached token validation results."""
         with self._lock:
             self._entries.clear()
 
@@ -287,7 +290,10 @@ def _create_protocol(conf: Any, transport: Transport | None, overrides: dict[str
 
 
 def _apply_plugin_overrides(conf: Any, overrides: dict[str, Any]) -> dict[str, Any]:
-    """Move the auth plugin's overrides to `[keystone_authtoken]`, where it reads them; return the remaining ones."""
+    """Set the overrides that belong to the keystoneauth plugin as options in `[keystone_authtoken]`.
+
+    The plugin reads its options from that group. Returns the overrides that are not for the plugin.
+    """
     from keystoneauth1 import loading
 
     if "auth_type" not in overrides:

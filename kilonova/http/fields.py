@@ -217,9 +217,9 @@ class AnyOf:
 
 @dataclass(frozen=True, slots=True)
 class Converted:
-    """A schema type that wraps another, and converts each validated value with the function `read`.
+    """A schema type that validates a value with a wrapped type, and then converts it.
 
-    none: the value that replaces null.
+    read: the conversion function. none: the value to use if the client sent null.
     """
 
     type: Type
@@ -303,10 +303,12 @@ class Obj:
 
 @dataclass(frozen=True, slots=True)
 class Param:
-    """A query parameter.
+    """The declaration of a query parameter of an API operation.
 
-    If it is repeated, the last value is used; `many` keeps all values, and `once` rejects repetition. words: its
-    description in the OpenAPI document.
+    By default, the last value of a repeated parameter is used.
+
+    many: keep all values instead. once: reject a repeated parameter. words: the parameter's description in the OpenAPI
+    document.
     """
 
     name: str
@@ -328,8 +330,9 @@ class Query:
     """The schema of an API operation's query parameters. Unknown parameters are ignored by default.
 
     strict: the microversion from which unknown parameters are rejected, or True for all versions. open: pass unknown
-    parameters to the handler, as lists. passed: a predicate for the parameter names that the handler validates itself,
-    because their meaning depends on the caller. words: a description of the query for the OpenAPI document.
+    parameters to the handler, as lists. passed: a predicate that selects, by name, the parameters that the handler
+    validates itself because their meaning depends on the caller. words: the query's description in the OpenAPI
+    document.
     """
 
     params: tuple[Param, ...] = ()

@@ -42,8 +42,8 @@ class TaskPending(BaseException):
 class _ActiveRequest:
     """The state of a long-polling GET request that is running, or waiting for a task such as a server build.
 
-    ended: ids of the resources whose tasks finished since the request began, possibly after it read them. awaited: id
-    of the resource whose task it waits for.
+    ended: ids of the resources with a task that finished after this request began. The request may have read such a
+    resource too early. awaited: id of the resource that this request is waiting for.
     """
 
     loop: asyncio.AbstractEventLoop
@@ -67,9 +67,9 @@ class TaskWaits:
         self._users: OrderedDict[str, set[str]] = OrderedDict()  # who has waited for an object's unfinished task
 
     async def run(self, call: Callable[[dict[str, Any]], Awaitable[T]]) -> T:
-        """Run a request; if it raises TaskPending, wait for the task and run it once more.
+        """Run an HTTP request. If it raises TaskPending, wait for the resource's task to end and run it once more.
 
-        call: runs the request, with the given additions to its WSGI environ.
+        call: a function that runs the request, given extra entries for its WSGI environ.
         """
         with self._track_request() as request:
             try:
@@ -129,9 +129,9 @@ class TaskWaits:
 
 
 def wait_for_task(request: AnyRequest) -> None:
-    """Raise TaskPending to suspend a long-polling GET whose target resource has a task in progress.
+    """Raise TaskPending to suspend a long-polling GET if its resource has a task in progress, such as a build.
 
-    Does nothing if the request may not wait. This is the last of the request checks.
+    Does nothing if the request is not allowed to wait. Of the checks before a handler, this one runs last.
     """
     waits: TaskWaits | None = request.environ.get(_WAITS)
     if waits is None or request.op.task_on is None or _prefers_no_wait(request):

@@ -153,7 +153,10 @@ def _build_action_body(op: AnyOp, version: Version) -> Schema:
 
 
 def _build_responses(ops: list[AnyOp], version: Version) -> Document:
-    """Build the responses by status, successes first. A status that only some actions return names them."""
+    """Build the OpenAPI `responses` object for API operations that share a path, with success statuses first.
+
+    If only some of the actions on the path return a status, its description names those actions.
+    """
     successes: dict[int, list[str]] = {}
     failures: dict[int, list[str]] = {}
     for op in ops:

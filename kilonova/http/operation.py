@@ -108,10 +108,11 @@ class Op(Generic[Api, Target]):
 
 @dataclass(frozen=True, slots=True)
 class CompiledOp:
-    """An operation resolved for one microversion, shared by all requests in that version.
+    """An API operation resolved for one microversion, shared by all requests in that version.
 
-    ok: the success status. statuses: all statuses that it may return. body, query: the validators, or None if the
-    operation declares none. flags: whether each of the operation's flags is enabled.
+    ok: the HTTP status on success. statuses: all HTTP statuses that the operation may return. body, query: the
+    validators, or None if the operation declares none. flags: for each named version-dependent behaviour, whether this
+    microversion has it.
     """
 
     ok: int = 200
@@ -187,9 +188,11 @@ class Application(Protocol):
 class Request(Generic[Api, Target_co]):
     """An API request, filled in by the request checks and then passed to the handler.
 
-    api: the context that the application was built with. target: the object that the operation's `target` function
-    found. path: the path variables. query, body: the validated and converted values. Only the checks use `rows` (the
-    operations that may still match), `document` (the parsed body) and `compiled`.
+    api: the service's shared context. target: the object that the operation acts on, such as a server. path: the
+    variables from the URL path. query, body: the validated and converted values.
+
+    Only the checks use the following. rows: the API operations that may still match. document: the parsed, unvalidated
+    body. compiled: the operation, resolved for the request's microversion.
     """
 
     __slots__ = (

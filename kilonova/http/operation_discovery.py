@@ -10,10 +10,11 @@ from kilonova.http.operation import AnyOp
 
 
 def collect_operations(package: ModuleType, *, besides: tuple[str, ...] = ()) -> tuple[AnyOp, ...]:
-    """Collect the `OPS` of every module below a package.
+    """Collect the API operations that the modules below a package declare in their `OPS` variable.
 
-    besides: modules to skip because they import the result. Modules are visited in name order, which does not affect
-    routing.
+    Modules are visited in name order, which does not affect routing.
+
+    besides: modules to skip, because they themselves import the collected operations.
     """
     ops: list[AnyOp] = []
     for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):

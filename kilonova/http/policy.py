@@ -1,8 +1,10 @@
 """The policy engine: oslo.policy reads the rules, and this module compiles them to fast functions.
 
-oslo.policy parses the defaults and the operator's files. Its own enforcement takes a hundred times as long as the check
-itself, so its check trees are compiled to closures, again whenever a file changes. Check classes that this module does
-not know are called as oslo.policy calls them. This module must not know any resource.
+oslo.policy parses the default rules and the operator's policy files. Its own enforcement takes a hundred times as long
+as the check itself, so this module compiles the parsed rules to closures. They are recompiled whenever a file changes.
+Unknown check classes are called in the same way as oslo.policy calls them.
+
+This module must not depend on any API resource.
 """
 
 from __future__ import annotations

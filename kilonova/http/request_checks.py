@@ -198,7 +198,10 @@ def parse_expected_json(request: AnyRequest) -> None:
 
 
 def authorize(request: AnyRequest) -> None:
-    """Check the operation's policy rule, unless it must be checked against the target (see `find_target`)."""
+    """Check the API operation's policy rule, unless the rule needs the object that the request acts on.
+
+    In that case, `find_target` checks the rule after it has looked up the object.
+    """
     op = request.op
     if op.policy and (op.policy_first or op.target is None):
         request.authorize(op.policy)

@@ -94,7 +94,10 @@ class RequestLog:
                 self._requests.append(request)
 
     def list_latest(self, ctx: Context, after: int, limit: int) -> list[LoggedRequest]:
-        """Return the calls that the caller may see and whose number is above `after`, newest first."""
+        """Return the logged API calls that the caller may see, newest first.
+
+        after: only calls with a higher sequence number are returned.
+        """
         with self._lock:
             requests = list(reversed(self._requests))
         return [request for request in requests if request.number > after and request.is_visible_to(ctx)][:limit]
@@ -113,7 +116,10 @@ def with_request_log(app: WsgiApp, *observers: Callable[[Exchange], None]) -> Ws
 
 
 def _quote(word: str) -> str:
-    """Quote a word for POSIX shells and for fish, where a backslash escapes a quote or a backslash even in quotes."""
+    """Quote a word so that both POSIX shells and the fish shell read it literally.
+
+    In fish, a backslash escapes a quote or another backslash even inside quotes.
+    """
     return r"\\".join(shlex.quote(part) for part in re.split(r"\\(?=['\\]|\Z)", word))
 
 

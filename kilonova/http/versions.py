@@ -162,10 +162,10 @@ def at(value: T | Since[T], version: Version | None) -> T:
 
 @dataclass(frozen=True, slots=True)
 class Versions:
-    """A service's microversions, and the headers that select one.
+    """An API's microversions, and the HTTP headers with which a client selects one.
 
-    lines: a description of each version, oldest first. legacy_header: an older header, which is used if the standard
-    one does not name this service, and which is also set on responses.
+    lines: a description of each version, oldest first. legacy_header: the name of an older version header. It is read
+    if the standard header does not name this service, and it is also set on responses.
     """
 
     service: str

@@ -37,11 +37,11 @@ def item(name: str) -> Getter:
 class Out:
     """The declaration of one key in an API response body.
 
-    since, until, when: the microversions that have the key, in every response variant. at: alternatively, the
-    microversions for each variant (show, detail, update, …) that has the key.
+    A response has variants, such as show, detail and update.
 
-    gate: the policy rule needed to see the key. type: the value's type, for generated documents only. optional: the
-    key's getter may omit it.
+    since, until, when: the microversions that have the key, in all variants. at: an alternative to those; maps each
+    variant that has the key to its microversions. gate: the policy rule needed to see the key. type: the value's type,
+    for generated documents only. optional: whether the key may be missing from a response.
     """
 
     key: str

@@ -14,7 +14,7 @@ from kilonova.lab.snapshot_files import CloudSnapshot
 
 
 class CloudState(Protocol):
-    """Reset and snapshot operations on one cloud. `reset` and `restore` return when it is running again."""
+    """Reset and snapshot operations on one cloud. `reset` and `restore` block until the cloud runs again."""
 
     def reset(self) -> None: ...
 
@@ -52,8 +52,8 @@ class CloudManager(Protocol):
 class CloudControls:
     """The operations on whole clouds (reset, snapshot, create, delete) that one cloud's lab API may use.
 
-    clouds: the manager of temporary clouds. It is None inside a temporary cloud, whose administrator must not reach the
-    other clouds.
+    clouds: the manager that creates and deletes temporary clouds. None if this cloud is itself temporary, because its
+    administrator must not reach the other clouds.
     """
 
     state: CloudState

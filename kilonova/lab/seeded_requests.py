@@ -1,7 +1,7 @@
 """WSGI middleware that makes requests to a cloud started with --seed give repeatable results.
 
-Each request gets its own random number source (`core.seeded_random`). That is not enough for hosts and addresses, which
-depend on how far earlier builds have progressed. So a write request first waits for the running workflows.
+Each request gets its own random number source (`core.seeded_random`). The choice of hosts and IP addresses also depends
+on how far earlier server builds have progressed. A write request therefore first waits for the running workflows.
 """
 
 from __future__ import annotations

@@ -73,10 +73,10 @@ class CloudSnapshot(msgspec.Struct, frozen=True):
 
 
 class StartHistory(msgspec.Struct, frozen=True):
-    """A cloud's first random seed, and how often it has been started with a seed. Stored as starts.json.
+    """A cloud's first random seed, and how often the cloud was started with a seed. Stored as starts.json.
 
-    origin: the seed that generated the ids of the initial users, images and networks, so that they stay the same after
-    a reset. count: the number of seeded starts. Each start gets different random numbers, so that no id is generated
+    origin: the first seed. It generates the ids of the initial users, images and networks, so these ids survive a
+    reset. count: the number of seeded starts. It gives each start different random numbers, so that no id is generated
     twice.
     """
 
@@ -126,7 +126,11 @@ class StateFiles:
         return sorted(manifests, key=lambda snapshot: (snapshot.created_at, snapshot.name))
 
     def check_name(self, name: str, *, replace: bool) -> None:
-        """Raise SnapshotNameInvalid for a malformed name, or SnapshotExists if it is taken and not `replace`."""
+        """Check that a cloud snapshot can be saved under this name.
+
+        Raises SnapshotNameInvalid if the name is malformed. Raises SnapshotExists if it is taken, unless `replace` is
+        true.
+        """
         if not _NAME.fullmatch(name):
             raise SnapshotNameInvalid
         if (self._snapshots / name).exists() and not replace:
@@ -259,7 +263,10 @@ class StateFiles:
             self._clean_up()
 
     def _clean_up(self) -> None:
-        """Delete the temporary directory, and put back a replaced snapshot whose replacement was not completed."""
+        """Delete the temporary directory of an unfinished write.
+
+        If the overwriting of a snapshot was interrupted, the old snapshot is put back.
+        """
         draft = self._directory / _DRAFT
         shutil.rmtree(draft, ignore_errors=True)
         for old in list((self._snapshots / _REPLACED).glob("*")):

@@ -68,9 +68,9 @@ class ServerMetadata:
         return self._fetch_once("vendor_data", lambda: self.settings.vendor_services.fetch(payload))
 
     def _fetch_once(self, name: str, fetch: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        """Return a value from another service, fetching it on first use.
+        """Return a value from another OpenStack service, calling `fetch` on first use and caching the result.
 
-        `cached_property` is not used because its shared lock would make all guests wait for one.
+        `cached_property` is not used: all instances share its lock, so one slow fetch would block every guest.
         """
         with self._lock:
             if name not in self._answers:

@@ -160,9 +160,9 @@ def _check_hosts_without_aggregate(state: CloudState) -> Iterator[Finding]:
 
 
 def _guess_intended_key(key: str) -> str:
-    """Guess the aggregate metadata key that an operator meant by one with an unsupported numeric suffix.
+    """Return an aggregate metadata key without its unsupported numeric suffix, as the likely intended key.
 
-    Returns the key without the suffix, or "" if that mistake does not apply.
+    Returns "" if the key does not have this mistake.
     """
     match = _NUMBERED.match(key)
     intended = match["key"].rstrip("_-") if match else ""

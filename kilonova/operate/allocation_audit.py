@@ -1,8 +1,10 @@
 """Audits Placement's allocations against the servers in Nova's API, and repairs orphaned and missing ones.
 
-A server is created after its claim and deleted before its allocations are released, so a single comparison proves
-nothing. The mismatches of the first comparison are therefore checked again, one by one, some seconds later. A repair
-requires that the consumer's generation has not changed since. Consumers of types that compute does not use are ignored.
+A server and its allocations are not created or deleted at the same moment, so a mismatch may be transient. Each
+mismatch is therefore checked again some seconds later. It is repaired only if the consumer's generation is still the
+same as in that check.
+
+Consumer types that the compute service does not use are ignored.
 """
 
 from __future__ import annotations
@@ -36,9 +38,9 @@ _TYPES_SINCE: Final = "1.38"
 
 @dataclass(frozen=True, slots=True)
 class Mismatch:
-    """A mismatch between a server and its allocations, which may be transient until it is confirmed.
+    """A mismatch between a server and its Placement allocations. It may be transient until it is rechecked.
 
-    ended: the migration's status, if the consumer is a migration that has ended.
+    ended: if the allocations belong to a migration that has ended, that migration's status.
     """
 
     check: str

@@ -33,10 +33,10 @@ _NAMESPACE: Final = "8f0d3c0e-6b0a-4d9f-9a57-5d1d0c5f7d11"
 
 @dataclass(frozen=True, slots=True)
 class ReplayOptions:
-    """Options of a scheduler replay.
+    """Options for replaying recorded scheduling requests offline.
 
-    ratios: allocation ratios by `cpu`, `ram` and `disk`, which replace those of the hosts. empty: start with hosts
-    without servers.
+    ratios: allocation ratios by `cpu`, `ram` and `disk`, which override the hosts' recorded ratios. empty: start the
+    replay with no servers on the hosts.
     """
 
     settings: SchedulerSettings
@@ -50,10 +50,9 @@ class ReplayResult:
     """The outcome of a scheduler replay: where servers were placed, failures, and how full the hosts are.
 
     placements: the chosen host by (index of the request, index of the server in it). failures: the number of unplaced
-    servers, by the filter that left no host. hosts_used: number of hosts with a server.
-
-    Memory use, from 0 to 1. packing: the average over the used hosts. spread: the standard deviation over all hosts.
-    fullest: that of the fullest host.
+    servers, by the filter that left no host. hosts_used: the number of hosts with a server. packing: the average memory
+    use of those hosts, from 0 to 1. spread: the standard deviation of memory use over all hosts. fullest: the memory
+    use of the fullest host.
     """
 
     servers: int = 0

@@ -21,9 +21,10 @@ def _get_default(name: str) -> Any:
 class PlacementSettings:
     """Settings of the Placement service.
 
-    incomplete: the owner of consumers that are created without one. max_candidates: -1 for no limit except the maximum
-    search effort. randomize: return candidates in random order. retries: attempts of a write after conflicts. breadth:
-    take limited candidates from many provider trees, instead of all from the first.
+    incomplete: the placeholder project and user for consumers that are created without them. max_candidates: the most
+    allocation candidates per request; with -1, only the search effort is limited. randomize: return candidates in
+    random order. retries: how often a write is attempted if it conflicts with others. breadth: if candidates are
+    limited, spread them over many provider trees instead of exhausting the first tree.
     """
 
     incomplete: IncompleteConsumer = field(default_factory=IncompleteConsumer)

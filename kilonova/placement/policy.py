@@ -1,7 +1,7 @@
 """Placement's policy rules, with the names and defaults of OpenStack's Placement.
 
-Each operation names its rule. By default, the roles admin and service may call it. With the old defaults
-(`[oslo_policy]enforce_new_defaults` off), everybody whom the rule `admin_api` admits may call all operations.
+Each API operation names its rule. By default, the roles admin and service may call the operation. If
+`[oslo_policy]enforce_new_defaults` is off, any caller who passes the rule `admin_api` may call all operations.
 """
 
 from __future__ import annotations

@@ -113,7 +113,10 @@ class RootlessNamespace:
         }
 
     def get_identity(self) -> str:
-        """Return an id that changes when the namespace is recreated, which invalidates all sockets from it."""
+        """Return an id of the rootless namespace that changes whenever the namespace is recreated.
+
+        After such a change, sockets that were opened in the old namespace are unusable.
+        """
         return str(self._request("identity"))
 
     def listen(self, address: tuple[str, int], *, netns: str | None = None) -> socket.socket:
@@ -217,7 +220,7 @@ class RootlessNamespace:
             raise self.build_start_error("keeper") from None
 
     def _open_existing_namespaces(self, stack: ExitStack) -> dict[str, int]:
-        """Open the existing namespaces through any process that remains in them, such as a guest."""
+        """Open the Linux namespaces of the rootless namespace through any process still in them, such as a guest."""
         for member in self.layout.list_members():
             with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has just ended
                 mount = stack.enter_context(open(f"/proc/{member.pid}/ns/mnt", "rb")).fileno()  # noqa: SIM115

@@ -191,7 +191,10 @@ def _fetch_changes(lists: HostListCache, since: int | None, trace: Trace) -> Ans
 def _update_host_list(
     pipeline: Pipeline, cached: HostList, request: Request, activity: HostActivity, response: Answer, trace: Trace
 ) -> tuple[Request, HostList | None]:
-    """Apply Placement's changes to a cached host list; the returned list is None if it must be rebuilt."""
+    """Update a cached list of filtered and weighed hosts with the provider changes in Placement's response.
+
+    The returned list is None if it cannot be updated and must be rebuilt.
+    """
     with trace.timed("host states"):
         candidates = _parse_candidates(request, response, trace)
         request = _load_missing_hosts(pipeline, request, candidates.usages)

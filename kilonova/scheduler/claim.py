@@ -79,8 +79,8 @@ def release(client: PlacementClient, servers: Iterable[str]) -> None:
 class Claims:
     """The Placement claims made for one scheduling request, which can be rolled back together.
 
-    moving: the servers are being moved and have allocations on their source hosts. A claim adds to those allocations,
-    and `undo` restores them.
+    moving: True for a migration, resize or evacuation, where the servers have allocations on their source hosts. A
+    claim then adds to those allocations, and `undo` restores them.
     """
 
     def __init__(self, client: PlacementClient, spec: RequestSpec, *, moving: bool = False) -> None:

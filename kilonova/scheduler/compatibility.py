@@ -1,4 +1,7 @@
-"""Adapters for old plug-in API names whose replacements have another signature; exposed by `core.aliases`."""
+"""Adapters that keep renamed functions of the scheduler plug-in API working with their old signatures.
+
+`core.aliases` exposes them under the old names.
+"""
 
 from __future__ import annotations
 

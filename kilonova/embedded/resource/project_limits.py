@@ -80,10 +80,10 @@ class ProjectLimits:
         return {**self.get_class_limits(c), **limits}
 
     def correct_usage(self, database: Database) -> int:
-        """Correct the usage counters from the actual resources, and return the number of corrected projects.
+        """Recompute quota usage counters from the actual resources; return the number of corrected projects.
 
-        The service changes both in one transaction, so they differ only if something else has changed the database, or
-        while processes of an older release also use it.
+        The service changes a resource and its counter in one transaction. A counter is therefore wrong only if another
+        program changed the database, or while an older release also uses the database.
         """
         with database.read() as c:
             projects = sorted({mismatch.project_id for mismatch in self.usage.find_mismatches(c)})

@@ -1,7 +1,7 @@
-"""Cinder's attachments API: reserve a volume for a server, connect it to a host, and complete.
+"""Cinder's attachments API: reserve a volume for a server, connect it to a host, complete the attachment.
 
-As in Cinder, each of the three steps sets the volume's status; after a deletion, the remaining attachments determine
-it.
+As in Cinder, each of these three steps sets the volume's status. After an attachment is deleted, the remaining
+attachments determine the status.
 """
 
 from __future__ import annotations

@@ -59,7 +59,10 @@ class SimulatedBackend:
 
 
 def get_volume_filename(volume: Row) -> str:
-    """Return the name of a volume's file. After a migration it is the file of the migration's target."""
+    """Return the name of the file that holds a volume's data.
+
+    After a migration between pools, the volume uses the file of the migration's temporary target volume.
+    """
     return f"volume-{volume['name_id'] or volume['id']}"
 
 

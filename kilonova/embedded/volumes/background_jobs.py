@@ -59,8 +59,9 @@ def _finish_snapshot(c: Connection, snapshot: Row, succeeded: bool) -> list[Even
 class _CopyJobType:
     """A type of background job that copies the data of a volume or snapshot.
 
-    subjects: the database table of the volumes or snapshots. work(source, target, size): does the copy. ended: a
-    function that sets the final status and returns the events for compute.
+    subjects: the database table of the volumes or snapshots. work: a function that copies the data, given source,
+    target and size. ended: a function that sets the final status of the volume or snapshot, and returns the events to
+    send to the compute service.
     """
 
     subjects: Rows
@@ -121,7 +122,10 @@ class JobRunner:
                 self._wake(job["id"])
 
     def _claim_next(self) -> Row | None:
-        """Wait for and claim a job whose files no earlier job uses. Return None when the service stops."""
+        """Wait for a queued job that shares no file with an earlier job, and claim it for this thread.
+
+        Returns None when the volume service stops.
+        """
         with self._changed:
             while not self._backend.closed:
                 with self._database.read() as c:

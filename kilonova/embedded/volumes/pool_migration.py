@@ -129,9 +129,10 @@ def abort_interrupted(database: Database, backend: Backend) -> None:
 
 
 def _abort_unless_started(c: Connection, backend: Backend, key: str, target: str) -> None:
-    """Fail a volume's pool migration, unless compute has already reserved the target volume for the copy.
+    """Fail a volume's pool migration, unless the compute service has reserved the target volume for the copy.
 
-    Once compute has reserved the target, compute reports the outcome itself; without a target it cannot start the copy.
+    If it has reserved the target, the compute service reports the outcome itself. Otherwise the target is deleted, so
+    the copy can no longer start.
     """
     both_exist = volumes.get(c, key, lock=True) and volumes.get(c, target, lock=True)
     if both_exist and not attachments.find(c, {"volume_id": target}):

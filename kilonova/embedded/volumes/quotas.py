@@ -1,4 +1,7 @@
-"""Cinder's quota, quota class and limits APIs; the class `default` applies unless a project overrides it."""
+"""Cinder's quota, quota class and limits APIs.
+
+The limits of the quota class `default` apply to projects that have no limits of their own.
+"""
 
 from __future__ import annotations
 

@@ -142,7 +142,10 @@ class Gateway:
         return self._waits.run(lambda extra: workers.run(partial(_call, self._app, environ | extra), connection))
 
     def _record_cpu_time(self, request_key: int, cpu: float) -> None:
-        """Record whether a request was CPU-heavy, such as a large list, so that its repeats run in a separate pool."""
+        """Record whether a request was CPU-heavy, such as a large list.
+
+        Later requests with the same `request_key` then run in a separate thread pool.
+        """
         if cpu > _HEAVY_CPU_SECONDS:
             self._heavy[request_key] = None
             if len(self._heavy) > _MAX_HEAVY_KEYS:

@@ -99,9 +99,10 @@ class ConnectionTable:
         return False
 
     def _evict_surplus(self, new_address: str) -> bool:
-        """Make room for a new client by closing the newest request of the address with the most connections.
+        """Make room for a new client by closing a connection of the client address that has the most connections.
 
-        Does so only if that address has at least two more connections than `new_address`.
+        The connection with the newest request is closed. Nothing is closed unless that address has at least two more
+        connections than `new_address`.
         """
         ((address, number),) = self._by_address.most_common(1)
         if number > self._by_address[new_address] + 1:

@@ -26,7 +26,7 @@ class BodyIncomplete(Invalid):
 
 
 class RequestBody(io.RawIOBase):
-    """A request body, either read in full by the event loop (`read_all`) or streamed by a thread as a file.
+    """An HTTP request body. The event loop reads it whole (`read_all`), or a thread streams it like a file.
 
     more: whether part of the body is still to be received. received: the number of bytes received so far.
     """

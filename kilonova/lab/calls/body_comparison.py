@@ -24,14 +24,17 @@ _MAX_VALUE_LENGTH: Final = 120  # characters of a value
 
 @dataclass(frozen=True)
 class Matcher:
-    """Compares the JSON bodies of two runs of the same API calls, and learns which generated ids correspond.
+    """A comparer of JSON bodies from an old and a new run of the same API calls.
 
-    partners: maps each id or address of the old run to its counterpart in the new run. sure, taken: the old and the new
-    ids whose pairing is final. Pairings of addresses are never final, because clouds reuse addresses; nor are pairings
-    of list items that look alike.
+    Generated ids and addresses differ between the runs, so it learns which ones correspond.
 
-    lenient: a resource in a transitional state (such as BUILD) in the new run matches anything; in the old run it
-    always does. request: the bodies are requests, in which the client has chosen hosts and addresses.
+    partners: maps each id or address of the old run to its counterpart in the new run. sure: the old ids with a final
+    pairing. taken: the new ids with a final pairing. lenient: a resource of the new run matches anything while in a
+    transitional state, such as BUILD. For the old run this always holds. request: the bodies are requests, so the
+    client chose their hosts and addresses.
+
+    Pairings of addresses are never final, because clouds reuse addresses. Neither are pairings of list items that look
+    alike.
     """
 
     partners: ChainMap[str, str] = field(default_factory=ChainMap)
@@ -41,7 +44,7 @@ class Matcher:
     request: bool = False
 
     def translate(self, text: str) -> str:
-        """Replace the ids and addresses from recorded API calls in a text with their counterparts in the new run."""
+        """Return the text with each id and address from recorded API calls replaced by its value in the new run."""
         return GENERATED.sub(lambda match: self.partners.get(match[0], match[0]), text)
 
     def pair(self, old: str, new: str) -> bool:

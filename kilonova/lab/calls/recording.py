@@ -45,8 +45,8 @@ class Call(msgspec.Struct, frozen=True, omit_defaults=True):
 class Recording(msgspec.Struct, frozen=True):
     """A sequence of recorded API calls, in order of completion.
 
-    names: the names of the resources that existed when recording started, by collection (NAMED_COLLECTIONS) and id.
-    truncated: later calls are missing, because the recording reached its maximum size.
+    names: the names of the resources that already existed when recording started, by resource type and id. truncated:
+    whether later calls are missing because the recording reached its maximum size.
     """
 
     format: Literal["kilonova-calls-1"]

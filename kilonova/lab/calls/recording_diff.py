@@ -19,9 +19,9 @@ STATE_STATUSES: Final = (200, 204, 404)
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A recorded call to compare or replay, with its 1-based position in the recording.
+    """A recorded API call to compare or replay, with its 1-based position in the recording.
 
-    polled: the client repeated the call, and this was the last repetition.
+    polled: True if the client repeated the call; the step then holds the last repetition.
     """
 
     number: int

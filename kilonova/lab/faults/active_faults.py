@@ -27,10 +27,11 @@ class FaultLimitExceeded(Conflict):
 
 @dataclass(eq=False)
 class Fault:
-    """An injected fault.
+    """An injected fault, such as a failing API call or a slow driver operation.
 
-    parameters: as the user sees them. selectors: the parameters normalized for matching against events. removed: the
-    user has removed the fault, so operations that it delays may continue.
+    parameters: the fault's parameters, as shown to the user. selectors: the same parameters, normalized for matching
+    against API calls and driver operations. removed: True once the user has removed the fault; operations that it
+    delays then continue.
     """
 
     id: int
@@ -92,7 +93,7 @@ class ActiveFaults:
             self._drop(fault)
 
     def clear(self) -> None:
-        """Remove all faults."""
+        """Remove all injected faults."""
         with self._lock:
             for fault in self._in_effect:
                 fault.removed = True

@@ -31,7 +31,7 @@ def delete(req: LabRequest) -> None:
 
 
 def clear(req: LabRequest) -> None:
-    """Remove all faults."""
+    """Remove all injected faults."""
     req.api.faults.clear()
 
 

@@ -35,9 +35,11 @@ def normalize_operation(operation: str) -> str:
 
 
 def find_service(operations: Operations, operation: str | None, service: str | None) -> str:
-    """Return the service that has an operation: `service` if given, otherwise the first that matches.
+    """Return the name of the service that has the API operation named in an injected fault.
 
-    Raises OperationUnknown if none has it.
+    service: the service to check; if not given, the first service with that operation is used.
+
+    Raises OperationUnknown if the operation is not found.
     """
     candidates = (service,) if service else SERVICES
     if operation is None:

@@ -1,9 +1,11 @@
-"""The `agent-silent` fault: makes single hosts appear down although their shared agent still sends heartbeats.
+"""The `agent-silent` fault, which makes individual compute hosts appear down.
 
-One agent serves many hosts, and its heartbeat counts for all of them. So the host's service record is assigned to a
-fake agent with an old heartbeat, and the control plane detects the outage in its usual way. The real agent takes the
-host back by reporting it again, which it also does after a restart. Until then, commands to the fake agent wait, as
-they would in a broker's queue.
+One agent serves many hosts, and its heartbeat counts for all of them. To take down one host, the host's service record
+is assigned to a fake agent with an old heartbeat. The control plane then detects the outage in its usual way. Commands
+to the fake agent wait, as they would in a broker's queue.
+
+The outage ends when the real agent reports the host to the control plane again. A restart of the agent also has that
+effect.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ class FaultInvalid(Invalid):
 class FaultInjector:
     """The thread-safe entry point for injecting and removing a cloud's faults.
 
-    Create it before the agent starts.
+    Create it before the cloud's compute agent starts.
     """
 
     def __init__(self, api: ApiContext, agent: Agent, directory: AgentDirectory, operations: Operations) -> None:

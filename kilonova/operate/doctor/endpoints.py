@@ -74,7 +74,7 @@ def check(
 ) -> dict[str, RestClient]:
     """Check the API endpoints of the OpenStack services in use, and return the working clients by service name.
 
-    A service is skipped unless its service user is among those that could log in (`logged_in`).
+    logged_in: the configuration groups with working credentials. A service that needs other credentials is skipped.
     """
     working: dict[str, RestClient] = {}
     embedded: list[str] = []

@@ -1,6 +1,7 @@
 """Imports the inventories, traits and aggregates of providers from the source Placement database.
 
-`used` is set at the end of the import. `capacity` is computed here, as the source does not store it.
+The column `inventories.capacity` is computed here, as the source does not store it. The column `inventories.used` is
+set later, at the end of the import.
 """
 
 from __future__ import annotations

@@ -138,7 +138,10 @@ def _update(
 
 
 def _update_roots(target: ImportTarget, keep: Sequence[Any], local: Mapping[str, Any]) -> None:
-    """Correct the root ids of local-only providers (`keep`), whose parent the import may have deleted or moved."""
+    """Correct the root ids of the resource providers that exist only in the local database (`keep`).
+
+    This is needed because the import may have deleted or moved their parents.
+    """
     root_ids = find_roots({row.id: row.parent_id for row in local.values()})
     rows = [
         {"i": row.id, **{f"v_{name}": getattr(row, name) for name in _COMPARED}, "v_root_id": root_ids[row.id]}

@@ -234,12 +234,12 @@ def read_aggregates(source: ImportSource, ids: Sequence[int]) -> set[tuple[int, 
 
 
 def iter_consumer_pages(source: ImportSource, default_owner: tuple[str, str]) -> Iterator[list[Consumer]]:
-    """Yield the source's consumers that have allocations, in pages.
+    """Yield, in pages, the consumers that have allocations in the Placement database being imported.
 
-    default_owner: (project, user) for consumers without a record.
+    default_owner: the (project, user) to use for a consumer that has no row in the consumers table.
 
-    A separate query per page finds the consumers that have allocations. If that were a condition of the main query,
-    MariaDB would scan all allocations each time.
+    Each page uses a separate query to find out which consumers have allocations. With that condition in the main query,
+    MariaDB would scan all allocations for every page.
     """
     statement, after = (_CONSUMERS_WITH_TYPE if source.has_types else _CONSUMERS), 0
     while page := source.all(statement, after=after):

@@ -33,10 +33,11 @@ _DROP = sa.delete(_import_marks).where(
 
 @dataclass(frozen=True)
 class ImportRecord:
-    """The objects that the last Placement import created, and how far Placement's change log had advanced.
+    """A record of the last Placement import: the objects that it created, and the database's state after it.
 
-    names: the imported names by kind (`class`, `trait`, and uuids for `provider`). transactions: the number of
-    transactions in the change log after the import. If the log now has more, something else has changed the database.
+    names: the imported objects by kind; names for `class` and `trait`, uuids for `provider`. transactions: Placement's
+    count of write transactions right after the import. A higher count now means that something else has changed the
+    database.
     """
 
     names: dict[str, set[str]]

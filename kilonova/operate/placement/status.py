@@ -58,9 +58,9 @@ _SLOTS = sa.select(_count(), sa.func.sum(change_heads.c.revision)).select_from(c
 
 
 def run_checks(database: Database, incomplete_project: str) -> list[Check]:
-    """Run the status checks on the Placement database, stopping if it is unusable, and return their results.
+    """Run the status checks on the Placement database and return their results. Stops if it is unusable.
 
-    incomplete_project: the project id of incomplete consumers.
+    incomplete_project: the placeholder project id of consumers that were created without a project.
     """
     results: list[Check] = []
     for name, check in (("Database", _check_connection), ("Revision", _check_revision)):

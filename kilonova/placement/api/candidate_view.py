@@ -94,9 +94,9 @@ def _group_positions(numbers: Ints) -> list[list[int]]:
 
 
 def _compute_pattern_ids(table: Rows) -> Ints:
-    """Return an id for each allocation candidate's pattern: which parts of the request share a provider.
+    """Number the allocation candidates so that those with the same pattern, and only those, get the same id.
 
-    Two candidates get the same id exactly if they have the same pattern.
+    A candidate's pattern says which parts of the request are served by the same provider.
     """
     if table.shape[1] > _MAX_SLOTS_BY_NUMBER:
         seen: dict[Pattern, int] = {}

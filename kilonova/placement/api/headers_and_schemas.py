@@ -27,9 +27,9 @@ GENERATION = Int(strict=True)
 
 
 def name(pattern: str) -> Raw:
-    """Return the JSON schema of a name that matches the pattern.
+    """Return the JSON schema of a name that matches the regular expression `pattern`.
 
-    `not` is needed because `$` in the pattern also matches before a final line break.
+    The schema has an extra `not` clause, because `$` in the pattern would also accept a trailing line break.
     """
     return Raw({"type": "string", "minLength": 1, "maxLength": 255, "pattern": pattern, "not": {"pattern": "\n"}})
 

@@ -26,7 +26,7 @@ REPLACE = Obj(
 
 
 def list_traits(req: PlacementRequest) -> DatedResponse:
-    """List the traits."""
+    """List the standard and custom traits."""
     names: NameTables = req.api.snapshots.get_current().names
     trait_names = [name for name in names.trait_ids if _matches(name, req.query.get("name"))]
     if "associated" in req.query:

@@ -31,7 +31,8 @@ _ITEMS_PER_STEP = 16
 class Budget:
     """The remaining effort that the search for allocation candidates may spend on one request.
 
-    left: remaining steps; each provider tried costs one. memo: remaining room for memoising dead-end search states.
+    left: the number of steps left; trying one provider costs one step. memo: how many more dead ends the search may
+    remember.
     """
 
     left: int

@@ -28,10 +28,10 @@ class RequestGroup:
 class Query:
     """A request for allocation candidates.
 
-    isolate: each suffixed group needs a provider of its own. limit: the maximum number of candidates, None for all.
-    nested: if False, a candidate uses at most one provider of each tree (microversions below 1.29). breadth: with a
-    limit, take one candidate of each tree in turn, instead of all of one tree before the next. steps: the maximum
-    search effort; the candidates found until then are returned.
+    isolate: each suffixed request group needs a provider of its own. limit: the maximum number of candidates; None for
+    all. nested: if False, a candidate uses at most one provider of each tree (microversions below 1.29). breadth: with
+    a limit, take one candidate from each provider tree in turn, instead of exhausting one tree first. steps: the
+    maximum number of search steps, after which the candidates found so far are returned.
     """
 
     groups: tuple[RequestGroup, ...]

@@ -66,7 +66,10 @@ def mask_allowed_rows(snapshot: ProviderSnapshot, group: RequestGroup, *, skip_r
 
 
 def mask_allowed_roots(snapshot: ProviderSnapshot, query: Query) -> Mask | None:
-    """Return a mask of the providers whose root satisfies the query's `root_required`; None if it has none."""
+    """Return a boolean mask of the resource providers in trees that satisfy the query's `root_required`.
+
+    Returns None if the query has no `root_required`.
+    """
     masks = [_mask_traits(snapshot, (trait,)) for trait in query.root_required]
     if query.root_forbidden:
         masks.append(~_mask_traits(snapshot, query.root_forbidden))

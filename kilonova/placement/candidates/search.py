@@ -174,9 +174,9 @@ def _iter_joined(problem: SearchSpace, small: Ints, budget: Budget) -> Iterator[
 
 
 def _iter_rounds(problem: SearchSpace, small: Ints, budget: Budget, limit: int) -> Iterator[Rows]:
-    """Yield the candidates of the small provider trees in rounds: each tree's first, then its second, and so on.
+    """Yield allocation candidates from small provider trees in rounds: every tree's first, then its second, etc.
 
-    Further trees are joined only until the first round has `limit` different candidates.
+    No further trees are searched once the first round has `limit` different candidates.
     """
     scopes: list[Ints] = []
     tables: list[Rows] = []

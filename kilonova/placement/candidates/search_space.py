@@ -152,7 +152,10 @@ def _filter_links(links: SharingLinks, mask: Mask) -> SharingLinks:
 
 
 def _mask_anchors(snapshot: ProviderSnapshot, own: Rows, served: SharingLinks) -> Mask:
-    """Return a mask of the tree roots that can use one of the given providers, as their own or through sharing."""
+    """Return a boolean mask of the root providers of all trees that can use one of the given providers.
+
+    A tree can use its own providers, and the sharing providers that are in an aggregate with it.
+    """
     mask = np.zeros(len(snapshot), np.bool_)
     mask[snapshot.root[own]] = True
     mask[served.anchors] = True

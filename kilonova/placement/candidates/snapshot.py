@@ -43,7 +43,10 @@ class ProviderRecord:
 
 @dataclass(frozen=True, slots=True)
 class ProviderInfo:
-    """The attributes of a provider that are not used in array operations. classes: ids of the classes it has."""
+    """The attributes of a resource provider that the in-memory snapshot does not store in numpy arrays.
+
+    classes: the ids of the resource classes in the provider's inventory.
+    """
 
     id: int
     uuid: str
@@ -75,7 +78,7 @@ class InventoryColumn:
 
     @property
     def used(self) -> Ints:
-        """The amounts in use."""
+        """The allocated amount of this resource class on each provider."""
         return self.capacity - self.free
 
 

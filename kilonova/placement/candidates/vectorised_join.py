@@ -43,10 +43,12 @@ def count_combinations(problem: SearchSpace) -> Ints:
 
 
 def iter_chunks(problem: SearchSpace, trees: Ints) -> Iterator[tuple[Ints, Rows]]:
-    """Find the allocation candidates of the provider trees `trees` by joins, and yield them in batches.
+    """Find the allocation candidates of the given provider trees, and yield them in batches of limited size.
 
-    trees: indexes into `problem.anchors`. A batch has a limited size. It is a pair: each candidate's tree, in ascending
-    order, and a table of providers with a row per candidate and a column per part (slot) of the request.
+    Each batch is a pair of arrays. The first has each candidate's tree, in ascending order. The second has the
+    providers, with a row per candidate and a column per part (slot) of the request.
+
+    trees: the trees to search, as indexes into `problem.anchors`.
     """
     sizes = np.cumsum(count_combinations(problem)[trees])
     start = 0
@@ -80,9 +82,11 @@ def _join(problem: SearchSpace, trees: Ints) -> tuple[Ints, Rows]:
 
 
 def _check_slot(problem: SearchSpace, n: int, chosen: list[Rows], rows: Rows) -> Mask | None:
-    """Return a mask of the providers (`rows`) that can serve part `n` of the request, given those `chosen`.
+    """Return a boolean mask of the providers in `rows` that can serve part `n` of an allocation request.
 
-    Returns None if no condition applies.
+    Returns None if no condition applies to that part.
+
+    chosen: the providers already chosen for the earlier parts.
     """
     slot, fits = problem.slots[n], None
     for before in range(n):

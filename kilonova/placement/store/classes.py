@@ -68,6 +68,9 @@ def _lock_custom_class(transaction: Transaction, name: str, verb: str) -> int:
 
 
 def _touch_providers(transaction: Transaction, class_id: int) -> None:
-    """Invalidate the providers of a class, whose cached summaries contain its name."""
+    """Mark all providers with an inventory of this resource class as changed, so that they are reloaded.
+
+    Placement's in-memory cache of provider summaries contains the name of the class.
+    """
     for provider_id in transaction.connection.execute(_PROVIDERS_WITH, {"i": class_id}).scalars():
         transaction.touch(provider_id)

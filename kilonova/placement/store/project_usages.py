@@ -42,7 +42,8 @@ Changes = Mapping[tuple[Owner, int], int]
 def add(connection: Connection, slot: int, changed: Changes) -> None:
     """Add a transaction's usage changes to the running totals of project usage.
 
-    slot: the shard of the totals to update; the transaction must have locked the change log slot of that number.
+    slot: the shard of the totals to update. Each shard is protected by the lock on the same-numbered partition of
+    Placement's change log (`store.change_log`). The transaction must hold that lock.
     """
     rows = [
         {"slot": slot, **owner._asdict(), "class_id": class_id, "used": amount}

@@ -36,7 +36,7 @@ from kilonova.sql.connection import Connection
 
 @dataclass(frozen=True, slots=True)
 class Provider:
-    """A provider as the API shows it. A root's parent is None, and its root is itself."""
+    """A resource provider as the API shows it. For a root provider, the parent is None and the root is itself."""
 
     id: int
     uuid: str

@@ -14,12 +14,12 @@ MAX_CHANGED_TREES = 200
 
 @dataclass(frozen=True, slots=True)
 class RecentChanges:
-    """The history of recently changed provider trees, oldest first.
+    """The history of recently changed resource provider trees, oldest first.
 
-    Points in the history are change log positions: the number of transactions logged so far.
+    A "position" in the history is the number of write transactions that Placement had logged by then.
 
-    since: the position from which the history is complete. steps: for each update of the provider cache, the position
-    reached and the root UUIDs of the changed trees.
+    since: the position from which the history is complete. steps: one entry per update of the in-memory provider cache,
+    with the position reached and the root UUIDs of the changed trees.
     """
 
     since: int

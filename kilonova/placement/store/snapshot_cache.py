@@ -56,11 +56,11 @@ _REBUILD_SHARE = 4
 class PlacementView:
     """A consistent in-memory view of all resource providers, traits and resource classes, for one request.
 
-    revisions: the revision of each change log slot (partition) that the view reflects. total: the sum of these
-    revisions.
+    The view is kept current from the change log, a partitioned table that lists changed providers.
 
-    build: a counter that identifies the snapshot's last full rebuild. recent: the provider trees that changed recently,
-    since that rebuild.
+    revisions: for each partition of the log, the last revision that the view includes. total: the sum of these
+    revisions. build: a counter that identifies the view's last full reload from the database. recent: the provider
+    trees that changed recently, after that reload.
     """
 
     names: NameTables
@@ -121,10 +121,12 @@ class SnapshotCache:
             return view
 
     def _discard(self, view: PlacementView) -> bool:
-        """Discard the snapshot with which a request failed, so that the next read rebuilds it.
+        """Discard the cached provider snapshot after a request failed with it, so that the next read rebuilds it.
 
-        Does nothing if the snapshot was discarded after `view` was taken. Returns whether the request should be
-        retried: False if the snapshot was rebuilt only a moment ago, which means that the request itself is at fault.
+        Does nothing if the snapshot in `view` has already been discarded.
+
+        Returns whether to retry the request. That is False if the snapshot was rebuilt only a moment ago, because the
+        request itself is then at fault.
         """
         self._meters.record(FAILURES, 1, "answer")
         with self._lock:
@@ -197,9 +199,10 @@ class SnapshotCache:
     def _apply(
         self, connection: Connection, view: PlacementView, advanced: PlacementView, touched: Mapping[int, ChangeKind]
     ) -> PlacementView:
-        """Return a new view in which the changed (`touched`) providers are reloaded from the database.
+        """Return a new in-memory view of the resource providers, with the changed ones reloaded from the database.
 
-        advanced: a copy of `view` that already has the new change log position.
+        touched: the changed providers. advanced: a copy of `view` with updated revision numbers but still the old
+        provider data.
         """
         providers = [id_ for id_, kind in touched.items() if kind is ChangeKind.PROVIDER]
         usage = [id_ for id_, kind in touched.items() if kind is ChangeKind.USAGE]

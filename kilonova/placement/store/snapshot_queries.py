@@ -55,7 +55,7 @@ _CHECKSUM = sa.select(
 
 
 def read_all_providers(connection: Connection) -> list[ProviderRecord]:
-    """Read all providers."""
+    """Read all resource providers from the database, for Placement's in-memory snapshot."""
     return _build_records(
         connection.execute(_PROVIDERS).all(),
         connection.execute(_INVENTORIES),

@@ -43,10 +43,10 @@ class TransactionRace(Exception):
 
 
 class Transaction:
-    """A write transaction: its connection, and the providers that it has changed so far.
+    """A write transaction of Placement: its connection, and the resource providers that it has changed so far.
 
-    used: the transaction's changes to project usage totals. Code that adds to `used` must also call `touch` for a
-    provider.
+    used: the transaction's changes to the per-project usage totals. Code that adds to `used` must also mark a provider
+    as changed, with `touch`.
     """
 
     __slots__ = ("connection", "touched", "used")
@@ -75,14 +75,14 @@ class LocalCommit:
 
 
 class LocalCommits:
-    """A queue of this process's transactions that are not yet applied to its in-memory provider snapshot.
+    """A queue of this process's write transactions that its in-memory provider snapshot does not yet include.
 
-    A transaction is added (`announce`) before its commit, and marked (`confirm`) after it. A confirmed transaction is
-    always visible in the database and not yet applied.
+    `announce` adds a transaction before its commit, and `confirm` marks it after the commit. A confirmed transaction is
+    always visible in the database and not yet in the snapshot.
 
-    If the snapshot is updated from the database's change log instead, `clear` empties the queue, since it is unknown
-    which queued transactions the log contained. These are never confirmed; if one was missed, the log's counters reveal
-    that at the next read.
+    The snapshot can also be updated from the change log, the database table that lists changed providers. It is then
+    unknown which queued transactions were included, so `clear` empties the queue. Cleared transactions are never
+    confirmed. If the update missed one, the next read detects that from the log's counters.
     """
 
     def __init__(self) -> None:
