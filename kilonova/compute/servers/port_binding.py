@@ -2,8 +2,8 @@
 
 The row's `network_info` is a list of vifs. A vif is a dictionary with the keys id (of the port), network, mac,
 fixed_ips, floating_ips, vnic_type, vif_type, details, profile, tag, ours (created for the server), active (see
-`is_ready`), and resources (held on the host for the port, see `port_allocations`). A port of another project has the key
-`project` (`ports.get_owner_fields`), and a port that is being detached has the key `detaching`.
+`is_ready`), and resources (held on the host for the port, see `port_allocations`). A port of another project has the
+key `project` (`ports.get_owner_fields`), and a port that is being detached has the key `detaching`.
 """
 
 from __future__ import annotations

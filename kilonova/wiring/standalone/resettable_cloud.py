@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kilonova.conf.all_in_one import AllInOneSettings
 from kilonova.conf.overrides import Overlay
-from kilonova.core import seeds
+from kilonova.core import seeded_random
 from kilonova.core.concurrency import run_token
 from kilonova.core.context import preserved
 from kilonova.core.errors import Conflict, KilonovaError, TryAgain
@@ -93,7 +93,7 @@ class ReplaceableCloud:
 
     def start(self) -> None:
         """Start the cloud's components."""
-        with seeds.use(self._seed.derive_source("start") if self._seed else None):
+        with seeded_random.use(self._seed.derive_source("start") if self._seed else None):
             self.current.cloud.start()
 
     def stop(self) -> None:
@@ -256,12 +256,12 @@ class ReplaceableCloud:
         databases.check()
         checked()
         starts = self._files.read_start_history()
-        self._seed = None if settings.seed is None else seeds.Seed(f"{settings.seed} {starts.count}")
-        content_seed = self._seed or (None if starts.count else seeds.Seed(starts.origin))
+        self._seed = None if settings.seed is None else seeded_random.Seed(f"{settings.seed} {starts.count}")
+        content_seed = self._seed or (None if starts.count else seeded_random.Seed(starts.origin))
         if content_seed is not None:
             self._files.record_start(starts)
         try:
-            with seeds.use(content_seed.derive_source("start") if content_seed else None):
+            with seeded_random.use(content_seed.derive_source("start") if content_seed else None):
                 assembly = assemble(settings, self._conf, databases, self._shared, self._controls)
             if settings.temporary and not starts.count:
                 assembly.embedded.remove_quotas()
