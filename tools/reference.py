@@ -423,7 +423,10 @@ def _format_names(names: Iterable[str]) -> str:
 
 
 def _format_aliases(aliases: Mapping[str, str]) -> str:
-    return ", ".join(f"`{name}`" if ":" in now else f"`{name}` (now `{now}`)" for name, now in sorted(aliases.items()))
+    return ", ".join(
+        f"`{name}`" if ".compatibility:" in now else f"`{name}` (now `{now.replace(':', '.')}`)"
+        for name, now in sorted(aliases.items())
+    )
 
 
 def render_table(head: Iterable[str], rows: Iterable[Row]) -> Iterator[str]:

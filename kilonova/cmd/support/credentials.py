@@ -71,9 +71,13 @@ def from_client_config(cloud: str | None) -> Login:
 
     config = _load_client_config()
     if cloud and cloud not in config.get_cloud_names():
-        raise CloudEntryNotFound(cloud=cloud, files=config.config_filename or "any clouds.yaml")
+        raise CloudEntryNotFound(
+            cloud=cloud, files=config.config_filename or os.getenv("OS_CLIENT_CONFIG_FILE", "any clouds.yaml")
+        )
     source = f"the cloud {cloud}" if cloud else "the environment"
     overrides = {name: value for name in ("interface", "region_name") if (value := os.getenv(f"OS_{name.upper()}"))}
+    if cloud and not isinstance(config.cloud_config["clouds"][cloud], dict):
+        raise CloudFileUnusable(path=config.config_filename, reason=f"its entry {cloud} is not a mapping")
     try:
         region = config.get_one(cloud or config.envvar_key, **overrides)
     except (ClientException, ConfigException, TypeError, ValueError, AttributeError) as error:
@@ -81,6 +85,8 @@ def from_client_config(cloud: str | None) -> Login:
     auth = region.get_auth_args()
     if not auth.get("auth_url"):
         raise CredentialsIncomplete(cloud=source, reason="auth_url is missing")
+    if region.config["auth_type"].endswith("password") and not auth.get("password"):
+        raise CredentialsIncomplete(cloud=source, reason="the password is missing")
     session, interface = region.get_session(), (region.get_interface() or "public").removesuffix("URL")
     session.timeout = session.timeout or _TIMEOUT
     interfaces = _DEFAULT_INTERFACES if interface == "public" else (interface,)
@@ -93,6 +99,7 @@ def _load_client_config() -> Any:
     from openstack.exceptions import ConfigException
 
     named = os.environ.get("OS_CLIENT_CONFIG_FILE")
+    path = next((file for file in (named, *loader.CONFIG_FILES) if file and Path(file).exists()), "clouds.yaml")
     secure_files = [*([str(Path(named).with_name("secure.yaml"))] if named else []), *loader.SECURE_FILES]
     log = logging.getLogger("openstack.config")
     log.addFilter(_refuse_skipped_file)
@@ -100,12 +107,12 @@ def _load_client_config() -> Any:
         return loader.OpenStackConfig(secure_files=secure_files)
     except (yaml.YAMLError, UnicodeError) as error:
         # The parser's own message can quote a line with a password.
-        path = getattr(getattr(error, "problem_mark", None), "name", named or "clouds.yaml")
+        path = getattr(getattr(error, "problem_mark", None), "name", path)
         raise CloudFileUnusable(path=path, reason="it is not valid YAML") from error
     except (OSError, ValueError, ConfigException) as error:
-        raise CloudFileUnusable(path=named or "clouds.yaml", reason=str(error).rstrip(".")) from error
+        raise CloudFileUnusable(path="The client configuration", reason=str(error).rstrip(".")) from error
     except (AttributeError, TypeError) as error:
-        raise CloudFileUnusable(path=named or "clouds.yaml", reason="it has no valid `clouds` section") from error
+        raise CloudFileUnusable(path=path, reason="it has no valid `clouds` section") from error
     finally:
         log.removeFilter(_refuse_skipped_file)
 
