@@ -71,7 +71,7 @@ class BackupContents:
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova backup` to its argument parser."""
     parser.add_argument(
         "directory", type=Path, metavar="DIRECTORY", help="new or empty directory to write the backup to"
     )

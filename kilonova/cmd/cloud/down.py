@@ -21,7 +21,7 @@ class StillStarting(errors.Conflict):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova down` to its argument parser."""
     state_dir.configure(parser)
     parser.add_argument(
         "--guests", action="store_true", help="also shut real guests down, which otherwise keep running"

@@ -20,7 +20,7 @@ _START_SECONDS: Final = 30
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova env` to its argument parser."""
     parser.epilog = 'Use it as: eval "$(kilonova env)". It removes all other OS_* variables from the shell.'
     add = parser.add_argument
     add("--admin", action="store_true", help="act as the administrator instead of the user demo")

@@ -14,7 +14,7 @@ from kilonova.webui import one_time_keys
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova page` to its argument parser."""
     state_dir.configure(parser)
     parser.add_argument("--no-browser", action="store_true", help="print the URL without opening a browser")
 

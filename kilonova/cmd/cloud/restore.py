@@ -33,7 +33,7 @@ class RestoreFailed(errors.Unavailable):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova restore` to its argument parser."""
     parser.add_argument(
         "directory", type=Path, metavar="DIRECTORY", help="backup directory written by `kilonova backup`"
     )

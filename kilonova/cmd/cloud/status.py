@@ -16,7 +16,7 @@ from kilonova.core.errors import KilonovaError
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova status` to its argument parser."""
     state_dir.configure(parser)
     parser.add_argument(
         "-f", "--format", choices=("table", "json"), default="table", help="output format (default: table)"

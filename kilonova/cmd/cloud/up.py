@@ -91,7 +91,7 @@ class ConfigurationInvalid(errors.Invalid):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova up` to its argument parser."""
     add = parser.add_argument
     add("--host", default=DEFAULT_HOST, metavar="ADDRESS", help="address to listen on (default %(default)s)")
     add(

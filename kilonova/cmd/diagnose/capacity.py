@@ -12,7 +12,7 @@ from kilonova.cmd.support import api_clients
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova capacity` to its argument parser."""
     api_clients.add_server_options(parser)
     api_clients.add_options(parser)
 

@@ -25,7 +25,7 @@ class DecisionNotFound(NotFound):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova explain` to its argument parser."""
     add = parser.add_argument
     add("reference", metavar="SERVER|REQUEST-ID", help="a server's name or id, a request id, or a decision's number")
     api_clients.add_decision_options(parser)

@@ -10,7 +10,7 @@ from kilonova.cmd.support.api_clients import FileUnusable
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova record` to its argument parser."""
     parser.add_argument("file", metavar="FILE", type=Path, help="the file to write; an existing one is replaced")
     parser.add_argument(
         "--last",

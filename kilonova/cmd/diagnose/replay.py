@@ -43,7 +43,7 @@ class RatioUnusable(Invalid):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova replay` to its argument parser."""
     add = parser.add_argument
     add("file", metavar="FILE", type=Path, help="a file written by `kilonova record`")
     text = "configuration file for both replay runs; repeatable (default: built-in settings)"

@@ -12,7 +12,7 @@ from kilonova.cmd.support import api_clients
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova simulate` to its argument parser."""
     api_clients.add_server_options(parser)
     parser.add_argument(
         "--count", type=int, default=1, metavar="N", help="number of servers to schedule (default %(default)s)"

@@ -26,7 +26,7 @@ class ServerNotFound(NotFound):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova story` to its argument parser."""
     parser.add_argument("server", metavar="SERVER", help="the server's name or id")
     api_clients.add_options(parser)
 

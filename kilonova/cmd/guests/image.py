@@ -28,7 +28,7 @@ class ImageNameTaken(Conflict):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the subcommands."""
+    """Add the subcommands of `kilonova image` to its argument parser."""
     subcommands = Subcommands(parser)
     tiny = subcommands.add("tiny", _add_tiny, "build a small Linux from the packages of Debian or Ubuntu, and add it")
     tiny.add_argument("--name", default=build.NAME, help="the name of the image (default %(default)s)")
@@ -47,7 +47,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the subcommand."""
+    """Run the chosen subcommand of `kilonova image`, and return the exit code."""
     arguments.handler(arguments)
     return 0
 

@@ -31,7 +31,7 @@ class ProgramNotFound(NotFound):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova inside` to its argument parser."""
     state_dir.configure(parser)
     text = "program to run, with its arguments (default: your shell)"
     parser.add_argument("program", nargs=argparse.REMAINDER, metavar="COMMAND", help=text)

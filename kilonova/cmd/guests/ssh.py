@@ -41,7 +41,7 @@ class LoginFailed(Conflict):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova ssh` to its argument parser."""
     parser.epilog = (
         f"Create the server with --key-name {KEY_PAIR}, or with a key of your own. Options go before SERVER."
     )

@@ -20,7 +20,7 @@ from kilonova.lab.calls.recording_diff import build_steps, diff
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the subcommands."""
+    """Add the subcommands of `kilonova calls` to its argument parser."""
     add = Subcommands(parser).add
     start = add("start", _start, "start a new recording of all API calls")
     save = add("save", _save, "write the calls recorded so far to a file")
@@ -38,7 +38,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the subcommand."""
+    """Run the chosen subcommand of `kilonova calls`, and return the exit code."""
     return int(arguments.handler(arguments))
 
 

@@ -14,7 +14,7 @@ _TYPES: Final = {"string": str, "integer": int, "number": float}
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the subcommands."""
+    """Add the subcommands of `kilonova fault` to its argument parser."""
     add = Subcommands(parser).add
     kinds = add("add", _add, "inject a fault").add_subparsers(dest="kind", metavar="KIND", required=True)
     for kind in KINDS.values():
@@ -43,7 +43,7 @@ def _configure_kind(parser: argparse.ArgumentParser, kind: FaultKind) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the subcommand."""
+    """Run the chosen subcommand of `kilonova fault`, and return the exit code."""
     arguments.handler(arguments)
     return 0
 

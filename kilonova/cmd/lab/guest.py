@@ -27,7 +27,7 @@ class GuestNotFound(NotFound):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova guest` to its argument parser."""
     parser.add_argument("server", help="id of the server")
     parser.add_argument("incident", choices=INCIDENTS, help="event to simulate in the server's guest")
     state_dir.configure(parser)

@@ -8,7 +8,7 @@ from kilonova.cmd.support import api_clients, lab_api
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova reset` to its argument parser."""
     api_clients.add_cloud_options(parser)
 
 

@@ -11,7 +11,7 @@ from kilonova.cmd.support.subcommands import Subcommands
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the subcommands."""
+    """Add the subcommands of `kilonova snapshot` to its argument parser."""
     add = Subcommands(parser).add
     save = add("save", _save, "save the whole state of the cloud")
     restore = add("restore", _restore, "discard the cloud's current state and restore a snapshot")
@@ -25,7 +25,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the subcommand."""
+    """Run the chosen subcommand of `kilonova snapshot`, and return the exit code."""
     arguments.handler(arguments)
     return 0
 

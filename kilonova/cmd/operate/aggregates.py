@@ -19,7 +19,7 @@ _KINDS = ("dead-property", "host-in-no-aggregate", "wrong-key", "one-way-lock")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the actions."""
+    """Add the subcommands of `kilonova aggregates` to its argument parser."""
     config_options.add_options(parser)
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     audit = _add_action(actions, "audit", "check the metadata of host aggregates for mistakes")

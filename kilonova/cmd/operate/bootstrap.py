@@ -34,7 +34,7 @@ _RETRY_INTERVAL: Final = 1.0
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova bootstrap` to its argument parser."""
     add = parser.add_argument
     text = "an administrator's cloud in clouds.yaml (default: OS_CLOUD, or the OS_* variables)"
     add("--os-cloud", metavar="NAME", help=text)

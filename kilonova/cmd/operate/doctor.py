@@ -23,7 +23,7 @@ _BOOT_OPTIONS = ("image", "flavor", "network", "boot_timeout")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova doctor` to its argument parser."""
     add = parser.add_argument
     file: dict[str, Any] = {"type": Path, "action": "append", "default": [], "metavar": "FILE"}
     seconds: dict[str, Any] = {"type": config_options.parse_seconds, "metavar": "SECONDS"}

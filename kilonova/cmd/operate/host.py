@@ -37,7 +37,7 @@ Document = dict[str, Any]
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the subcommands."""
+    """Add the subcommands of `kilonova host` to its argument parser."""
     commands = parser.add_subparsers(dest="do", metavar="COMMAND", required=True)
     for name, text in (_START_COMMANDS | _CONTROL_COMMANDS).items():
         child = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")

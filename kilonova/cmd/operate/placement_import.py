@@ -18,7 +18,7 @@ _PROGRESS_INTERVAL: Final = 2.0  # seconds
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova placement import` to its argument parser."""
     add = parser.add_argument
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument("--from", dest="source", metavar="URL", help="URL of the database to copy")

@@ -8,7 +8,7 @@ from kilonova.cmd.support import service_process
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova api` to its argument parser."""
     service_process.add_options(parser, port=8774)
 
 

@@ -15,7 +15,7 @@ _SETUP = {
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the command-line options of `kilonova completion` to its argument parser."""
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.epilog = "\n".join(f"For {name}, add to {file}:\n  {line}" for name, (file, line) in _SETUP.items())
     parser.add_argument("shell", choices=_SETUP, help="shell to print the completion script for")

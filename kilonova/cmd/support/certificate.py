@@ -27,7 +27,7 @@ class CertificateUnusable(errors.Invalid):
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """Add the options."""
+    """Add the options --tls, --tls-cert and --tls-key to a command's argument parser."""
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument("--tls", action="store_true", help="serve HTTPS with a generated certificate")
     text = "serve HTTPS with this certificate (PEM, including intermediate certificates)"
