@@ -1,7 +1,8 @@
 """Claims dedicated host CPUs, memory pages and PCI devices for guests. A failed claim reschedules the build.
 
-The driver's guests are the only persistent record of claims, so no claim can leak and a restart changes nothing. Until
-its guest exists, a claim is held in memory, so that concurrent builds see it.
+Claims are not stored separately: they are read from the guests that the driver lists. So no claim can leak, and a
+restart changes nothing. While a guest is being created, its claim is held in memory, so that concurrent builds see the
+claim.
 """
 
 from __future__ import annotations

@@ -66,11 +66,10 @@ class Command:
 
     The handler takes the driver, the claims and the request.
 
-    build: the command may take long, and counts against `max_concurrent_builds`. upload: it counts against
-    `max_concurrent_snapshots`. moves_usage: it changes the host's resource usage, which must be reported.
-
-    removes: it deletes a guest, and is run again if an earlier command, which may have created the guest, finishes
-    after it.
+    build: the command may take long, and counts against `max_concurrent_builds`. upload: the command counts against
+    `max_concurrent_snapshots`. moves_usage: the command changes the host's resource usage, which must be reported.
+    removes: the command deletes a guest. If an earlier command finishes later, it may have created the guest, so the
+    deletion is repeated.
     """
 
     row: Call[Any, Any]
@@ -140,7 +139,7 @@ def power(driver: Driver, claims: Claims, request: guest_commands.Power) -> Resu
 
 
 def reboot(driver: Driver, claims: Claims, request: guest_commands.Reboot) -> Result:
-    """Hard-reboot a guest by recreating all but its disks, and return its `power_state`."""
+    """Hard-reboot a guest by recreating it with its existing disks, and return its `power_state`."""
     lifecycle, host = need(driver, Lifecycle), request.ticket.host
     with claims.claim(host, request.guest) as guest:
         lifecycle.remove(host, guest.uuid, request.disks, keep="all")
@@ -352,7 +351,7 @@ def get_console_output(driver: Driver, request: GetConsoleOutput) -> ConsoleText
 def list_guests(driver: Driver, request: ListGuests, handled: Callable[[Collection[str]], dict[str, int]]) -> Guests:
     """List the guests on the requested hosts, skipping hosts that this agent does not serve or cannot reach.
 
-    handled: a function that returns, for the given servers, the number of the last workflow that sent each a command.
+    handled: a function that maps servers to the sequence number of the last workflow that sent a command for each.
     """
     reachable, lifecycle = set(need(driver, Inventory).hosts()) - silent_hosts(driver), need(driver, Lifecycle)
     hosts = tuple(host for host in request.hosts if host in reachable)

@@ -1,12 +1,13 @@
 """Runs the commands that workflows send to an agent: in order for each server, deduplicated, within limits.
 
-Commands for one server run one at a time. An urgent command starts without waiting for the running one, and the queued
-commands then wait for it. A duplicate command runs once, but its result is reported to the conductor twice. After a
-transient error (`errors.TryAgain`), a command is retried instead of reported.
+Commands for one server run one at a time. An urgent command starts without waiting for the running command; queued
+commands then wait for the urgent one. A duplicate command runs once, but its result is reported to the conductor twice.
+After a transient error (`errors.TryAgain`), a command is retried instead of reported.
 
-A workflow's epoch rises when a conductor takes it over. A command with an outdated epoch is dropped silently: its
-sender no longer owns the workflow, and a result would confuse the new owner. A command of a workflow that a later
-workflow has cancelled is reported as failed. This module knows no command by name.
+Each command carries its workflow's epoch, a counter that rises when another conductor takes the workflow over. A
+command with an outdated epoch is dropped silently, because a result would confuse the new owner.
+
+A command fails if a later workflow has cancelled the command's workflow. This module knows no command by name.
 """
 
 from __future__ import annotations
@@ -153,7 +154,8 @@ class Dispatcher:
     def _refuse_overridden(self, job: _Job) -> None:
         """Report a command as failed, because a later workflow has cancelled the workflow that sent it.
 
-        Usually it is a late duplicate, but a workflow in a restored database waits for this report.
+        Such a command is usually a late duplicate. But after a database restore, the cancelled workflow may be running
+        again and waiting for this report.
         """
         ticket: CommandId = job.asked.ticket
         LOG.warning("Command %s for server %s belongs to an overridden workflow", ticket.id, ticket.server)
@@ -162,10 +164,11 @@ class Dispatcher:
         self._report(report, job.ctx)
 
     def _create_queue(self, job: _Job, passed: _ServerQueue | None) -> _ServerQueue:
-        """Create a server's command queue that starts with `job`. The caller holds the lock.
+        """Create a server's command queue that starts with the command `job`. The caller holds the lock.
 
-        passed: the server's previous queue, which an urgent job bypasses. Its waiting commands move to the new queue,
-        except for commands of the job's own workflow, which has abandoned them.
+        passed: the server's previous queue, if `job` is urgent and bypasses it. The commands waiting there move to the
+        new queue. Waiting commands from the same workflow as `job` are dropped, because that workflow has abandoned
+        them.
         """
         queue = _ServerQueue(deque([job]))
         if passed is None:

@@ -1,7 +1,10 @@
 """The agent's side of live migrations: commands, per-host queues, aborts, timeouts and progress reports.
 
-No thread waits for a migration. Its handler polls it, raises `CommandUnfinished`, and is called again every second. The
-queues are only in memory: after a restart, conductors resend their commands and the driver has the remaining state.
+No thread waits for a migration. The command's handler polls the migration, raises `CommandUnfinished`, and is called
+again every second.
+
+The queues are only in memory. After an agent restart, conductors resend their commands, and the driver has the
+remaining state.
 """
 
 from __future__ import annotations
@@ -77,7 +80,7 @@ class LiveMigrations:
         self._resume()
 
     def _migrate(self, driver: Driver, _claims: Claims, request: live.Migrate) -> Result:
-        """Poll a live migration, and return its final `Progress` once the guest has left the source."""
+        """Poll a live migration, and return its final `Progress` once the guest has left the source host."""
         try:
             progress = self._poll(need(driver, LiveMigration), request)
         except TryAgain:

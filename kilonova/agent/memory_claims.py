@@ -1,7 +1,7 @@
 """Rejects a new guest if the host lacks memory for it once the hypervisor's overhead is counted.
 
-In Placement, the overhead is reserved only for the existing guests and one more, so Placement alone would allow too
-many concurrent builds.
+Each guest costs the hypervisor some extra memory. In Placement, this overhead is reserved only for the existing guests
+plus one. So Placement alone would allow too many concurrent builds.
 """
 
 from __future__ import annotations

@@ -82,10 +82,12 @@ class AgentState:
     # -- fencing and finished commands
 
     def admit(self, ticket: CommandId) -> bool:
-        """Return whether a command may run, that is, whether it comes from its workflow's current owner.
+        """Return whether a command may run: it must come from the conductor that now owns its workflow.
 
-        ticket: the command's id, with the workflow's ownership epoch. An epoch older than the newest seen is rejected.
-        A newer epoch is stored, and from then on the workflows that this workflow has cancelled are rejected too.
+        ticket: the command's id. It includes the workflow's epoch, which rises when another conductor takes over.
+
+        A command is rejected if its epoch is lower than the highest seen for its workflow. A higher epoch is stored.
+        The workflows in `ticket.overrides` are then recorded as cancelled, so their commands are rejected from now on.
         """
         with self._file.connection() as db:
             newest = _get_newest_epoch(db, ticket)
@@ -152,12 +154,15 @@ class AgentState:
             db.executemany("INSERT OR REPLACE INTO prints VALUES (?, ?, ?)", rows)
 
     def delete_fingerprints(self, kind: Kind, hosts: Iterable[str]) -> None:
-        """Delete these hosts' stored hashes, so that their data is sent again. kind: host reports or providers."""
+        """Delete the stored hashes of the data last sent for these hosts, so that the data is sent again.
+
+        kind: which hashes to delete, those of the reports to the conductor or those of the providers in Placement.
+        """
         with self._file.transaction() as db:
             db.executemany("DELETE FROM prints WHERE kind = ? AND host = ?", [(kind, host) for host in hosts])
 
     def close(self) -> None:
-        """Close the file."""
+        """Close the agent's SQLite state file."""
         self._file.close()
 
 

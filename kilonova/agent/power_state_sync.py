@@ -1,8 +1,8 @@
 """Reports to the conductor when a guest changes its power state by itself, retrying until that is recorded.
 
-The conductor first responds with the version of the server's database row. The agent then reads the guest's state
-again, and the conductor stores it only if the row still has that version. So a late report never overwrites a
-workflow's newer change.
+A report takes two calls. The first gets the version of the server's database row. The agent then reads the guest's
+state again, and sends it with that version. The conductor stores the state only if the row is unchanged. So a late
+report never overwrites a workflow's newer change.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class PowerStateReporter:
         self._wake()
 
     def send(self) -> float | None:
-        """Report all queued changes. Return the seconds until a retry if any remain, else None.
+        """Report queued power state changes to the conductor. Return the seconds until a retry, or None if done.
 
         A change remains queued if its server is busy, or the conductor or hypervisor is unreachable.
         """

@@ -98,7 +98,7 @@ class Reporter:
             return before - self._muted
 
     def set_full(self, hosts: Collection[str]) -> frozenset[str]:
-        """Set which hosts are reported as having no free capacity; return the hosts whose status changed."""
+        """Set the hosts to report as having no free capacity; return the hosts that became full or ceased to be."""
         with self._sending:
             before, self._full = self._full, frozenset(hosts)
             return before ^ self._full

@@ -1,8 +1,8 @@
 """Syncs the hosts' inventories and traits to Placement in the background, sending only differences.
 
-Provider generations are read from responses, never assumed. A fingerprint of each host's last accepted provider is
-stored across restarts; one list request then shows whether Placement still has the providers. This module must not
-depend on the conductor.
+Provider generations are read from responses, never assumed. A hash of each provider's last synced state is stored
+across restarts. After a restart, a single request for the provider list shows whether Placement still has them all.
+This module must not depend on the conductor.
 """
 
 from __future__ import annotations

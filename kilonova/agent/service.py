@@ -259,12 +259,19 @@ class Agent:
             need(self._driver, Lifecycle).power(guest.host, guest.server, "shutdown", 0)
 
     def _filter_unchanged(self, guests: Sequence[Guest]) -> list[Guest]:
-        """Drop each guest that a workflow has sent a command for since `ListGuests` returned it; return the rest."""
+        """Return the guests whose server has had no command from a new workflow since the guests were listed.
+
+        guests: entries from an earlier reply to `ListGuests`. A request to stop or remove any other guest is out of
+        date.
+        """
         now = self._state.get_last_workflows([guest.server for guest in guests])
         return [guest for guest in guests if guest.last_workflow in (None, now.get(guest.server, 0))]
 
     def _stop_evacuated(self, guests: Iterable[tuple[str, str]]) -> None:
-        """Force off the guests of evacuated servers, given as (server, host). A reconciler deletes them later."""
+        """Force off the guests that evacuated servers left on this agent's hosts. A reconciler deletes them later.
+
+        guests: (server, host) pairs.
+        """
         for server, host in guests:
             try:
                 need(self._driver, Lifecycle).power(host, server, "shutdown", 0)
@@ -284,8 +291,9 @@ class Agent:
     def _on_usage_changed(self, host: str) -> None:
         """Schedule a report of a host's changed resource usage for the next heartbeat.
 
-        The report is sent at once in two cases: the host has dedicated CPUs or devices, which the scheduler knows only
-        from reports; or a random seed is configured, so heartbeat timing must not affect scheduling.
+        A host with dedicated CPUs or devices is reported at once, because the scheduler learns their usage only from
+        reports. With a configured random seed every host is reported at once, so that heartbeat timing cannot affect
+        scheduling.
         """
         self._reporter.mark_changed(host)
         if self._registered.is_set() and (self._claims.has_dedicated_hardware(host) or seeded_random.is_seeded()):

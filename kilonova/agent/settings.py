@@ -18,8 +18,9 @@ _RATIOS: Final = ("cpu_allocation_ratio", "ram_allocation_ratio", "disk_allocati
 class AgentSettings:
     """The configuration options that an agent uses. Intervals are in seconds, memory and disk in MiB.
 
-    An allocation ratio of None means the existing ratio in Placement, else the initial ratio. console_proxies: the
-    public proxy URL of each enabled console type.
+    If an allocation ratio is None, the ratio already in Placement is kept, and a new provider gets the initial ratio.
+
+    console_proxies: the public proxy URL of each enabled console type.
     """
 
     report_interval: float = option("DEFAULT.report_interval")

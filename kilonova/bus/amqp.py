@@ -259,8 +259,8 @@ class AmqpBus:
     def close(self) -> None:
         """Stop all RPC servers in parallel, let their running handlers finish, and close the connections.
 
-        Undelivered messages stay in the broker for the next RPC server. Logs a warning and gives up after 30 seconds if
-        a handler does not finish, and after five more seconds if the broker is unreachable.
+        Undelivered messages stay in the broker for the next RPC server. The wait for handlers is limited to 30 seconds,
+        and the wait for an unreachable broker to five more. A timeout is logged as a warning.
         """
         with self._lock:
             servers, self._servers = list(self._servers.values()), {}

@@ -80,8 +80,9 @@ class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
 class GuestChanged(msgspec.Struct, frozen=True):
     """An agent's notice that a guest changed its power state by itself, for example by shutting down.
 
-    The state is a `core.states` number. reason: a short explanation for people. version: the version that the server's
-    database row had before the agent read the guest's state; None asks the conductor for that version.
+    power_state: a `core.states` number. reason: a short explanation for people. version: the version of the server's
+    database row before the agent read the power state. With None, the agent only asks for that version, and then sends
+    the notice again.
     """
 
     server: str
@@ -198,12 +199,10 @@ class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
     """The conductor's reply to an agent's heartbeat or to its hosts' resource reports.
 
     unknown: the conductor has no record of this agent's hosts, so the agent must report them all. refused: the hosts
-    whose node is registered under another UUID. time: the control plane's clock (heartbeats only).
-
-    disabled: the reported hosts whose service is disabled; None if not looked up.
-
-    If the heartbeat set `ask`, `disabled` covers all the agent's hosts, and `evacuated` lists the (server, host) of
-    guests that must not run because their servers were evacuated.
+    whose node is registered under another UUID. time: the conductor's current time; only in replies to heartbeats.
+    disabled: the reported hosts whose compute service is disabled; None if the conductor did not check. It covers all
+    the agent's hosts if the heartbeat set `ask`. evacuated: (server, host) of guests that must not run, because their
+    servers were evacuated; only if the heartbeat set `ask`.
     """
 
     unknown: bool = False
@@ -216,9 +215,9 @@ class HeartbeatReply(msgspec.Struct, frozen=True, omit_defaults=True):
 class SelectDestinations(msgspec.Struct, frozen=True):
     """A request to select and claim hosts for identical servers; it succeeds for all of them or for none.
 
-    operation: "build" is for servers without allocations. "move" is for a server that may have allocations, and keeps
-    them next to the new claim. "rebuild" only checks whether the forced host still accepts the server, and claims
-    nothing.
+    operation: "build" is for servers without allocations. "move" is for a migration, resize or evacuation; any existing
+    allocations are kept next to the new claim. "rebuild" only checks whether the forced host still accepts the server,
+    and claims nothing.
     """
 
     spec: RequestSpec
@@ -343,10 +342,11 @@ class ListGuests(msgspec.Struct, frozen=True):
 class Guest(msgspec.Struct, frozen=True):
     """A guest on a hypervisor, as listed by an agent.
 
-    power_state: a `core.states` number. made: whether the agent created the guest.
+    power_state: a `core.states` number. made: whether the agent created the guest. last_workflow: a number that changes
+    whenever a new workflow sends the agent a command for this server.
 
-    last_workflow: a number that changes whenever a new workflow sends the agent a command for this server. A request to
-    remove or stop the guest is ignored if its number is outdated, because the server may have moved to this host since.
+    A request to remove or stop the guest repeats `last_workflow`. The agent ignores the request if the number has
+    changed, because the server may have been migrated to this host meanwhile.
     """
 
     server: str
@@ -357,14 +357,17 @@ class Guest(msgspec.Struct, frozen=True):
 
 
 class Guests(msgspec.Struct, frozen=True):
-    """An agent's reply to `ListGuests`. hosts: the requested hosts that it serves, whose guests are all listed."""
+    """An agent's reply to `ListGuests`: the guests on its hosts.
+
+    hosts: the requested hosts that the agent serves. All guests of these hosts are listed.
+    """
 
     guests: tuple[Guest, ...]
     hosts: tuple[str, ...] = ()
 
 
 class RemoveGuests(msgspec.Struct, frozen=True):
-    """A request to destroy guests outside any workflow, because their servers are deleted or on another host."""
+    """A request to an agent to destroy leftover guests of deleted or relocated servers, without a workflow."""
 
     guests: tuple[Guest, ...]
 
@@ -438,7 +441,10 @@ class CacheImages(msgspec.Struct, frozen=True):
 
 
 class RefreshHosts(msgspec.Struct, frozen=True):
-    """A request that an agent report these hosts' resources now, even if unchanged; empty means all its hosts."""
+    """A request that an agent report its hosts' resources now, even if they are unchanged.
+
+    hosts: the hosts to report; empty for all hosts of the agent.
+    """
 
     hosts: tuple[str, ...] = ()
 

@@ -107,7 +107,10 @@ def encode_fault(error: Exception) -> bytes:
 
 
 def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
-    """Decode an RPC reply and return its value, or raise the error that it carries. row: the RPC method."""
+    """Decode an RPC reply and return its value, or raise the error that it carries.
+
+    row: the declaration of the RPC method that was called.
+    """
     reply = _REPLY.decode(data)
     if reply.fault is not None:
         raise to_exception(reply.fault)
@@ -115,7 +118,10 @@ def decode_reply(row: Call[Any, Any], data: bytes) -> Any:
 
 
 def to_exception(fault: ErrorMessage) -> KilonovaError:
-    """Rebuild an exception received over RPC: the class with its error code, or a base class if none has it."""
+    """Rebuild an exception that was received over RPC.
+
+    Its class is found by its error code. For an unknown code, the base class (such as NotFound) is used.
+    """
     kind = next((kind for kind in KINDS if kind.code == fault.kind), KilonovaError)
     error_class = _find_error_class(kind, fault.code) or kind
     error = error_class.__new__(error_class)  # not through its __init__, which may take other arguments

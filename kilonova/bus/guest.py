@@ -117,13 +117,12 @@ class DeviceAddress(msgspec.Struct, frozen=True):
 class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     """The complete specification of a guest. Memory and swap are in MiB, disks in GiB.
 
-    disks: all disks, including the root disk, ephemeral disks and swap, whose sizes the flavor limits. numa_topology
-    (serialized by `core.numa.serialization`), pci_devices (addresses): the resources that the agent claimed for the
-    guest. accelerators: the devices that the accelerator service bound to it, with their handles. shares: mounted
-    before it starts.
-
-    existing: the guest has run before, so a missing root disk is an error and must not be recreated. addresses: set by
-    a driver that knows the device addresses when it requests the config drive.
+    disks: all disks, including the root disk, ephemeral disks and swap. The flavor limits the sizes of those three.
+    numa_topology: the NUMA cells that the agent claimed for the guest, serialized by `core.numa.serialization`.
+    pci_devices: the addresses of the claimed PCI devices. accelerators: the devices that Cyborg bound to the guest,
+    with their attach handles. shares: the file shares to mount before the guest starts. existing: the guest has run
+    before, so a missing root disk is an error and must not be recreated. addresses: the bus addresses of the guest's
+    devices. A driver that knows them sets them when it requests the config drive.
     """
 
     uuid: str

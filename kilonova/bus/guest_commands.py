@@ -63,10 +63,9 @@ class Destroy(msgspec.Struct, frozen=True):
 class Power(msgspec.Struct, frozen=True):
     """A command to bring a guest to a power state.
 
-    timeout: seconds allowed for a clean shutdown. if_there: succeed even if the guest does not exist.
-
-    For the state "running", `guest` is the spec from which a stopped guest is started. For "shutdown", `shares` are
-    unmounted and `disks` disconnected once the guest is off.
+    timeout: seconds allowed for a clean shutdown. guest: for the state "running", the spec from which a stopped guest
+    is started. shares, disks: for the state "shutdown", the shares to unmount and the disks to disconnect once the
+    guest is off. if_there: succeed even if the guest does not exist.
 
     Release 0.1.0 omits `guest`, and sends the state "reboot-hard" instead of `Reboot`.
     """
@@ -107,11 +106,12 @@ class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Rescue(msgspec.Struct, frozen=True):
-    """A command to boot a guest from a rescue image, with its own root disk attached as an additional disk.
+    """A command to boot a guest from a rescue image, with the guest's root disk attached as an additional disk.
 
-    guest: the full spec; its admin_password is for the rescue system. device ("disk", "cdrom" or "floppy") and bus
-    ("virtio", "usb" …): how the image is attached, from its properties hw_rescue_device and hw_rescue_bus. If both are
-    None, the image takes the root disk's position, and the root disk comes after it.
+    guest: the full spec; its admin_password is for the rescue system. device: the image's hw_rescue_device ("disk",
+    "cdrom" or "floppy"). bus: the image's hw_rescue_bus ("virtio", "usb" …).
+
+    If `device` and `bus` are None, the rescue image becomes the first disk, and the root disk comes after it.
     """
 
     ticket: CommandId
@@ -155,10 +155,11 @@ class MigrateDiskAndPowerOff(msgspec.Struct, frozen=True):
 
 
 class FinishMigration(msgspec.Struct, frozen=True):
-    """A command to create a cold-migrated guest's copy on the destination.
+    """A command to create a cold-migrated guest's copy on the destination host.
 
-    packed: the result of `MigrateDiskAndPowerOff`. start: start the copy paused; otherwise it stays off. limits,
-    devices_from: as in `Spawn`.
+    packed: the source host's data for copying the guest, as returned by `MigrateDiskAndPowerOff`. start: start the copy
+    paused; otherwise it stays off. limits: the scheduler's limits for the NUMA claim. devices_from: the resource
+    providers claimed for each PCI request.
     """
 
     ticket: CommandId
@@ -173,8 +174,8 @@ class FinishMigration(msgspec.Struct, frozen=True):
 class ActivateGuestVersion(msgspec.Struct, frozen=True):
     """A command to choose which guest of a cold migration is active on this host: the original or the copy.
 
-    guest: if given, the chosen guest is started from this spec. if_packed: also succeed if the guest exists but the
-    migration has not touched it yet.
+    guest: the spec from which to start the chosen guest; None to not start it. if_packed: also succeed if the guest
+    exists but the migration has not touched it yet.
     """
 
     ticket: CommandId
@@ -234,8 +235,8 @@ class SwapDisk(msgspec.Struct, frozen=True):
 class VolumeSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     """A command to create or merge a snapshot of a file-based volume (see `virt.driver.VolumeSnapshots`).
 
-    take: the new file that the guest writes to after the snapshot. merge, into: the files to merge; both are None when
-    creating a snapshot.
+    take: when creating a snapshot, the new file that the guest writes to afterwards. merge, into: when merging, the
+    source and target files; both are None when creating a snapshot.
     """
 
     ticket: CommandId

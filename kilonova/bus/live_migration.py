@@ -68,7 +68,7 @@ class Progress(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Describe(msgspec.Struct, frozen=True):
-    """A command to the source host to describe its guest for the destination of a live migration."""
+    """A command that asks a live migration's source host for the guest details that the destination needs."""
 
     ticket: CommandId
 
@@ -76,7 +76,8 @@ class Describe(msgspec.Struct, frozen=True):
 class PreLiveMigration(msgspec.Struct, frozen=True):
     """A command to prepare the destination host for a live migration.
 
-    guest: the spec with its connections on the destination. limits, devices_from: as in `Spawn`.
+    guest: the guest's spec, with the volume connections and port bindings for the destination. limits: the scheduler's
+    limits for the NUMA claim. devices_from: the resource providers claimed for each PCI request.
     """
 
     ticket: CommandId

@@ -83,7 +83,7 @@ class Notifications:
     def add(self, build: Callable[[], Notification]) -> None:
         """Queue a function that the sending thread calls to build a notification. Never blocks.
 
-        The notification's format must be enabled.
+        The caller must have checked that the notification's format (versioned or legacy) is enabled.
         """
         self._queue.add(build)
 

@@ -43,10 +43,10 @@ def build_notifier_options(conf: Any) -> cfg.ConfigOpts:
 
 
 def _choose_queue_type(options: cfg.ConfigOpts, transport: Any) -> None:
-    """Switch to quorum queues if the broker rejects transient queues.
+    """Switch notifications to quorum queues if the broker rejects transient queues.
 
-    Raises ConfigError if quorum queues are then disabled in the options. Queues stay transient by default because
-    listeners declare the same queues.
+    Transient queues are the default, because listeners declare the same queues. Raises ConfigError if quorum queues are
+    needed but the options disable them.
     """
     rabbit, retry = options.oslo_messaging_rabbit, options.oslo_messaging_notifications.retry
     if rabbit.rabbit_quorum_queue or rabbit.amqp_durable_queues or not transient_queues.are_rejected(transport, retry):

@@ -35,8 +35,8 @@ def are_rejected(transport: Any, retry: int | None = None) -> bool:
 def disable_fanout(transport: Any) -> None:
     """Stop a transport's RPC servers from declaring fanout queues, which Kilonova does not use.
 
-    The fanout exchange has the same durability as the reply queues, so processes that differ in that setting could not
-    run together.
+    oslo.messaging gives the shared fanout exchange the durability of the reply queues. Processes with different
+    durability settings would therefore conflict over that exchange.
     """
     connect = transport._driver._get_connection
 

@@ -61,7 +61,7 @@ class CellBuses:
         return self._own.serve(topic, handlers, address=address)
 
     def close(self) -> None:
-        """Close all buses."""
+        """Close the message buses of the region and of all cells."""
         for bus in (*self._opened.values(), self._own):
             bus.close()
 

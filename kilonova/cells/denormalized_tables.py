@@ -43,7 +43,11 @@ def _find_projects_with_wrong_usage(connection: Connection) -> list[str]:
 def _build_keyed_table(
     name: str, database: Database, find: Callable[[Connection], list[str]], correct: Callable[[Connection, str], object]
 ) -> DerivedTable:
-    """Build the check and repair of a denormalized table. Each wrong key is fixed in its own short transaction."""
+    """Build the check and the repair of a denormalized table from two queries.
+
+    find: returns the keys of the wrong rows. correct: fixes the rows of one key. Each key gets a short transaction of
+    its own.
+    """
 
     def find_keys() -> list[str]:
         with database.read() as connection:

@@ -1,8 +1,8 @@
 """The recorded hosts of server group members, used to enforce group policies across cells.
 
-The table is in the API database, which the schedulers and conductors of all cells share. Before a member is placed on a
-host, `reserve` checks the policy and records the host in one transaction, under the group's lock. `release` deletes the
-record. A member that is moving has two hosts.
+The records are in the API database, which the schedulers and conductors of all cells share. Before a member is placed
+on a host, `reserve` checks the policy and records the host. It does both in one transaction, under the group's lock.
+`release` deletes the record. A member that is being migrated has two hosts.
 """
 
 from __future__ import annotations

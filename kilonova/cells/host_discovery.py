@@ -52,7 +52,10 @@ class HostDiscovery:
             self._thread.join(timeout=10)
 
     def run_once(self) -> None:
-        """Map newly registered compute hosts to their cells, if this scheduler is the leader among the schedulers."""
+        """Map newly registered compute hosts to their cells, if this scheduler is the leader.
+
+        The leader is the first by host name among the schedulers that are up.
+        """
         if not self._is_leader():
             return
         self._cells.refresh()

@@ -247,7 +247,10 @@ def _check_urls(transport_url: str, database_connection: str) -> None:
 
 
 def _check_urls_unused(connection: Any, uuid: str, transport_url: str, database_connection: str) -> None:
-    """Raise CellExists if another cell has this database or transport URL: the cells would mix servers or messages."""
+    """Raise CellExists if another cell has this database URL or transport URL.
+
+    Two cells with the same URL would mix up their servers or messages.
+    """
     for row in cell_mappings.read_all(connection):
         if row.uuid == uuid:
             continue

@@ -1,7 +1,7 @@
 """Client for Cyborg (v2): device profiles, and the accelerator requests (ARQs) that give a server devices.
 
-An ARQ is created for each device that a device profile requests, and then bound to a host, a resource provider and a
-server. Binding takes time: the `state` of the ARQ changes at its end, and Cyborg sends an external event.
+An ARQ is created for each device that a device profile requests. It is then bound to a host, a resource provider and a
+server. Binding is asynchronous. When it ends, the ARQ's `state` changes and Cyborg sends an external event.
 """
 
 from __future__ import annotations
@@ -87,9 +87,9 @@ class HttpAccelerators:
         return list(self._rest.call("GET", _REQUESTS + format_query({"instance": server}))["arqs"])
 
     def bind(self, bindings: Iterable[Binding]) -> None:
-        """Begin to bind ARQs. All ARQs of a server must be bound by one call.
+        """Start binding accelerator requests (ARQs) to devices. All ARQs of a server must be bound in one call.
 
-        Raises RemoteInvalid, also if the server has bound ARQs already.
+        Raises RemoteInvalid if Cyborg rejects the call, for example because the server already has bound ARQs.
         """
         body = {binding.arq: _build_patch(binding) for binding in bindings}
         self._rest.call("PATCH", _REQUESTS, json=body, version=_WITH_PROJECT)

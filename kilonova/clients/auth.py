@@ -229,10 +229,13 @@ SERVICES: Mapping[str, tuple[tuple[str, ...], str]] = {
 def create_rest_client(
     conf: Any, group: str, transport: Transport, tokens: ServiceAccount, service: ServiceAccount | None = None
 ) -> RestClient:
-    """Create a REST client for the service that an option group such as [neutron] describes.
+    """Create a REST client for the OpenStack service that an option group such as [neutron] describes.
 
-    service: the source of the service token; by default `tokens`. The URL is `endpoint_override` (for Cinder
-    `endpoint_template`) if set, otherwise the URL in the catalog. A project id is removed from Cinder's URL.
+    tokens: the source of the `X-Auth-Token` header. service: the source of the `X-Service-Token` header; by default
+    `tokens`.
+
+    The URL is the option `endpoint_override` (for Cinder `endpoint_template`) if set, otherwise the URL in the catalog.
+    A project id is removed from Cinder's URL.
     """
     types, microversion = SERVICES[group]
     options = conf[group]

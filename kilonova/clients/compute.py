@@ -26,10 +26,10 @@ class HttpCompute:
         self._rest = rest
 
     def send_external_events(self, events: list[Doc]) -> list[Doc]:
-        """Send events of the form `{name, server_uuid, tag, status}`. Returns them with a `code` each.
+        """Send external events to the Compute API, and return the events, each with its status in `code`.
 
-        The list is empty if compute knows none of the servers. Raises RemoteUnavailable, RemoteInvalid and
-        RemoteForbidden.
+        An event has the form `{name, server_uuid, tag, status}`. The result is empty if Compute knows none of the
+        servers. Raises RemoteUnavailable, RemoteInvalid and RemoteForbidden.
         """
         response = self._rest.request("POST", "/os-server-external-events", json={"events": events}, version=VERSION)
         if response.status == 404:

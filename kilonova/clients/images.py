@@ -73,9 +73,9 @@ class HttpImages:
         return record
 
     def list_images(self, /, **filters: Any) -> list[Doc]:  # a property may have the name `self`
-        """Return all images that match.
+        """Return the Glance images that match the filters.
 
-        filters: Glance's query parameters; `limit` is the greatest number to return.
+        filters: Glance's query parameters; `limit` is the maximum number of images to return.
         """
         return pagination.read_all(self._rest.get, "/v2/images", "images", filters)
 

@@ -216,10 +216,10 @@ class HttpNetwork:
         )
 
     def create_binding(self, port: str, host: str, *, vnic_type: str = "normal", profile: Doc | None = None) -> Doc:
-        """Create a port binding on another host. It is inactive if the port already has an active binding.
+        """Create a port binding on another host. The new binding is inactive if the port already has an active one.
 
-        An existing binding is returned, but an inactive one is replaced if it differs or is no longer bound. Raises
-        PortNotFound and BindingRefused.
+        If the port already has a binding on that host, that binding is returned. The exception is an inactive binding
+        that differs from the request or is no longer bound: it is replaced. Raises PortNotFound and BindingRefused.
         """
         requested = {"host": host, "vnic_type": vnic_type, "profile": profile or {}}
         create = partial(self._rest.request, "POST", _build_bindings_path(port), json={"binding": requested})
@@ -303,8 +303,8 @@ class HttpNetwork:
     def update_floatingip(self, floatingip: str, body: Doc) -> Doc:
         """Change the given keys of a floating IP, such as `port_id`.
 
-        Raises FloatingIpNotFound, RemoteConflict if the fixed address has another one, and RemoteNotFound if no router
-        connects the port with the floating IP's network.
+        Raises FloatingIpNotFound. Raises RemoteConflict if the fixed address already has a floating IP. Raises
+        RemoteNotFound if no router connects the port with the floating IP's network.
         """
         errors: Errors = {(404, "FloatingIPNotFound"): FloatingIpNotFound}
         return self._update("floatingip", floatingip, body, errors, floatingip=floatingip)
@@ -322,7 +322,7 @@ class HttpNetwork:
         return aliases
 
     def get_quota_usage(self, project_id: str, resource: str) -> tuple[int, int]:
-        """Return the limit of one resource, such as `port`, and its usage with reservations."""
+        """Return a project's Neutron quota limit and usage, including reservations, for a resource such as `port`."""
         row = self._rest.call("GET", f"/v2.0/quotas/{quote_segment(project_id)}/details.json")["quota"][resource]
         return int(row["limit"]), int(row["used"]) + int(row.get("reserved") or 0)
 

@@ -1,7 +1,7 @@
 """Reading all pages of a list from another OpenStack service.
 
-Only the marker is taken from the link to the next page, and added to the request for the first page. So tokens are
-never sent to a host named in a link, and links broken by a proxy or by `public_endpoint` still work.
+The link to the next page is not followed. Only its marker is used, and added to the original request. So tokens are
+never sent to a host named in a link. Paging also works if a proxy or `public_endpoint` makes the links wrong.
 """
 
 from __future__ import annotations

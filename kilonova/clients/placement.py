@@ -63,11 +63,9 @@ class ProviderSummary(msgspec.Struct, frozen=True, gc=False):
 class Candidates(msgspec.Struct, frozen=True):
     """The response body of `GET /allocation_candidates`.
 
-    Allocation requests stay raw JSON, because few are needed. position: a cursor with which to request only later
-    changes; None if that is not possible.
-
-    changed: None in a full response. A response with only the changes lists here the roots of the provider trees that
-    it covers.
+    allocation_requests: left as raw JSON, because few are needed. position: a cursor with which a later request can ask
+    for only the changed candidates; None if Placement gives no cursor. changed: in such an incremental response, the
+    root providers of the trees that have changed; None in a full response.
     """
 
     allocation_requests: list[msgspec.Raw]
@@ -161,10 +159,11 @@ class HttpPlacement:
         return self._fetch_candidates(query, version, None)
 
     def get_candidate_changes(self, query: str, since: int | None, version: str = DEFAULT_VERSION) -> Candidates | None:
-        """Return only the allocation candidates that changed since an earlier response, if Placement supports it.
+        """Return only the allocation candidates that changed since an earlier response.
 
-        Only Kilonova's Placement does. since: the earlier response's `position`; None requests a full response with a
-        position.
+        Only Kilonova's Placement supports such incremental responses.
+
+        since: the cursor (`position`) from the earlier response. None requests a full response that includes a cursor.
         """
         return self._fetch_candidates(query, version, {CHANGES_SINCE: "none" if since is None else str(since)})
 

@@ -32,7 +32,10 @@ class RemoteBusy(RemoteUnavailable, TryAgain):
 
 
 class RemoteUnauthorized(RemoteUnavailable):
-    """The service responded with 401: it rejects the user's token, the service user's, or the service token."""
+    """Another OpenStack service responded with 401.
+
+    It rejected the user's token, the service user's token, or the `X-Service-Token`.
+    """
 
     code, message = "remote_unauthorized", "The {service} service does not accept the token: {reason}"
 
@@ -213,10 +216,12 @@ class RestClient:
         headers: Mapping[str, str] | None = None,
         version: str | None = None,
     ) -> Response:
-        """Send a request and return the response, whatever its status. After a 401, renew the token and repeat it once.
+        """Send an HTTP request and return the response, even one with an error status.
 
-        json: encoded as the body. data: sent as it is. Raises RemoteUnavailable if there is no response, and RemoteBusy
-        for a 503 with a Retry-After header. A 404 that is not from the service itself counts as no response.
+        json: a value to encode as the body. data: a raw body.
+
+        After a 401, the token is renewed and the request is repeated once. Raises RemoteBusy for a 503 with a
+        Retry-After header. Raises RemoteUnavailable if there is no response, or only a 404 from a proxy.
         """
         body = data
         extra = headers
@@ -252,8 +257,8 @@ class RestClient:
     ) -> Any:
         """Send a request and return the decoded body. Raises an error for a status of 300 or more.
 
-        errors: exceptions by status, or by status and the type or code in the error body; other statuses raise the
-        errors of this module. details: values for the message of the exception.
+        errors: the exception classes to raise. A key is a status, or a pair of a status and the error body's type or
+        code. Other statuses raise this module's errors. details: values for the exception's message.
         """
         return self.expect(self.request(method, path, json=json, headers=headers, version=version), errors, **details)
 
@@ -300,7 +305,8 @@ _BY_STATUS: Errors = {
 def to_exception(service: str, response: Response, errors: Errors | None = None, **details: Any) -> KilonovaError:
     """Return the exception for an HTTP response with a status of 300 or more.
 
-    It is looked up in `errors`, then in the defaults by status; the fallback is RemoteUnavailable.
+    service: the name of the service that responded. errors: exception classes by status, which override this module's
+    defaults. A status without a class gives RemoteUnavailable.
     """
     if _is_proxy_404(response):
         return RemoteUnavailable(service=service, reason="HTTP 404 without an error in JSON, probably from a proxy")

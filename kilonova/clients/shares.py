@@ -1,7 +1,7 @@
 """Client for Manila (v2): shares, their export locations and their access rules.
 
-Microversion 2.82 is required, in which access rules can be locked. Users then cannot revoke the access of a server that
-has the share attached, and see neither host addresses nor keys.
+Microversion 2.82 is required, because it can lock access rules. Users cannot delete a locked rule while a server has
+the share attached. They also cannot see its host address or key.
 """
 
 from __future__ import annotations
@@ -93,7 +93,10 @@ class HttpShares:
         return dict(self._post_action(share, {"allow_access": rule})["access"])
 
     def deny(self, share: str, rule: Doc) -> bool:
-        """Start deleting a share's access rule. Returns False, and keeps the rule, if `allow` did not create it."""
+        """Start deleting a share's access rule.
+
+        Only rules that Compute created (with `allow`) are deleted. For any other rule, returns False.
+        """
         if not (rule.get("metadata") or {}).items() >= _OWNER_METADATA.items():
             return False
         body = {"deny_access": {"access_id": rule["id"], "unrestrict": True}}

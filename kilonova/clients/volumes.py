@@ -109,7 +109,9 @@ class HttpVolumes:
         return pagination.read_all(self._build_getter(ctx), "/volumes/detail", "volumes", _scope_filters(ctx, filters))
 
     def create(self, ctx: Context | None, *, size: int, **fields: Any) -> Doc:
-        """Begin to create a volume. size: GiB. fields: as Cinder names them; None is left out.
+        """Start creating a Cinder volume.
+
+        size: in GiB. fields: further attributes under Cinder's names; those that are None are omitted.
 
         Raises VolumeNotFound, VolumeQuotaExceeded and RemoteInvalid.
         """
@@ -300,7 +302,10 @@ def _scope_path(ctx: Context | None, path: str) -> str:
 
 
 def _scope_filters(ctx: Context | None, filters: Doc) -> Doc:
-    """Add the caller's project to a list's filters if the service user's token is used, as it sees all projects."""
+    """Restrict the filters of a Cinder list request to the caller's project, if the service user's token is used.
+
+    That token would otherwise list all projects.
+    """
     if ctx is None or ctx.auth_token or not ctx.project_id:
         return filters
     return {"all_tenants": True, "project_id": ctx.project_id, **filters}

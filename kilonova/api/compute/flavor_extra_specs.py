@@ -31,7 +31,7 @@ class KeyMismatch(Invalid):
 def find_flavor(req: ComputeRequest) -> FlavorSpec:
     """Validate the extra specs in the body, then return the flavor that the URL path identifies.
 
-    Validation comes first because clients get its error even for an unknown flavor.
+    Validation comes first, so that invalid extra specs are reported even if the flavor does not exist.
     """
     if req.op.method in ("POST", "PUT") and req.flag("validated"):
         extra_spec_rules.validate(req.body["extra_specs"] if req.op.method == "POST" else req.body)

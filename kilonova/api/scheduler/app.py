@@ -40,9 +40,9 @@ OPS: tuple[Op[ApiContext, Any], ...] = (
 
 
 def make_app(api: ApiContext, policy: Policy | None, *, auth_uri: str, behind: Callable[[WsgiApp], WsgiApp]) -> WsgiApp:
-    """Create the WSGI application of the scheduler API.
+    """Create the WSGI application of the scheduler API. The version and OpenAPI documents need no token.
 
-    behind: wraps the application in the middleware. The version and OpenAPI documents need no token.
+    behind: a function that wraps the application in the WSGI middleware.
     """
     service = HttpService("scheduler", OPS, api, OwnErrorFormat(), VERSIONS, policy, auth_uri=auth_uri)
     return with_discovery_documents(behind(App(service)), VERSIONS, build_openapi_document)

@@ -1,7 +1,7 @@
 """The timeline of a server action as a JSON document: timed entries, and a summary of failures and delays.
 
-`kilonova story` and the web UI display this document, so their texts are written here. Without `internals` it omits
-host names and the messages of errors on the cloud's side.
+`kilonova story` and the web UI only display this document, so all its wording is written here. Host names and the
+messages of internal errors are included only if the argument `internals` is set.
 """
 
 from __future__ import annotations
@@ -38,10 +38,9 @@ _SLOW_S: Final = 1.0
 class Entry:
     """One bar on the timeline of a server action, such as a workflow step or a wait.
 
-    start: seconds since the action began. text: an error message, or the outcome of a scheduling decision. decision:
-    the number that identifies the scheduling decision.
-
-    kind: "step", "undo" or "pause" (between steps); "decision", "wait" and "phase" are parts of the preceding step.
+    kind: "step", "undo" (a step's rollback) or "pause" (between steps). The kinds "decision", "wait" and "phase" are
+    parts of the preceding step. start: seconds since the action began. text: an error message, or the outcome of a
+    scheduling decision. decision: the id of the scheduling decision that the entry shows, if any.
     """
 
     kind: str

@@ -18,7 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the capacity."""
+    """Print how many more servers of the requested flavor fit into the cloud."""
     request = api_clients.build_request_body(arguments)
     capacity = api_clients.call(
         api_clients.create_scheduler_client(arguments), "POST", "/capacity", {"capacity": request}

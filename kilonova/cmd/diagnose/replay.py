@@ -1,7 +1,7 @@
 """`kilonova replay FILE`: schedules recorded requests twice, offline, and compares the results.
 
-The first run uses the configuration, the second one also the changes in --set and --ratio. The comparison shows
-requests that found no host, and how full the hosts are.
+The first run uses the scheduler's configuration as it is. The second run adds the changes given with --set and --ratio.
+The comparison shows which requests found no host, and how full the hosts are.
 """
 
 from __future__ import annotations

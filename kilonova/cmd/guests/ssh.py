@@ -1,8 +1,10 @@
 """`kilonova ssh`: logs in to a real guest by its server's name.
 
-The connection starts at the gateway of the server's network, so it needs no floating IP and passes security groups.
-It never leaves this machine, and port security ties the address to the server. So host keys, which change with every
-rebuild, are neither checked nor stored.
+The connection starts at the gateway of the server's network. So it needs no floating IP, and security groups do not
+block it.
+
+SSH host keys change with every rebuild, and are neither checked nor stored. This is safe because the connection never
+leaves this machine, and port security ties the address to the server.
 """
 
 from __future__ import annotations

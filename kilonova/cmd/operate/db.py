@@ -1,7 +1,8 @@
 """`kilonova db`: creates and upgrades the tables of all configured databases, and archives deleted servers.
 
-Without `--api`, `--cell` or `--placement` it acts on the databases that have a `connection` option; if none has one, on
-all databases as SQLite files. Cells are read from the cell registry, plus the database in `[database]`.
+`--api`, `--cell` and `--placement` choose the databases. The default is every database with a `connection` option. If
+no database has that option, the default is all databases, as SQLite files. The cell databases are those in the cell
+registry, plus the one in `[database]`.
 """
 
 from __future__ import annotations
@@ -200,7 +201,10 @@ def _upgrade(target: DatabaseTarget, timeout: float) -> str:
 
 
 def _repair_derived_tables(target: DatabaseTarget) -> None:
-    """Repair a database's denormalized tables. Only warns if a check fails, as it may need another database."""
+    """Check and repair a database's denormalized tables, and print the number of corrections.
+
+    A table that cannot be checked only causes a warning, because its check may need another database.
+    """
     for name, wrong, error in target.check(target.database, True):
         if error:
             print(f"kilonova: {target.name}: table {name} could not be checked: {error}", file=sys.stderr, flush=True)

@@ -1,10 +1,10 @@
 """`kilonova placement audit` and `heal`: find and repair errors in Placement's database and in servers' allocations.
 
-Two checks are made. The first examines the database alone. The second compares consumers with the servers of the
-compute service, which is found in the catalogue, and makes its repairs through Placement's API.
+The first check examines Placement's database alone. The second check compares Placement's consumers with the servers in
+the Compute API, which it finds in the catalogue. It makes its repairs through Placement's API.
 
-Exit code 0 without errors, 1 if errors remain, 2 if the checks could not finish; or, with --exit-codes, the exit codes
-of the equivalent `nova-manage` commands.
+The exit code is 0 without errors, 1 if errors remain, and 2 if the checks could not finish. --exit-codes selects the
+exit codes of the equivalent `nova-manage` commands instead.
 """
 
 from __future__ import annotations
@@ -106,8 +106,8 @@ class AuditReport:
     def add(self, finding: Finding, mend: Callable[[], str], *, can: bool = True) -> None:
         """Record a problem that the audit found, and repair it if repairs were requested.
 
-        mend: performs the repair; returns "" on success, otherwise the reason. can: whether a repair is possible, shown
-        by --dry-run.
+        mend: a function that performs the repair. It returns "" on success, otherwise the reason for the failure. can:
+        whether a repair is possible; only --dry-run shows this.
         """
         if not self.wants(finding):
             return

@@ -1,7 +1,9 @@
 """API clients and shared command-line options for commands that call a running cloud.
 
-Credentials come from --os-cloud, the OS_* variables, or else from the state directory of `kilonova up`. After `kilonova
-env` they come from its state directory too, so that `openstack` acts as demo and these commands as admin.
+Credentials come from --os-cloud, the OS_* variables, or else from the state directory of `kilonova up`.
+
+OS_* variables that `kilonova env` has set are an exception: the credentials then still come from the state directory.
+So `openstack` acts as the user demo, while `kilonova` commands act as admin.
 """
 
 from __future__ import annotations
@@ -155,7 +157,10 @@ def create_catalog_client(arguments: argparse.Namespace, kind: str) -> RestClien
 
 
 def create_sibling_client(arguments: argparse.Namespace, name: str) -> RestClient:
-    """Create a client of an API that is not in the catalogue. Its URL is Compute's, with `/<name>` for `/compute`."""
+    """Create a client of a Kilonova API that is not in the service catalogue.
+
+    Its URL is the Compute endpoint with `/compute` replaced by `/<name>`.
+    """
 
     def endpoint(tokens: Any, region: str | None, interfaces: tuple[str, ...]) -> Callable[[], str]:
         return lambda: urljoin(_build_compute_lookup(tokens, region, interfaces)(), f"../{name}")

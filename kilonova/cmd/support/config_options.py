@@ -13,7 +13,10 @@ DEFAULT_FILE = Path("/etc/kilonova/kilonova.conf")
 
 
 def add_options(parser: argparse.ArgumentParser, *, inner: bool = False) -> None:
-    """Add --config-file and --wait. With `inner`, they are accepted after the action's name instead of before."""
+    """Add the options --config-file and --wait to a command's argument parser.
+
+    inner: `parser` belongs to a nested subcommand, such as the `sync` of `kilonova db sync`.
+    """
     text = f"configuration file to read; repeatable (default {DEFAULT_FILE} if it exists)"
     place: dict[str, Any] = {"dest": "inner_config_file"} if inner else {}
     parser.add_argument("--config-file", type=Path, action="append", default=[], metavar="FILE", help=text, **place)

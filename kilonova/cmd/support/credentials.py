@@ -1,7 +1,7 @@
 """Credentials for commands, from a state directory or from the same sources as the `openstack` command.
 
-The sources of `openstack` are read with openstacksdk. That library takes half a second to import, so a state
-directory's clouds.yaml is read without it.
+Those sources, clouds.yaml and the OS_* variables, are read with openstacksdk. A state directory's clouds.yaml is read
+without openstacksdk, which takes half a second to import.
 """
 
 from __future__ import annotations
@@ -120,7 +120,7 @@ def _load_client_config() -> Any:
 def _refuse_skipped_file(record: logging.LogRecord) -> bool:
     """Raise CloudFileUnusable if this openstacksdk log record says that an invalid clouds file was skipped.
 
-    Newer releases of openstacksdk only log that.
+    Newer releases of openstacksdk log an invalid file instead of raising an error.
     """
     if str(record.msg).startswith("Skipping config file") and isinstance(record.args, tuple):
         raise CloudFileUnusable(path=str(record.args[0]), reason="it is not valid YAML")

@@ -26,7 +26,7 @@ class SignalEvent:
         self._wakeups.put(None)
 
     def clear(self) -> None:
-        """Reset the event."""
+        """Reset the event, so that `wait` blocks until it is set again."""
         self._is_set = False
 
     def is_set(self) -> bool:

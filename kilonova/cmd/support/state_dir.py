@@ -112,7 +112,7 @@ class StateDir:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Release the lock."""
+        """Release the lock on the state directory."""
         os.close(self.lock)
 
 
@@ -149,7 +149,7 @@ def format_down_command(path: Path) -> str:
 def format_option(path: Path) -> str:
     """Return ` --state-dir PATH` to append to a suggested command, or "" if the path is the default.
 
-    The option is omitted only if both this terminal and a new one would choose the directory.
+    The path counts as the default only if `kilonova` would choose it both in this terminal and in a new terminal.
     """
     with suppress(StateDirUnusable):  # there is no default one
         if path == get_default_path() == _get_xdg_path():
@@ -224,9 +224,9 @@ def _acquire(path: Path, before: Callable[[Path], None], prepare: Callable[[Stat
 
 
 def read_process_info(path: Path) -> dict[str, Any] | None:
-    """Return process.json (pid, URL) of the process that holds the directory's lock, or None if none does.
+    """Return the pid and URL (process.json) of the process that holds a state directory's lock.
 
-    The result is empty while that process is starting.
+    Returns None if no process holds the lock, and an empty result while the process is starting.
     """
     try:
         lock = os.open(path / "lock", os.O_RDWR | os.O_CLOEXEC)
