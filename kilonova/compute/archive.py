@@ -38,9 +38,10 @@ def archive(cells: Cells, before: datetime, limit: int, pause: PauseCallback = l
 
 
 def _delete_api_records(cells: Cells, cell: Cell, uuids: list[str]) -> None:
-    """Delete the mappings, request specs and group memberships of servers.
+    """Delete the mappings, request specs and group memberships of servers from the API database.
 
-    This runs before the servers are moved: if the process dies in between, the next run still finds them in the cell.
+    This runs before the servers' rows are moved to the archive. If the process dies in between, the next archive run
+    still finds the servers in their cell.
     """
     with cells.api.write() as connection:
         mapped_to_cell, still_counted = queries.list_mapped(connection, uuids, cell.uuid)

@@ -36,8 +36,8 @@ def read_cell(cell: Cell, read: Callable[[Connection], T]) -> T | None:
 def query_cell(cell: Cell, query: Callable[[Database], T]) -> T | None:
     """Call `query` with a cell's database; log and return None if the cell is down.
 
-    Used for server lists. Users assume that an unlisted server was deleted, so a resource shortage in this process is
-    raised as an error instead of being treated as a down cell.
+    Used for server lists. A resource shortage in this process is raised, and does not count as a down cell. Otherwise
+    the cell's servers would be missing from the list, and users would assume that they were deleted.
     """
     try:
         return query(cell.database)

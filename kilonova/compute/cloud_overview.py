@@ -32,10 +32,12 @@ _VERSION_SECONDS: Final = 15
 
 @dataclass(frozen=True, slots=True)
 class HostSelection:
-    """The hosts to show on the web UI's map of the cloud: by zone, by part of the name, and from an offset.
+    """The hosts to show on the web UI's map of the cloud.
 
-    If the cloud has more than MAX_HOSTS hosts and neither `zone` nor `search` is given, the map is grouped by zone and
-    lists only the hosts in `named`.
+    zone: only hosts in this availability zone. search: only hosts whose name contains this text. offset: the number of
+    hosts to skip. named: the hosts to list when the map is grouped by zone.
+
+    The map is grouped by zone if the cloud has more than MAX_HOSTS hosts, and neither `zone` nor `search` is given.
     """
 
     zone: str = ""

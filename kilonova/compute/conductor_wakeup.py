@@ -13,10 +13,10 @@ LOG = logging.getLogger(__name__)
 
 
 def wake(api: ApiContext, database: str, workflow: str, ctx: Context) -> None:
-    """Notify a conductor to run a workflow now. Call this after committing the transaction that journaled it.
+    """Notify a conductor to run a workflow now. Call this after committing the transaction that stored it.
 
-    If no conductor is reachable, the request is still accepted: conductors poll the journal every two seconds for
-    workflows that have not been started.
+    An unreachable conductor does not fail the API request. Conductors poll the database every two seconds for workflows
+    that have not been started.
     """
     try:
         api.bus.cast(wake_workflow, WakeWorkflow(database, workflow), ctx=ctx)

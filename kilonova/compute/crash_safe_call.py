@@ -121,11 +121,11 @@ class JournaledCall:
     ) -> None:
         """Let the paused workflow run with these parameters, after the call to the other service has succeeded.
 
-        write: extra SQL for the same transaction.
+        write: a callback that runs extra SQL in the same transaction. remove: a callback that reverts the call to the
+        other service.
 
-        Raises RequestHoldTimeout if a conductor has already started the workflow without the service's response. Its
-        undo may have run before the call, so the callback `remove` then reverts the call. If that fails, a reconciler
-        cleans up.
+        Raises RequestHoldTimeout if the pause has timed out and a conductor has already started the workflow. The
+        workflow's undo may then have run too early, so `remove` is called. If `remove` fails, a reconciler cleans up.
         """
         if not self._release(params, write, answered=True):
             if remove is not None:
@@ -195,7 +195,7 @@ def hold(connection: Connection, api: ApiContext, ctx: Context, database: str, w
 
 
 def release_all(api: ApiContext) -> None:
-    """Let all workflows run that API requests had paused while they called another service.
+    """Resume all workflows that API requests had paused while they called another OpenStack service.
 
     Call this only when the sole API process starts, since no request can be in progress then.
     """

@@ -110,7 +110,7 @@ def list_page(api: ApiContext, ctx: Context, filters: FlavorFilter, limit: int, 
 def create(api: ApiContext, values: Mapping[str, Any]) -> FlavorSpec:
     """Create a flavor from column values, with a random id if none is given. Raises FlavorExists.
 
-    No project has access to a private flavor before it is granted, not even the caller's.
+    A new private flavor is accessible to no project, not even the caller's, until access is granted.
     """
     row = dict(values)
     row["flavorid"] = row.get("flavorid") or ids.new_uuid()

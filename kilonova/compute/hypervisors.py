@@ -57,7 +57,10 @@ class ServerOnHypervisor:
 
 @dataclass(frozen=True, slots=True)
 class Hypervisor:
-    """A compute node, whether its service is up, and its servers; None if they were not requested."""
+    """A compute node, with whether its compute service is up.
+
+    servers: the servers on the node; None if they were not requested.
+    """
 
     node: ComputeNode
     up: bool

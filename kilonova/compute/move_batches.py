@@ -1,7 +1,7 @@
-"""Host drains, which migrate all servers off a host, and restores, which migrate them back (batches).
+"""Batch migrations: a drain migrates all servers off a host, and a restore migrates them back.
 
-Each entry of KINDS defines the servers that a batch moves, the direction and the actions used. The workflow in
-`workflows.moves.batch` runs the moves.
+KINDS defines, for each kind of batch, which servers are migrated, in which direction and by which server action. The
+workflow in `workflows.moves.batch` runs the migrations.
 """
 
 from __future__ import annotations
@@ -68,9 +68,9 @@ class MoveMethod:
 class BatchKind:
     """The definition of a kind of batch migration: a host drain, or a restore that moves the servers back.
 
-    chosen(connection, host): returns the servers to move, as names by UUID; it is called again while the batch runs.
-    ways: the migration method (live or cold) for each vm_state. inwards: if true, the host is enabled and is the
-    destination; otherwise it is disabled and is the source.
+    chosen: a function of (connection, host) that returns the servers to migrate, as names by UUID. It is called again
+    while the batch runs. ways: the migration method (live or cold) for each vm_state. inwards: True if the host is the
+    destination, and gets enabled. False if it is the source, and gets disabled.
     """
 
     chosen: Callable[[Connection, str], dict[str, str]]
@@ -157,9 +157,10 @@ def plan_drain(api: ApiContext, ctx: Context, host: str) -> list[Member]:
 
 
 def start(api: ApiContext, ctx: Context, host: str, kind: str, parallel: int = DEFAULT_PARALLEL) -> Batch:
-    """Start migrating all servers off a host (drain, which disables it) or back (restore, which enables it).
+    """Start a host drain, which migrates all servers off the host, or a restore, which migrates them back.
 
-    Raises HostNotFound, HostNotUp, BatchNotFound and BatchStatusConflict.
+    A drain disables the host, and a restore enables it. Raises HostNotFound, HostNotUp, BatchNotFound and
+    BatchStatusConflict.
     """
     service, cell = services.get_by_host(api, host, COMPUTE)
     if not services.get_status(api, service).up:

@@ -90,7 +90,8 @@ def build_quota_check(
 def check_unshelve(api: ApiContext, spec: RequestSpec) -> None:
     """Raise LimitExceeded if unshelving an offloaded server would exceed the unified limits.
 
-    Its cores and memory still count while it is offloaded. Other resource classes count only while it has allocations.
+    An offloaded server's cores and memory already count against the limits. Its other resource classes count again only
+    once it has allocations.
     """
     if api.settings.quota_driver == UNIFIED:
         amounts = {name: n for name, n in api.resources_of(spec).items() if name not in ("VCPU", "MEMORY_MB")}

@@ -1,7 +1,7 @@
 """Translation of nova-network style security group rules to Neutron's format.
 
-A rule allows traffic of a protocol from a range of addresses or from the members of a group. From a group, it may allow
-all protocols.
+A rule allows traffic of one protocol, either from a range of addresses or from the members of a security group. A rule
+with a source group may also allow all protocols.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ class RuleNotFound(NotFound):
 
 @dataclass(frozen=True, slots=True)
 class SecurityGroups:
-    """Security groups sorted by project and name, with the remote groups of their rules by id."""
+    """A list of security groups, sorted by project and name, and the remote groups that their rules refer to."""
 
     groups: list[Group]
     sources: dict[str, Group]

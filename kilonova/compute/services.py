@@ -71,7 +71,10 @@ class ServiceInUse(Conflict):
 
 @dataclass(frozen=True, slots=True)
 class ServiceStatus:
-    """A service, its availability zone, and whether it is up. service: None if its cell is unreachable."""
+    """A service record, with its availability zone and whether it is up.
+
+    service: the database record; None if its cell is unreachable.
+    """
 
     binary: str
     host: str

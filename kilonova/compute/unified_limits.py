@@ -60,8 +60,9 @@ class LimitsManagedByKeystone(Invalid):
 class UnifiedLimits:
     """A project's limits by their Keystone names; -1 is unlimited.
 
-    A resource without a registered limit is either unlimited or limited to 0. `[quota] unified_limits_resource_list`
-    names the resources that need a registered limit (strategy "require") or that do not ("ignore").
+    A resource without a registered limit is either unlimited or limited to 0. With the strategy "require", the
+    resources in `[quota] unified_limits_resource_list` are limited to 0. With the strategy "ignore", all other
+    resources are.
     """
 
     found: Mapping[str, int]

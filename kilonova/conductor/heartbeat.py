@@ -20,10 +20,11 @@ SCHEDULER = {"nova-scheduler": "scheduler"}
 
 
 class Heartbeat:
-    """The sender of this process's service heartbeats.
+    """A thread that writes the heartbeats of this process's services (conductor, scheduler) to the database.
 
-    binaries: the topic by service name. report_interval: seconds between heartbeats. A service that was deleted through
-    the API is registered again at the next start.
+    binaries: maps each service's binary name to its RPC topic. report_interval: seconds between heartbeats.
+
+    A service that was deleted through the API is registered again at the next start.
     """
 
     def __init__(self, cell: Database, host: str, binaries: Mapping[str, str], report_interval: float = 10) -> None:

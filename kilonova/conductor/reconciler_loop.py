@@ -177,10 +177,10 @@ def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: 
 def get_delay(row: Reconciler, state: ReconcilerState, *, took: float, cpu: float, uptime: float) -> float:
     """Return the seconds until the reconciler `row` should run again.
 
-    took, cpu: the wall time and CPU time of its last run. uptime: seconds since the start.
+    took, cpu: the wall time and CPU time of its last run. uptime: seconds since the conductor started.
 
-    Once the recovery period after a start is over, a reconciler that scans everything is slowed to a fixed share of a
-    CPU core, unless one of its repairs is due earlier.
+    A reconciler that scans the whole cloud is delayed further, so that it uses only a fixed share of a CPU core. That
+    extra delay does not apply shortly after the start, and ends when one of the reconciler's repairs is due.
     """
     usual = max(row.interval * ids.uniform(0.8, 1.2), _DELAY_FACTOR * took)
     if row.find not in _FULL_SCANS or uptime < _RECOVERY_S:
@@ -226,7 +226,7 @@ class ReconcilerLoop:
         self.leaks: Counter[str] = Counter()
 
     def start(self) -> None:
-        """Start the thread."""
+        """Start the background thread that runs the reconcilers periodically."""
         self._thread = threads.start("reconcilers", self._loop)
 
     def stop(self) -> None:
@@ -259,7 +259,11 @@ class ReconcilerLoop:
         return ReconcilerList(tuple(ReconcilerInfo(row.name, row.interval, row.purpose) for row in self._rows))
 
     def _run_on_request(self, ctx: Context, request: Reconcile) -> ReconcileResult:
-        """Run a reconciler for an operator: repair the chosen problems, or else those past their grace period."""
+        """Run a reconciler at an operator's request.
+
+        It repairs the problems that the operator chose. If none were chosen, it repairs the problems that have
+        outlasted their grace period.
+        """
         if (request.apply and request.apply_all) or (request.no_limit and not request.apply_all):
             raise RepairChoiceInvalid
         row = self._get_reconciler(request.name)

@@ -1,7 +1,8 @@
 """The conductor service: owns the workflow engine and handles its RPC calls.
 
-`agent_reports` handles the reports and heartbeats of agents. Both are served under the topic `conductor` and under the
-conductor's id, so that another conductor can forward a message that it received by mistake.
+The module `agent_reports` handles the reports and heartbeats of agents. All handlers are served under the topic
+`conductor`, and also under this conductor's id. The id lets another conductor forward a message that was meant for this
+one.
 """
 
 from __future__ import annotations

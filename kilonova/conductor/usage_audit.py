@@ -42,7 +42,7 @@ class UsageAuditor:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start the thread."""
+        """Start the background thread that runs the instance usage audit."""
         self._thread = threads.start("usage-audit", self._loop)
 
     def stop(self) -> None:

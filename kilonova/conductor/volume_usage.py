@@ -43,7 +43,7 @@ class VolumeUsagePoller:
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Start the thread."""
+        """Start the background thread that polls the hosts for volume usage."""
         self._thread = threads.start("volume-usage", self._loop)
 
     def stop(self) -> None:

@@ -98,8 +98,9 @@ VENDORDATA_DYNAMIC_AUTH = _build_connection_opts()
 def get_connection_options(conf: Any, group: str) -> Any:
     """Return an object with the TLS options and the timeout of an option group.
 
-    keystonemiddleware declares these options for `[keystone_authtoken]` on import, which agents and conductors never
-    do. So that group, and any other that does not declare them, is read into a separate configuration object.
+    If the group does not declare these options, they are read into a separate configuration object. This happens for
+    `[keystone_authtoken]` in agents and conductors. They never import keystonemiddleware, which declares that group's
+    options.
     """
     if group != "keystone_authtoken" and "cafile" in conf[group]:
         return conf[group]

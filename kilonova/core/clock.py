@@ -19,7 +19,7 @@ _EPOCH: Final = datetime(1970, 1, 1)
 
 
 class Clock(Protocol):
-    """A source of time."""
+    """The interface of a clock, which a simulation can implement to control time."""
 
     def utcnow(self) -> datetime:
         """Return the current time as a naive datetime in UTC."""
@@ -35,7 +35,7 @@ class Clock(Protocol):
 
 
 class SystemClock:
-    """The machine's clock."""
+    """The `Clock` implementation that reads the operating system's time."""
 
     def utcnow(self) -> datetime:
         return datetime.now(UTC).replace(tzinfo=None)

@@ -126,7 +126,7 @@ def canonical_uuid(text: str) -> str:
 
 
 def choice(items: Sequence[T]) -> T:
-    """Return a random item."""
+    """Return a random item of `items`; the choice is reproducible if a random seed is set."""
     return _get_generator("choice").choice(items)
 
 

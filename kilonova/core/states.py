@@ -77,8 +77,10 @@ def to_status(vm_state: str | None, task_state: str | None, *, deleted: bool = F
 def from_status(status: str) -> tuple[list[str], list[str] | None]:
     """Translate an API status into the (vm_states, task_states) to filter servers by, as Nova does.
 
-    Both are empty for an unknown status. task_states is None, which means any, if the status is the default of some
-    vm_state. The filter can then match servers whose task_state gives them another status.
+    Both are empty for an unknown status.
+
+    Some statuses, such as ACTIVE, are the default status of a vm_state. For these, task_states is None, which matches
+    any task_state. The filter can then match servers that show another status because of their task.
     """
     vm_states: list[str] = []
     tasks: list[str] = []

@@ -4,8 +4,10 @@ One transaction claims the server by setting its task_state, cancels the workflo
 the instance action and stores the new workflow.
 
 The last accepted action wins. A cancelled workflow leaves task_state alone, and agents reject its commands
-(`bus.guest_commands.CommandId`). The new workflow waits for it to end (the `preempt` step), and must then reload the
-server: a cancelled move that cannot be rolled back still records where the guest is.
+(`bus.guest_commands.CommandId`). The new workflow waits for the cancelled one to end (the `preempt` step).
+
+The new workflow must then reload the server. A cancelled migration that could not be rolled back may have changed the
+server's host.
 """
 
 from __future__ import annotations
@@ -117,7 +119,8 @@ def cancel_workflows(
 ) -> list[str]:
     """Cancel the server's workflows with these names, or all its workflows if `names` is None.
 
-    Returns the ids of the cancelled workflows and of recently failed workflows, whose commands agents may still hold.
+    Returns the ids of the cancelled workflows and of recently failed workflows. Agents may still have queued commands
+    from any of them.
     """
     matching = [
         workflow

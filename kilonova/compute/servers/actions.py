@@ -226,16 +226,20 @@ Delete is excluded: it continues even if an administrator resets the server's st
 
 
 def find_by_workflow(workflow: str) -> Action | None:
-    """Return the server action that a workflow performs. Workflows stored by release 0.1.0 do not record it."""
+    """Return the server action that a workflow performs, given the workflow's name.
+
+    This is needed for workflows stored by release 0.1.0, which do not record their action.
+    """
     return next((row for row in (CREATE, *ACTIONS) if row.workflow and workflow.startswith(row.workflow)), None)
 
 
 def get_overridden_workflows(row: Action) -> Collection[str] | None:
     """Return the names of the running workflows that the server action `row` cancels; None means all.
 
-    An action that sets a task_state cancels the workflow that set the previous task_state. Such a workflow can exist if
-    the action is allowed during its task, or if an administrator has reset the state. An action that is allowed in
-    every task_state, such as delete, cancels every workflow of the server.
+    An action that sets a task_state cancels the workflow that set the previous task_state. That workflow can still be
+    running in two cases: the new action is allowed during its task, or an administrator has reset the state.
+
+    An action that is allowed in every task_state, such as delete, cancels every workflow of the server.
     """
     if row.task_state is None:
         return ()
@@ -284,10 +288,11 @@ def _is_up(api: ApiContext, host: str) -> bool:
 
 
 def claim(connection: Connection, row: Action, server: Server) -> bool:
-    """Atomically give the server the task_state of the action `row`; return False if its state now forbids it.
+    """Atomically set a server's task_state for the action `row`; return False if the server's state forbids it.
 
-    One UPDATE checks and claims, so two concurrent requests cannot both succeed. It also compares the host, to which
-    the workflow's commands are sent. Actions allowed in any task state compare the server's version instead.
+    A single UPDATE checks and sets the state, so two concurrent requests cannot both succeed. The UPDATE also requires
+    an unchanged host, because the workflow's commands are sent to that host. For an action that is allowed in any task
+    state, it requires an unchanged row version instead.
     """
     changes = {} if row.task_state is None else {"task_state": row.task_state}
     if row.tasks == ANY:

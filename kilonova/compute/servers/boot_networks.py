@@ -108,7 +108,8 @@ def resolve_interfaces(
 def _find_default_network(api: ApiContext, ctx: Context, *, auto: bool) -> list[dict[str, Any]]:
     """Return the project's only network as a one-item list, or an empty list if it has none.
 
-    A shared external network is the fallback.
+    External networks count only if they are shared and the project has no other network. Raises NetworkAmbiguous if
+    there are several networks.
     """
     networks = api.network.as_user(ctx).list_networks(ctx.project_id)
     if auto:  # Neutron keeps a network disabled while it builds or removes an allocated topology
@@ -148,7 +149,10 @@ def _resolve_requested(
 
 
 def _check_address(api: ApiContext, ctx: Context, net: str, address: str) -> None:
-    """Raise an error unless a fixed IP is free and in a subnet. The build fails if it is taken later."""
+    """Raise an error unless a requested fixed IP is free and in one of the network's subnets.
+
+    The address is not reserved. If another port takes it before the build, the build fails.
+    """
     network = api.network.as_user(ctx)
     parsed = ip_address(address)
     if not any(parsed in ip_network(subnet["cidr"]) for subnet in network.list_subnets(network_id=net)):

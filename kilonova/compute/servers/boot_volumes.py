@@ -108,7 +108,10 @@ def _build_owner_context(server: Server, ctx: Context) -> Context:
 
 
 def release_volumes(api: ApiContext, ctx: Context, server: Server, devices: Sequence[BlockDevice]) -> None:
-    """Release the volumes of a server that will not be built, deferring to a workflow if that cannot finish now."""
+    """Detach the volumes of a server that will not be built, and delete the volumes created for it.
+
+    If that cannot finish now, a workflow completes it later.
+    """
     try:
         if block_device_volumes.release_volumes(api, _build_owner_context(server, ctx), server.uuid, devices):
             return

@@ -1,9 +1,11 @@
 """Server deletion, in any phase of the server's life.
 
-Before the server has a cell, deleting its build request cancels the build. After that, and in cell0, the workflow
-`delete` cancels all other work on the server and removes it. If `[DEFAULT] reclaim_instance_interval` is above 0, a
-restorable server is only soft-deleted: the workflow `soft_delete` powers it off, `restore` starts it again, and the
-reconciler `deleted_servers` deletes it when the interval expires.
+A server that has no cell yet is deleted by deleting its build request. For a server in a cell, including cell0, the
+workflow `delete` cancels all other work on the server and removes it.
+
+If `[DEFAULT] reclaim_instance_interval` is above 0, a restorable server is only soft-deleted. The workflow
+`soft_delete` powers it off, and `restore` starts it again. The reconciler `deleted_servers` deletes it when the
+interval expires.
 """
 
 from __future__ import annotations
@@ -110,9 +112,10 @@ def _release_quota(api: ApiContext, uuid: str) -> None:
 
 
 def resume_deletion(api: ApiContext, server: Server, cell: str) -> bool:
-    """Start the real deletion of a server that its user already deleted; return False if it changed meanwhile.
+    """Start the workflow that finally removes a server which its user has already deleted.
 
-    For servers that are `deleting` without a workflow, and for expired soft-deleted servers.
+    Used for expired soft-deleted servers, and for servers that are `deleting` without a workflow. Returns False if the
+    server has changed since it was read.
     """
     ctx = Context(user_id=server.user_id, project_id=server.project_id, is_admin=True, overwrite=False)
     try:

@@ -1,7 +1,7 @@
 """List, attach and detach a server's network interfaces. `workflows.interfaces` updates the guest.
 
-An interface is in the server's row from when its port is bound until the guest has released it. Every change of that
-list locks the row, so that a port cannot be attached twice.
+The server's database row lists its interfaces. An interface is added when its port is bound, and removed when the guest
+has released it. Every change of the list locks the row, so that a port cannot be attached twice.
 """
 
 from __future__ import annotations
@@ -200,8 +200,8 @@ def _resolve_interface(
 def _bind(api: ApiContext, database: Database, server: Server, entry: boot_networks.Interface, vif: Vif) -> Port:
     """Claim a port's resources in Placement, and bind the port to the server's host.
 
-    The claim is released here if Placement or Neutron rejects the request, and by the workflow if one of them does not
-    respond.
+    If Placement or Neutron rejects the request, this function releases the claim. If either does not respond, the
+    `attach_interface` workflow releases it.
     """
     try:
         if vif["resources"]:

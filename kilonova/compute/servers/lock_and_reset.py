@@ -25,7 +25,10 @@ class UnlockForbidden(Forbidden):
 
 
 def _require_cell(found: FoundServer) -> tuple[Server, str]:
-    """Return the server and its cell. Raises ServerNotFound if it has no cell yet: these actions never return 409."""
+    """Return the server and its cell. Raises ServerNotFound if the server has no cell yet.
+
+    The lock and reset actions respond with 404 in that case, because they never respond with 409.
+    """
     if found.cell is None:
         raise ServerNotFound(server=found.server.uuid)
     return found.server, found.cell

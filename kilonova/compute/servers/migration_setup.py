@@ -26,27 +26,22 @@ class SameHostInvalid(Invalid):
 
 
 class ResizeUnconfirmed(Conflict):
-    """The server cannot move: its last resize was never confirmed, because its state was reset meanwhile."""
+    """The server cannot be migrated: a reset of its state has left its last resize unconfirmed."""
 
     code = "resize_unconfirmed"
     message = "Instance {server} has an unconfirmed resize. That is confirmed within two minutes once it is ACTIVE."
 
 
 class Move(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Parameters of the workflows that move a server.
+    """Parameters of the workflows that migrate, resize, evacuate, shelve or unshelve a server.
 
     migration: the UUID of the migration record; empty for shelving, which has none. to_host: the requested host.
-    forced: skip the scheduler's filters for that host. destination: set if no scheduling is needed. stopped: leave the
-    guest powered off.
-
-    Live migration: block, whether local disks are copied; None lets the hosts decide.
-
-    Resize: flavor, pci_requests, auto_disk_config; same_host, whether the server may stay on its host; cross_cell,
-    whether it may leave its cell.
-
-    Evacuation: sealed_password, the guest's new password, encrypted.
-
-    Unshelve: root_image, the image with the root disk's content; zone, the new pinned zone, or empty to unpin.
+    forced: skip the scheduler's filters for that host. destination: the target host and resources, if no scheduling is
+    needed. stopped: leave the guest powered off. block: whether a live migration copies local disks; None lets the
+    hosts decide. flavor, pci_requests, auto_disk_config: the server's new values after a resize. same_host: a resize
+    may keep the server on its host. cross_cell: a resize may take the server to another cell. sealed_password: the
+    guest's new password after an evacuation, encrypted. root_image: for an unshelve, the image with the root disk's
+    content. zone: for an unshelve, the availability zone to pin the server to; empty to unpin it.
     """
 
     migration: str = ""
@@ -86,9 +81,9 @@ def check_confirmed(connection: Connection, server: Server) -> None:
 
 
 def add_record(connection: Connection, ctx: Context, server: Server, move: Move, kind: str, status: str) -> Move:
-    """Insert the migration record of a move and return the move. kind: the migration_type.
+    """Insert the migration record for a migration, resize or evacuation, and return its parameters (`Move`).
 
-    Raises ResizeUnconfirmed.
+    kind: the record's migration_type. Raises ResizeUnconfirmed.
     """
     if kind != "evacuation":  # an evacuation must be possible in any state
         check_confirmed(connection, server)
@@ -118,7 +113,7 @@ def load_request_spec(api: ApiContext, server: Server) -> RequestSpec:
 
 
 def build_request_spec(api: ApiContext, server: Server, cell: str, move: Move) -> RequestSpec:
-    """Build the request spec for scheduling a server's move.
+    """Build the request spec for scheduling a server's migration, resize, evacuation or unshelve.
 
     The zone, group and hints are those from the server's creation. A host requested at creation is ignored.
     """

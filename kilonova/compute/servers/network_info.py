@@ -1,7 +1,8 @@
 """The network info cache in a server's row: its interfaces and their addresses, copied from Neutron.
 
-A refresh re-reads the server's ports and floating IPs and updates the cached entries. It neither adds nor removes an
-interface, because a port that Neutron does not list may still exist. The row's version prevents overwriting newer data.
+A refresh re-reads the server's ports and floating IPs, and updates the cached interfaces. It neither adds nor removes
+an interface, because a port that Neutron does not list may still exist. A refresh is written only if the row's version
+is unchanged, so it cannot overwrite newer data.
 """
 
 from __future__ import annotations
@@ -71,7 +72,10 @@ def remove_interfaces(api: ApiContext, cell: str, uuid: str, ports: Collection[s
 
 
 def _can_detach(server: Server) -> bool:
-    """Return whether an interface can be detached from the guest now; otherwise the next start removes it."""
+    """Return whether an interface can be detached from a server's guest now.
+
+    If not, the interface disappears from the guest at its next start.
+    """
     return bool(server.host) and server.vm_state in _DETACH.vm_states and server.task_state is None
 
 

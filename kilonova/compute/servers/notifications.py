@@ -130,18 +130,13 @@ def _build_audit_period_fields(source: NotificationContext) -> dict[str, Any]:
 class ServerNotification:
     """A type of server notification: `instance.<name>`, or `compute.instance.<name>` in the legacy format.
 
-    payload, version: the versioned payload's name and version. details: builds the payload's fields beyond the common
-    server fields. source: the Nova service that publishes it. errors: whether a failure is notified; if not, a failed
-    action has a start and no end.
-
-    unversioned: whether it is also sent in the legacy format; "end" means only on success, without a phase in its name.
-    old_name: its legacy name, if different.
-
-    within: a nested notification, sent between this one's start and end if the server is on a host. reports_usage: send
-    `exists` first, because the server's billable usage is about to change.
-
-    part_of: for a notification that covers only the last steps of a workflow, the name under which failures are
-    notified. The first of those steps sends its start.
+    payload, version: the versioned payload's name and version. details: a function that builds the payload's fields
+    beyond the common server fields. source: the Nova service that publishes the notification. errors: whether a failure
+    is notified. If not, a failed action has a start and no end. unversioned: whether the legacy format is also sent.
+    "end" sends it only on success, without a phase in its name. old_name: the legacy name, if different. within:
+    another notification to send between this one's start and end, if the server is on a host. reports_usage: send
+    `exists` first, because the server's billable usage is about to change. part_of: the name under which failures are
+    notified, if this notification covers only a workflow's last steps. The first of those steps then sends the start.
     """
 
     name: str

@@ -220,10 +220,10 @@ def is_ready(port: dict[str, Any]) -> bool:
 
 
 def refresh_vif(vif: Vif, port: dict[str, Any] | None) -> Vif:
-    """Return the vif updated with its port's binding and status.
+    """Return a server's stored interface (vif), updated with its Neutron port's binding and status.
 
-    port: None if Neutron does not return it. The guest then keeps the interface, which is marked active so that nothing
-    waits for it.
+    port: None if Neutron does not return the port. The interface is then kept, and marked active so that no workflow
+    waits for it to be plugged.
     """
     if port is None:
         return vif | {"active": True}

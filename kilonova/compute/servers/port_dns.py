@@ -1,8 +1,10 @@
 """Sets a port's `dns_name` to its server's host name, if Neutron has the DNS extension.
 
-A port gets a name if its requested interface has the key `dns_domain`. With an empty domain, Neutron's internal DNS is
-used, and the name is set when the port is bound. Otherwise Neutron publishes the name in the user's Designate zone, so
-the name is set afterwards with the user's token. A name that the user gave a port is never replaced.
+Only ports whose requested interface has the key `dns_domain` get a name. A name that the user gave a port is never
+replaced.
+
+If the domain is empty, Neutron's internal DNS is used, and the name is set when the port is bound. Otherwise Neutron
+publishes the name in the user's Designate zone. The name is then set after the binding, with the user's token.
 """
 
 from __future__ import annotations

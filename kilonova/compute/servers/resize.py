@@ -93,7 +93,7 @@ def _check_flavor(server: Server, spec: RequestSpec, flavor: FlavorSpec) -> None
 
 
 def _charge_quota(api: ApiContext, server: Server, flavor: FlavorSpec) -> None:
-    """Charge quota for the larger of the server's size and the flavor's.
+    """Charge a resizing server's quota for the larger of its old and new vCPUs, and likewise for memory.
 
     Raises ServersOverQuota and LimitExceeded.
     """

@@ -15,8 +15,10 @@ from kilonova.db.queries.new_workflow import NO_PARAMS
 def restore(api: ApiContext, ctx: Context, found: FoundServer) -> None:
     """Start restoring a soft-deleted server, which counts against the quota again.
 
-    Quota usage is in another database than the server, so the workflow is stored first: if this process dies, the
-    workflow releases the quota again. Raises ServersOverQuota, LimitExceeded, and the errors of `start_action`.
+    Quota usage and the server are in different databases, so one transaction cannot change both. The workflow is stored
+    first, so that it can release the quota if this process dies.
+
+    Raises ServersOverQuota, LimitExceeded, and the errors of `start_action`.
     """
     call = begin_call(api, ctx, found, "restore", lambda _connection: NO_PARAMS)
     with call.guard():

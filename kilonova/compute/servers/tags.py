@@ -1,4 +1,4 @@
-"""The tags of a server."""
+"""Operations on a server's tags, for the Compute API's `/servers/{id}/tags`."""
 
 from __future__ import annotations
 

@@ -1,12 +1,13 @@
 """Reconciler of Placement allocations: deletes orphaned allocations, and claims missing allocations again.
 
-Workflows release what they claim. Allocations leak when an undo was abandoned because Placement was unreachable for too
-long, or when databases were restored from different points in time. A consumer counts as a server if it holds VCPU or
-MEMORY_MB of a compute node and does not belong to a migration. For a server without allocations on its host, the
-scheduler makes a new claim, because it knows how to compute them from the flavor. To limit the load on Placement, there
-is a pause between the calls for the compute nodes.
+Workflows normally release what they claim. Allocations leak if Placement is unreachable for so long that a rollback is
+abandoned. They also leak if databases are restored from different points in time.
 
-Allocations of a consumer that no database knows may belong to another service, so only an operator may release them.
+A consumer counts as a server if it holds VCPU or MEMORY_MB of a compute node and is not a migration. A consumer that no
+database knows may belong to another service, so only an operator may release its allocations.
+
+Missing allocations are claimed by the scheduler, which can compute them from the flavor. The reconciler pauses between
+compute nodes, to limit the load on Placement.
 """
 
 from __future__ import annotations

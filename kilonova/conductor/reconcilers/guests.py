@@ -1,14 +1,18 @@
 """Reconciler of guests: compares the guests on each host with the servers in the database.
 
-A host may have orphaned guests, because neither a delete nor the undo of a build waits for an agent that is down. Each
-agent that is up is asked for its guests after it or this process has restarted, after it was down, after a run that
-found differences, and otherwise every `[DEFAULT] sync_power_state_interval` seconds. Guests are listed before rows are
-read, and a row is deleted after its guest, so that no guest is mistaken for an orphan.
+A host may have orphaned guests, because neither a delete nor the rollback of a build waits for an agent that is down.
 
-A guest is removed if its server is deleted, or if it is a stale copy on another host (see `stray_guests`). Until a
-resize is confirmed, the source keeps its guest. Instead of removing the guests of deleted servers, `[DEFAULT]
-running_deleted_instance_action` can power them off, or only log them. A guest whose server is in no database is kept,
-because the databases may be older than the guest. If its agent created it, an operator can have it removed.
+Each agent that is up is asked for its guests every `[DEFAULT] sync_power_state_interval` seconds. It is also asked
+after a restart of the agent or the conductor, after an outage, and after a run that found differences. The guests are
+listed before the servers are read, and a server's row is deleted after its guest. So no guest is mistaken for an
+orphan.
+
+A guest is removed if its server is deleted, or if it is a stale copy on another host (see `stray_guests`). The source
+host of a resize keeps its guest until the confirmation. `[DEFAULT] running_deleted_instance_action` can power off or
+only log the guests of deleted servers instead.
+
+A guest whose server is in no database is kept, because the databases may be older than the guest. An operator can have
+it removed if the agent created it.
 
 `guest_power` repairs servers whose guest is missing or in another power state.
 """

@@ -22,9 +22,10 @@ At one run per minute, this is two runs. All repairs finish within five minutes,
 
 
 def find_idle_servers(api: ApiContext, uuids: Collection[str]) -> dict[str, ServerStateRow | None]:
-    """Return the state rows, by uuid, of the given servers on which no request or workflow is working.
+    """Return the state of each given server that is idle, by uuid. Idle: no request or workflow is working on it.
 
-    A server that is in no cell counts as deleted if an archive or its mapping says so; otherwise its value is None.
+    A server that is in no cell is reported as deleted if the archive or its instance mapping says so. Otherwise its
+    value is None.
     """
     with api.cells.api.read() as connection:
         pending = reconciliation.find_unscheduled(connection, sorted(uuids))

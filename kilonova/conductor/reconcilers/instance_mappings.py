@@ -1,11 +1,13 @@
 """Reconciler of instance mappings, the rows in the API database with the cell and the size of each server.
 
-They differ from the cells only if databases were restored from different points in time. A server without a mapping,
-which is listed but cannot be used, gets a new mapping. A server whose mapping is queued for deletion is deleted again.
-A mapping with the wrong size makes quota usage wrong, so the server's size is copied into it.
+Mappings disagree with the cells only if databases were restored from different points in time.
 
-Only an operator may queue the mapping of a server that is in no cell for deletion, because the other reconcilers treat
-that as a recorded delete.
+A server without a mapping is listed but cannot be used, so it gets a new mapping. If a server's mapping is queued for
+deletion, the server is deleted again. A mapping with the wrong size makes quota usage wrong, so it gets the server's
+size.
+
+A mapping whose server is in no cell is queued for deletion only with an operator's approval. The other reconcilers
+would take that as proof that the server was deleted.
 """
 
 from __future__ import annotations

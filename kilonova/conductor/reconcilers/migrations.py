@@ -94,7 +94,7 @@ def _confirm(api: ApiContext, cell: Cell, migration: Migration, action: str) -> 
 def _complete(api: ApiContext, cell: Cell, migration: Migration, agent: str) -> bool:
     """Have the old host delete its guest of an evacuated server, and mark the evacuation as completed.
 
-    No move takes the server back to that host while the evacuation's status is "done".
+    Until then, the evacuation's status is "done", which prevents the server from being migrated back to that host.
     """
 
     def list_remaining() -> RemoveGuests:

@@ -35,7 +35,8 @@ _FAULT = "The request was lost before a host was found for it."
 def find(api: ApiContext, _state: ReconcilerState) -> Iterator[Finding]:
     """Yield a repair for each paused build and each build request that no `boot` workflow is handling.
 
-    Old builds and requests are read before the `boot` workflows, so that none can have lost its workflow in between.
+    The `boot` workflows are read last. So a build or request that was created during the check is not mistaken for an
+    abandoned one.
     """
     held: list[tuple[str, str, str]] = []
     for cell in api.cells:

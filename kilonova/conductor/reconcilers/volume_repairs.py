@@ -117,7 +117,10 @@ def _attach(api: ApiContext, cell: Cell, server: Server, device: BlockDevice) ->
 
 
 def remove_lost(api: ApiContext, cell: Cell, row: VolumeAttachmentRow) -> bool:
-    """Handle a server's lost volume: set the server to ERROR if it is the root volume, else detach the volume."""
+    """Repair a server's block device whose volume is lost.
+
+    If it is the root volume, the server goes to ERROR. Any other volume is detached.
+    """
     if (server_and_device := _find_idle_device(api, cell, row)) is None:
         return False
     server, device = server_and_device

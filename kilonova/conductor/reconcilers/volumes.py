@@ -123,9 +123,10 @@ def _is_leaked(api: ApiContext, attachment: Doc) -> bool:
 
 
 def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
-    """Return whether a migrated server uses the same volume through another attachment that still exists.
+    """Return whether a migration has replaced this volume attachment by another one that still exists.
 
-    A later move would have deleted that other attachment, so the server's row cannot be out of date.
+    The other attachment is the one in the server's block devices. A later migration would have deleted it, so its
+    existence proves that the block devices are up to date.
     """
     server, own = attachment["instance"], set[tuple[str, str]]()
     for cell in api.cells:
@@ -139,8 +140,8 @@ def _is_replaced(api: ApiContext, attachment: Doc) -> bool:
 def _check_unknown_server(api: ApiContext, state: ReconcilerState, attachment: Doc) -> Iterator[Finding]:
     """Yield the problem, if any, for a volume attachment whose server is in no database.
 
-    Another compute service may share the volume service. So the attachment is reported only if it is connected to one
-    of this cloud's hosts, and has a repair only if Kilonova also created the volume.
+    Another Compute deployment may use the same Cinder. So the attachment is reported only if it is connected to one of
+    this cloud's hosts. It can be repaired only if Kilonova also created the volume.
     """
     if state.facts.get(attachment["id"]) == attachment["status"]:  # an earlier run has seen it on another host
         return

@@ -63,7 +63,7 @@ class BackgroundQueue(Generic[T]):
             self._drop(1)
 
     def start(self) -> None:
-        """Start the thread."""
+        """Start the background thread that processes the queued items."""
         self._stopping = False
         self._thread = threads.start(self._name, self._run)
 

@@ -107,7 +107,10 @@ def _acquire() -> threading.Lock:
 
 
 def _hand_over() -> None:
-    """Release the run token and grant it to the next waiter, unless another thread has already taken it."""
+    """Pass the run token, the lock that lets one thread work at a time, to the next waiting thread.
+
+    Does nothing if this thread has already lost the token by holding it too long.
+    """
     global _current, _granted_at
     waiter, _local.turn = _local.turn, None
     with _guard:

@@ -52,7 +52,7 @@ def list_cpus(mask: int) -> list[int]:
 def parse(text: str, *, all_cpus: int = 0) -> int:
     """Parse a CPU set like `0-3,^1,8`, where `^` excludes CPUs, into a mask. Raises CpuSetInvalid if malformed.
 
-    all_cpus: mask of all CPUs. A list of exclusions only means all CPUs but these.
+    all_cpus: the mask of all CPUs. If the text has only exclusions, they are subtracted from this mask.
     """
     included = excluded = 0
     only_exclusions = True

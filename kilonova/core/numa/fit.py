@@ -137,9 +137,12 @@ def _sort_by_preference(
 
 
 def _assign(possible: Sequence[int], allowed: int) -> list[int] | None:
-    """Assign a different host cell to each guest cell, or return None. Earlier guest cells get the preferred cells.
+    """Return a different host NUMA cell for each guest cell, or None if that is impossible.
 
-    possible: per guest cell the mask of host cells that it fits into. allowed: mask of the host cells to use.
+    possible: for each guest cell, the bit mask of the host cells that it fits into. allowed: the bit mask of the host
+    cells that may be used.
+
+    Earlier guest cells choose first, and lower bits are preferred.
     """
     chosen: list[int] = []
     for number, row in enumerate(possible):

@@ -52,7 +52,10 @@ class Alias:
 
 
 class PciRequest(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A request for `count` devices that match one of the specs. It comes from an alias or a port (`requester`)."""
+    """A request for `count` PCI devices that match one of the specs.
+
+    It comes from a flavor's PCI alias or from a Neutron port. requester: identifies the port, if any.
+    """
 
     id: str
     count: int

@@ -36,7 +36,10 @@ class Subject(msgspec.Struct, frozen=True):
 
 
 class Column(msgspec.Struct, frozen=True):
-    """A column of the eligibility matrix: an aggregate and its number of hosts. None means hosts in no aggregate."""
+    """A column of the eligibility matrix: a host aggregate and its number of hosts.
+
+    The column for the hosts that are in no aggregate has None as its aggregate.
+    """
 
     aggregate: str | None
     hosts: int

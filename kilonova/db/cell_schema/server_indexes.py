@@ -4,8 +4,9 @@ Within an index, servers with equal values are ordered by creation time. So a li
 returns, whether it sorts or filters by the column. Every index includes the project, so that servers of other projects
 are skipped without reading their rows.
 
-Partial indexes exclude deleted servers. MariaDB and MySQL have no partial indexes, so there `deleted` is the first
-column instead. SQLite would prefer such an index to better ones, because it has no statistics on the values.
+Partial indexes exclude deleted servers. MariaDB and MySQL have no partial indexes, so there each index starts with the
+column `deleted` instead. SQLite does not get such indexes: it has no statistics on values, and would prefer them to
+better ones.
 """
 
 from __future__ import annotations

@@ -87,7 +87,7 @@ class Mapping(NamedTuple):
 
 
 class BuildRequest(msgspec.Struct, frozen=True):
-    """A server without a cell, with all data for its rows in the cell database."""
+    """A server that is not scheduled to a cell yet, with all data needed to create its rows in a cell."""
 
     server: Server
     extra: ServerExtra

@@ -52,7 +52,7 @@ def find(connection: Connection, uuid: str) -> Any | None:
 
 
 def insert(connection: Connection, row: Mapping[str, Any]) -> None:
-    """Insert a cell."""
+    """Insert a cell mapping, which registers a cell, into the API database."""
     connection.execute(_INSERT, dict(row))
 
 

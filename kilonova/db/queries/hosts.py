@@ -139,10 +139,10 @@ def disable_unreachable(db: Database, agent: str, unreachable_hosts: Collection[
 
 
 def check_host_count(db: Database, agent: str, count: int) -> bool:
-    """Return whether the agent has exactly `count` registered hosts; if not, detach all hosts from it.
+    """Return whether a compute agent has exactly `count` registered hosts.
 
-    The agent must then register its hosts again. Hosts that it does not register count as down after
-    `service_down_time`.
+    If not, all hosts are detached from the agent, which must then register its hosts again. Hosts that it does not
+    register count as down after `service_down_time`.
     """
     with db.write() as connection:
         if connection.execute(_COUNT, {"agent": agent}).scalar_one() == count:
@@ -286,7 +286,10 @@ def _register(
 
 
 def _belongs_to_other(row: Any, agent: str, now: datetime, down_time: float | None) -> bool:
-    """Return whether another live agent serves the host, which means that two hosts have the same name by mistake."""
+    """Return whether another live compute agent already serves a host with this name.
+
+    That happens if two hosts were given the same name by mistake.
+    """
     if down_time is None or row.agent in (None, agent):
         return False
     return liveness.is_up(row.last_seen_up, now, down_time, forced_down=bool(row.forced_down))

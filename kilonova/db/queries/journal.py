@@ -304,9 +304,9 @@ class Journal:
         return [row[0] for row in connection.execute(self._statements.mine, {"me": self.me})]
 
     def list_parked_with_events(self, connection: Connection) -> list[str]:
-        """Return the ids of this conductor's waiting (parked) workflows for which events are stored.
+        """Return the ids of this conductor's waiting (parked) workflows that have unprocessed events.
 
-        This detects lost wake-up messages.
+        The conductor polls this, in case the message that should have woken a workflow was lost.
         """
         return [row[0] for row in connection.execute(self._statements.eventful, {"me": self.me})]
 

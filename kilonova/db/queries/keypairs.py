@@ -1,4 +1,4 @@
-"""Queries of key pairs."""
+"""Queries of users' key pairs in the API database."""
 
 from __future__ import annotations
 

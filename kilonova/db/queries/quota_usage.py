@@ -64,10 +64,13 @@ def lock(connection: Connection, project_id: str) -> Usage:
 
 
 def _insert_and_lock(connection: Connection, project_id: str) -> Usage:
-    """Insert and lock the usage row of a project that never had a server; a missing row cannot be locked.
+    """Insert and lock the quota usage row of a project that never had a server.
 
-    These inserts are serialized by locking a row that always exists (the first cell mapping). On MariaDB, transactions
-    that insert the same row deadlock if the first is rolled back, as happens when the request is over quota.
+    A missing row cannot be locked. So concurrent inserts are serialized by locking the first cell mapping, a row that
+    always exists.
+
+    Without that lock, MariaDB deadlocks if several transactions insert the same row and the first is rolled back. A
+    request that is over quota causes such a rollback.
     """
     connection.execute(_FIRST_CELL_LOCKED)
     _add(connection, [UsageDrift(project_id, ALL_USERS, Usage(0, 0, 0))])

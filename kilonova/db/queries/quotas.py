@@ -28,9 +28,10 @@ _LOCK_ROW = {"project_id": sa.bindparam("b_project"), "taken": 1}
 
 @cache
 def _build_lock(dialect: str) -> sa.Executable | None:
-    """Build an upsert that locks a `quota_locks` row. With two statements, first requests could deadlock.
+    """Build an upsert that creates or locks a project's `quota_locks` row in one statement.
 
-    Returns None for SQLite, where the transaction has already locked the file.
+    With separate statements, a project's first concurrent requests could deadlock. Returns None for SQLite, where the
+    transaction has already locked the file.
     """
     if dialect == "sqlite":
         return None

@@ -1,8 +1,10 @@
-"""A query planner for server lists: it counts matches to choose the filter whose index to scan.
+"""A query planner for server lists: it counts each filter's matches to choose which index to scan.
 
-A list can be read in sort order until the page is full, or by reading all servers that match one filter and sorting
-them. The latter is better if few servers match. SQLite has no per-value statistics to decide this, and no database has
-statistics for patterns, tags and addresses.
+There are two plans. One reads servers in sort order until the page is full. The other reads all servers that match one
+filter and sorts them, which is better if few servers match.
+
+The database cannot make this choice. SQLite has no per-value statistics, and no database has statistics for patterns,
+tags and addresses.
 """
 
 from __future__ import annotations

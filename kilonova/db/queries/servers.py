@@ -46,7 +46,10 @@ _INSERT_FAULT = sa.insert(instance_faults)
 
 
 class ChangingCell(TryAgain):
-    """An update was rejected because the server's rows are being copied to another cell and it would be lost."""
+    """An update of a server was rejected, because the server is being copied to another cell.
+
+    The copy would not contain the update.
+    """
 
     code, message = "changing_cell", "Instance {server} is moving to another cell; try again in a moment."
 

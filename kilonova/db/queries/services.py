@@ -1,4 +1,7 @@
-"""Queries of services. nova-compute services are alive if their agent is; other processes send their own heartbeats."""
+"""Queries of the `services` table.
+
+A nova-compute service is alive if its agent is. Other services send their own heartbeats.
+"""
 
 from __future__ import annotations
 

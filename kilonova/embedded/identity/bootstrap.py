@@ -76,11 +76,10 @@ def bootstrap(
 ) -> None:
     """Create any missing default accounts, roles and service catalogue entries.
 
-    The passwords of admin, demo and alt_demo apply only to newly created users, and to an existing admin with
-    `reset_admin`; the demo passwords default to admin's. The service password always applies.
-
-    base_url: `scheme://host:port` of the deployment. urls: endpoint URL overrides by service type. limits: registered
-    limits by service type and resource.
+    admin_password: for a newly created admin. reset_admin: also set that password on an existing admin. demo_password,
+    alt_demo_password: for newly created demo users; by default the admin's password. service_password: always set, even
+    on existing service users. base_url: `scheme://host:port` of the deployment. urls: endpoint URL overrides by service
+    type. limits: registered limits by service type and resource.
     """
     passwords = {
         "admin": admin_password,

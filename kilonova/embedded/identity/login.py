@@ -86,7 +86,7 @@ def _authenticate_password(
 def _may_log_in(connection: Connection, user: Row) -> bool:
     """Return whether both the user and the user's domain are enabled.
 
-    If not, every password is treated as wrong, so that passwords cannot be guessed.
+    If not, even the right password is treated as wrong. So nobody can guess the password of a disabled account.
     """
     domain = DOMAINS.get(connection, user["domain_id"])
     return bool(user["enabled"] and domain and domain["enabled"])

@@ -157,9 +157,10 @@ def export(database: Database) -> list[Row]:
 def restore(database: Database, exported: Iterable[Row]) -> None:
     """Replace all stored tokens with the result of an earlier `export`, skipping tokens of unknown users.
 
-    This keeps clients logged in, and revoked tokens revoked, when a snapshot of the cloud is restored. A user must
-    match by both id and name, because a cloud with a fixed random seed can give the same id to different users in
-    different snapshots.
+    This is used when a snapshot of the cloud is restored. Clients stay logged in, and revoked tokens stay revoked.
+
+    A token's user must match by both id and name. With a fixed random seed, different snapshots can give the same id to
+    different users.
     """
     with database.write() as connection:
         names = _user_names(connection)

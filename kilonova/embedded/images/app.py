@@ -121,7 +121,10 @@ def _insert(connection: Connection, row: Row) -> None:
 
 
 def _store(connection: Connection, row: Row, changes: Row) -> Row:
-    """Update an image and return the new row. Raises ConcurrentUpdate if it changed since it was read."""
+    """Update an image's database row and return the new row.
+
+    row: the row as the caller read it. Raises ConcurrentUpdate if another request has changed the image meanwhile.
+    """
     check_bounds(changes)
     changes = add_updated_at(changes)
     if not IMAGES.update(connection, {"id": row["id"], "updated_at": row["updated_at"]}, changes):

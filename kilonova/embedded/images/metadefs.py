@@ -33,9 +33,9 @@ class Key:
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """A metadefs namespace: a group of related keys.
+    """A Glance metadata definitions (metadefs) namespace: a group of related metadata keys.
 
-    types: maps each resource type that the keys apply to, to its key prefix.
+    types: the resource types that the keys apply to, each with the prefix that the keys get for that type.
     """
 
     name: str

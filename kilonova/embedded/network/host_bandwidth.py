@@ -1,8 +1,10 @@
 """Reporting of host bandwidth and packet rate inventories to Placement, for ports with QoS guarantees.
 
-Normally Neutron's agents report these. Simulated hosts have no agents, so the network service reports for every compute
-node once any QoS policy has a guarantee. Under each node's provider it creates one provider for the switch, with the
-packet rate, and under that one per physical network and one for tunnels, all named as in Neutron.
+Normally Neutron's agents report these inventories. Simulated hosts have no such agents, so the network service reports
+them for every compute node. It starts once any QoS policy has a guarantee.
+
+Each node's provider gets a child provider for the switch, which has the packet rate. The switch gets one child per
+physical network and one for tunnels. All are named as in Neutron.
 """
 
 from __future__ import annotations

@@ -120,7 +120,7 @@ def _has_moved(old: Row, new: Row) -> bool:
 def _is_starting_migration(old: Row, new: Row) -> bool:
     """Return whether a port update sets a new `migrating_to` host in the binding profile.
 
-    A port that works on its current host then works on the migration's destination immediately.
+    If the port works on its current host, it then also works on the destination host at once.
     """
     return new["binding_profile"].get("migrating_to") not in (None, old["binding_profile"].get("migrating_to"))
 

@@ -1,7 +1,7 @@
 """QoS policies and their rules, which apply to networks, ports and floating IPs.
 
-Simulated guests have no traffic, so limits and DSCP marks have no effect on them. Guarantees do: they become the port's
-resource request for scheduling (`port_resources`).
+Simulated guests have no traffic, so limits and DSCP marks have no effect on them. Minimum bandwidth and packet rate
+guarantees do have an effect: they become the port's resource request for scheduling (`port_resources`).
 """
 
 from __future__ import annotations

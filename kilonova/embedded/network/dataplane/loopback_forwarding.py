@@ -32,8 +32,10 @@ _KEEPALIVE_AFTER: Final = 60  # seconds
 def list_desired_forwards(topology: Topology) -> list[Forward]:
     """Return the floating IP ports to forward from the host's loopback, in priority order.
 
-    Only a limited number get a listening socket, so projects are interleaved for fairness. High ports come first, so
-    that a forward of port 22, which falls back to host port 20022, does not displace a forward of port 20022.
+    Only a limited number get a listening socket, so projects are interleaved for fairness.
+
+    High ports come first. A forward of port 22 may fall back to host port 20022, and must not displace a forward of
+    port 20022 itself.
     """
     by_project: dict[str, list[Forward]] = defaultdict(list)
     for floating in (floating_ip for router in topology.routers for floating_ip in router.floating):

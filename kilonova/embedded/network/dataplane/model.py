@@ -44,7 +44,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """A security group."""
+    """The desired state of a security group in the data plane."""
 
     id: str
     stateful: bool

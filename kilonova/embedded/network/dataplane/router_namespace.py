@@ -20,9 +20,9 @@ _SYSCTLS: Final = {
 
 
 def describe(router: Router) -> Namespace:
-    """Return the desired state of a router's namespace.
+    """Return the desired state of a router's Linux network namespace.
 
-    Its `lo` stays down, because it would otherwise claim all of 127.0.0.0/8.
+    The namespace's loopback device stays down, because it would otherwise claim all of 127.0.0.0/8.
     """
     name = device_names.format_router_namespace(router.id)
     floating = tuple(ip_interface(floating_ip.address) for floating_ip in router.floating)
