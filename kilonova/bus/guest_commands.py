@@ -235,8 +235,11 @@ class SwapDisk(msgspec.Struct, frozen=True):
 class VolumeSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     """A command to create or merge a snapshot of a file-based volume (see `virt.driver.VolumeSnapshots`).
 
-    take: when creating a snapshot, the new file that the guest writes to afterwards. merge, into: when merging, the
-    source and target files; both are None when creating a snapshot.
+    take: the new file that the guest writes to after the snapshot; None for a merge. merge: the file to commit into its
+    backing file `into`. With None, the files above `into` are pulled into the active file instead. into: the backing
+    file; None pulls in all backing files.
+
+    When creating a snapshot, `merge` and `into` are both None.
     """
 
     ticket: CommandId
