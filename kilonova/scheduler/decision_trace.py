@@ -52,16 +52,17 @@ class Round:
 
 @dataclass(slots=True)
 class Trace:
-    """The record of one scheduling decision, filled in by each pipeline stage.
+    """The record of one scheduling decision, filled in by each stage of the scheduler.
 
-    filters: each filter's result for `server`, the server placed last. dropped_by: for each host in `hosts`, the number
-    (from 1) of the filter that rejected it, or 0. first: the filter results for the first server, if there are several.
+    server: the request's most recently scheduled server. filters: each filter's result for that server. dropped_by: for
+    each host in `hosts`, the number (from 1) of the filter that rejected it; 0 if it passed. first: the filter results
+    for the first server, if the request has several. scores: the best hosts, each with its total score and each
+    weigher's share. seconds: the duration of each stage. shortage: the resources that each host lacks, if Placement
+    returned no candidates.
 
-    scores: the best hosts, each with its total score and each weigher's share. seconds: the duration of each stage.
+    The scheduler may reuse a cached list of filtered and weighed hosts.
 
-    shortage: the resources that each host lacks, if Placement returned no candidates.
-
-    listed_at: when the cached host list was built, if one was used. looked_at: how many of its hosts were re-evaluated.
+    listed_at: when that list was built. looked_at: how many of its hosts were filtered and weighed again.
     """
 
     request_id: str | None
@@ -147,7 +148,10 @@ _OUTCOMES = {NoValidHost: Outcome.NO_VALID_HOST, HostRefused: Outcome.OUTDATED}
 
 
 def record_failure(trace: Trace, error: BaseException) -> None:
-    """Record in the trace why scheduling failed, as text: the exception would keep its stack frames in memory."""
+    """Record in the scheduling trace why scheduling failed.
+
+    The error is stored as text, because the exception object would keep its stack frames in memory.
+    """
     trace.failure = str(error) or type(error).__name__
     trace.outcome = next((outcome for kind, outcome in _OUTCOMES.items() if isinstance(error, kind)), Outcome.FAILED)
     if isinstance(error, NoValidHost):

@@ -26,7 +26,7 @@ class PlacedMember(tuple[str, str]):
 class PlacedMembers(frozenset[tuple[str, str]]):
     """The hosts of a server group's members: a set of (member, host) pairs that also works as a mapping.
 
-    A member that is being moved has two hosts; the mapping returns the first in alphabetical order.
+    A member has two hosts during a migration. The mapping then returns the first in alphabetical order.
     """
 
     __hash__ = frozenset.__hash__

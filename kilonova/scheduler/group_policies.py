@@ -25,7 +25,10 @@ POLICY_PLUGINS: Final = {
 
 
 def get_enforcing_filters(group: GroupState | None, filters: Sequence[Filter]) -> Sequence[Filter]:
-    """Return the filter that enforces the group's policy, if there is one: it runs even for a forced host."""
+    """Return the scheduler filter that enforces the server group's policy, if there is such a filter.
+
+    Unlike other filters, it runs even if the request forces a host.
+    """
     plugin = POLICY_PLUGINS[group.policy][1] if group is not None and group.policy in POLICY_PLUGINS else None
     return [row for row in filters if row.name == plugin]
 

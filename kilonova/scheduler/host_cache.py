@@ -120,10 +120,10 @@ class HostCache:
             return self._snapshot
 
     def find_hosts(self, snapshot: HostSnapshot, providers: Iterable[str]) -> HostSnapshot:
-        """Refresh the cache to find providers that are missing from `snapshot`, and return the new snapshot.
+        """Reload the scheduler's host cache to find resource providers that `snapshot` lacks; return the new snapshot.
 
-        With no providers it always refreshes. Providers that no compute service reports are remembered and do not cause
-        another refresh.
+        If `providers` is empty, the cache is always reloaded. A provider that belongs to no compute service is
+        remembered, so that it does not cause another reload.
         """
         requested = frozenset(providers)
         needed = requested
@@ -229,7 +229,10 @@ class HostCache:
         return changed or updated
 
     def _warn_about_serviceless(self, cell: str, nodes: Iterable[tuple[str, str]]) -> None:
-        """Log nodes without a compute service: once per node, until it gets a service and loses it again."""
+        """Log a warning for each compute node that has no compute service.
+
+        The warning is repeated only if the node gets a service and loses it again.
+        """
         current, before = set(nodes), self._serviceless.get(cell, set())
         for host, node in sorted(current - before):
             LOG.warning("No compute service record found for host %s: its node %s gets no servers", host, node)

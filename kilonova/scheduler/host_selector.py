@@ -109,9 +109,10 @@ class HostSelector:
     def _choose_host(
         self, request: Request, passing: list[int], tried: Container[int], free_amounts: FreeAmounts | None = None
     ) -> int | None:
-        """Rank the hosts, choose the best that has an allocation candidate, and publish the choice.
+        """Rank the hosts, and choose the best one that has an allocation candidate.
 
-        Concurrent scheduling requests are locked out meanwhile, and then count the choice as a claim.
+        Concurrent scheduling requests in this process are blocked meanwhile. Afterwards they count the server's
+        resources as used on the chosen host.
 
         tried: hosts to skip. free_amounts: the free capacity from which the server's resources are reserved; a host
         without enough is skipped.
@@ -162,8 +163,9 @@ class HostSelector:
     def place_batch(self, servers: Sequence[str]) -> bool:
         """Choose hosts for several new servers and claim them all in one Placement call.
 
-        Returns False, with the host states restored, if a server finds no host or Placement rejects the claim. The
-        known usages are then stale, so later calls return False at once and the servers must be placed one at a time.
+        If a server finds no host or Placement rejects the claim, restores the host states and returns False. The
+        scheduler's usage data is then stale, so later calls return False at once. The caller must then place the
+        servers one at a time.
         """
         if self._free_amounts is None:
             return False
@@ -308,9 +310,10 @@ class HostSelector:
                 yield index
 
     def _build_selection(self, index: int, claimed: str = "") -> Selection:
-        """Build the `Selection` for a host.
+        """Build the `Selection`, the scheduler's result for one host.
 
-        claimed: the allocation request that was claimed; for an alternate it is looked up.
+        index: the host's position in the list of host states. claimed: the allocation request that was claimed on the
+        host. An alternate host has no claim, so its allocation request is taken from the candidates.
         """
         state = self._states[index]
         zones = state.metadata("availability_zone")

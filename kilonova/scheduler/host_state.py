@@ -234,9 +234,9 @@ def liveness(snapshot: HostSnapshot, activity: HostActivity) -> Callable[[HostRo
 def _build_state(
     row: HostRow, usage: Mapping[str, ProviderUsage], aggregates: tuple[AggregateRow, ...], alive: bool
 ) -> HostState:
-    """Build a host state from the compute node's row and Placement's usage.
+    """Build a host state from the compute node's database row and Placement's usage.
 
-    Runs for thousands of hosts, so it avoids calls.
+    This runs for thousands of hosts, so it avoids function calls for speed.
     """
     stats = row.stats
     servers, io_ops, failed = row.running_vms, row.current_workload, row.failed_builds
@@ -265,9 +265,9 @@ def _build_state(
 
 
 def _subtract_claims(state: HostState, usage: Mapping[str, ProviderUsage], unreported: UnreportedClaims) -> HostState:
-    """Subtract from a host state the resource claims that its compute node has not yet reported.
+    """Subtract from a host state the resource claims that the compute node has not yet reported as used.
 
-    Values that come from Placement's usage are left alone, because they already include those claims.
+    Fields derived from Placement's usage are left unchanged, because that usage already includes the claims.
     """
     if unreported.at < state.row.changed_at:
         return state

@@ -60,7 +60,10 @@ class DecisionClaims:
 
     @contextmanager
     def exclusive(self) -> Iterator[list[ClaimChange]]:
-        """Lock out concurrent scheduling requests, and yield their claims and withdrawals since the previous call."""
+        """Block concurrent scheduling requests in this process for the duration of the `with` block.
+
+        Yields the host claims that those requests have made or withdrawn since the previous call.
+        """
         with self._in_flight.lock:
             changes, self.changes = self.changes, []
             yield changes

@@ -54,7 +54,10 @@ def find_target_nodes(spec: RequestSpec, snapshot: HostSnapshot) -> list[HostRow
 
 
 def pin_destination(spec: RequestSpec, node: HostRow) -> RequestSpec:
-    """Return the spec with the exact host and node names of this hypervisor in its destination, if it has one."""
+    """Return the request spec with its requested destination set to the exact host and node names of `node`.
+
+    A spec without a requested destination is returned unchanged.
+    """
     destination = spec.requested_destination
     if destination is None or not (destination.host or destination.node):
         return spec

@@ -107,9 +107,9 @@ class ContextLoader:
         return project
 
     def _find_interface_aggregates(self, spec: RequestSpec) -> tuple[tuple[tuple[str, ...], ...], str]:
-        """Return the aggregates of each requested interface's network segments, and an empty string.
+        """Look up the host aggregates of the network segments that each requested interface can use.
 
-        If a segment has no aggregate, returns an empty tuple and the id of that segment instead.
+        Returns (the aggregates per interface, ""). If a segment has no aggregate, returns ((), that segment's id).
         """
         network, placement = self._services.network, self._services.placement
         if network is None or placement is None:

@@ -23,7 +23,7 @@ class Prepare(Protocol):
     """A filter's function. It runs once per request."""
 
     def __call__(self, request: Request, /) -> Check | None:
-        """Return the check that runs for each host; None when every host passes.
+        """Prepare a filter for one scheduling request: return its per-host check, or None if every host passes.
 
         Work that does not depend on the host is done here, before the check. Raises NoValidHost when no host can pass,
         for example because a scheduler hint is malformed.

@@ -61,16 +61,17 @@ class FilterResults:
 class HostList:
     """A cached list of filtered and weighed hosts, shared by identical scheduling requests.
 
-    Hosts are identified by their index in `states`. index_of: that index by provider uuid. refusals: filter rejections
-    by that index.
+    Hosts are identified by their index in `states`.
 
-    made_at: when the list was built from scratch. looked_at: the number of hosts that the last update re-evaluated.
-    limit: the maximum number of allocation candidates.
+    index_of: each host's index, by provider uuid. refusals: the filter rejections, by host index. made_at: when the
+    list was built from scratch. looked_at: how many hosts the last update filtered and weighed again. limit: the
+    maximum number of allocation candidates. position: a marker with which Placement is asked for later changes; None if
+    the list cannot be updated.
 
-    position: the position in Placement's change log that the list reflects; None if the list cannot be updated.
+    The inputs of the last update are kept to detect changes.
 
-    snapshot, around, activity: the host rows, data from other services and recent claims at the last update, kept to
-    detect changes. compared: the monotonic time of that update.
+    snapshot: the hosts' database rows. around: the data from other services. activity: the recent claims. compared: the
+    monotonic time of that update.
     """
 
     made_at: datetime
@@ -248,10 +249,10 @@ def build(
     position: int | None,
     trace: Trace,
 ) -> HostList:
-    """Build a cacheable host list by filtering and weighing all hosts.
+    """Build a cacheable list of filtered and weighed hosts from all candidate hosts.
 
-    position: the position in Placement's change log that the candidates reflect; None if the list cannot be updated
-    later.
+    position: a marker from Placement's response, with which Placement is later asked for changes only; None if the list
+    cannot be updated.
     """
     trace.hosts, trace.dropped_by = tuple([state.row.host for state in states]), bytearray(len(states))
     passing = run_filters(filters, request, states, list(range(len(states))), trace)
@@ -306,7 +307,7 @@ def _find_changed_claims(before: HostActivity, now: HostActivity) -> Iterable[st
 
 
 def _find_changed_rows(states: Iterable[HostState], snapshot: HostSnapshot, activity: HostActivity) -> Iterable[str]:
-    """Return the hosts whose row was replaced or deleted, or whose compute service went up or down."""
+    """Return the hosts with a replaced or deleted database row, or with a compute service that went up or down."""
     rows, is_alive = snapshot.hosts, liveness(snapshot, activity)
     return [
         state.row.uuid

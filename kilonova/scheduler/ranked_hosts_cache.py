@@ -104,7 +104,10 @@ class HostListCache:
 
 
 def is_cacheable(request: Request) -> bool:
-    """Return whether a request may use a cached host list: the cache key must cover all of its constraints."""
+    """Return whether a scheduling request may reuse the filtered and weighed hosts of an identical request.
+
+    It may only if the cache key covers all of its constraints.
+    """
     spec, hints = request.spec, request.spec.scheduler_hints
     return not (
         spec.group

@@ -47,7 +47,7 @@ class GroupState:
         object.__setattr__(self, "placed", PlacedMembers(self.placed))
 
     def hosts_of(self, member: str) -> set[str]:
-        """Return the hosts of a member: none before it is placed, and two while it is moving."""
+        """Return the hosts of a server group member: none before it is scheduled, and two while it is migrating."""
         return {host for server, host in frozenset.__iter__(self.placed) if server == member}  # plain pairs are faster
 
     def members_on(self, host: str) -> int:

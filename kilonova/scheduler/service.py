@@ -60,10 +60,10 @@ class Scheduler:
     """The scheduler service's RPC handlers, for the topic `scheduler` (see `bus/calls.py`). Thread-safe.
 
     find_deleted: a callback that returns which of the given servers are deleted or being deleted, so that their claims
-    are released. That can happen if this process stalls and its caller asks another scheduler.
+    are released. traces: receives the trace of every scheduling decision. services: clients of the other OpenStack
+    services that filters need data from.
 
-    traces: receives the trace of every scheduling decision. services: clients of the services whose data some filters
-    need.
+    A server can be deleted during scheduling if this process stalls and the caller turns to another scheduler.
     """
 
     def __init__(
@@ -208,7 +208,7 @@ class Scheduler:
         return SimulationResult(build_decision(trace, clock.utcnow()))
 
     def plan_moves(self, ctx: Context, message: PlanMoves) -> PlannedMoves:
-        """Choose destination hosts for a series of server moves, without claiming them."""
+        """Choose destination hosts for a series of server migrations, without claiming the hosts."""
         return move_plan.plan(self._pipeline, message.specs, partial(self._build_request, ctx), self._get_activity())
 
     def capacity(self, ctx: Context, message: MeasureCapacity) -> Capacity:

@@ -45,7 +45,7 @@ class Result:
         return iter(self._rows)
 
     def all(self) -> list[Any]:
-        """Return all rows."""
+        """Return all rows of the statement's result."""
         return self._rows
 
     def first(self) -> Any:
@@ -84,11 +84,10 @@ class Result:
 class Connection:
     """A pooled database connection, for use by one thread.
 
-    driver: the DB-API connection. info: a dictionary that persists with the connection across pool checkouts.
-
-    Three fields collect work for the end of the transaction. added: counter increments to write before the commit, by
-    table and key. announced: uuids of objects whose task has ended, for `Database.on_announced`. after_commit:
-    callbacks that `Database.write` runs once the transaction is committed and closed.
+    driver: the DB-API connection. info: a dictionary that persists with the connection across pool checkouts. added:
+    counter increments to write just before the commit, by table and key. announced: uuids of objects, such as servers,
+    with a task that ended in this transaction; passed to `Database.on_announced` after the commit. after_commit:
+    callbacks to run once the transaction is committed and closed.
     """
 
     __slots__ = (

@@ -1,8 +1,10 @@
-"""Consistency checks of tables whose rows are computed from other tables, such as sums.
+"""Consistency checks of tables that are computed from other tables, such as tables of sums.
 
-A migration populates such a table, and each write updates it. During a rolling upgrade, old processes that do not know
-the table leave it out of date. So `kilonova db sync` repairs it, and so does each writing process at startup, which
-ensures a repair after the last old process has been replaced. A repair is safe while other processes write.
+A schema migration fills such a table, and each write updates it. During a rolling upgrade, processes of the old release
+do not update the table, so it becomes wrong.
+
+`kilonova db sync` repairs the table. So does each writing process at startup, which ensures a repair after the last old
+process is replaced. A repair is safe while other processes write.
 """
 
 from __future__ import annotations

@@ -191,9 +191,9 @@ class Database:
         self._reader.dispose()
 
     def retire(self) -> None:
-        """Close all connections and refuse new ones.
+        """Close all database connections and refuse new ones, permanently.
 
-        A thread that still holds this object then cannot open a new database file of the same name.
+        This stops a thread that still has this object from opening an SQLite file that replaces the old one.
         """
 
         def refuse(*_: object) -> None:

@@ -87,7 +87,7 @@ class LocalStore:
                 raise
 
     def close(self) -> None:
-        """Close the file."""
+        """Close the connection to the SQLite file."""
         with self._lock:
             self._db.close()
 

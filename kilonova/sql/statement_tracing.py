@@ -29,7 +29,7 @@ class StatementTrace:
         current.trace = None
 
     def add(self, text: str) -> None:
-        """Record a statement."""
+        """Count an executed SQL statement, and keep its text if it is among the first 50."""
         self.count += 1
         if self.count <= _MAX_TEXTS:
             self.texts.append(text[:_MAX_TEXT_LENGTH])

@@ -12,9 +12,10 @@ _PAUSE: Final = 0.01
 
 
 def enable(connection: sqlite3.Connection) -> None:
-    """Turn WAL mode on. Raises sqlite3.OperationalError if the file stays locked for TIMEOUT seconds.
+    """Switch an SQLite file to write-ahead logging (WAL), retrying while the file is locked.
 
-    SQLite ignores its busy timeout here if another connection writes, since the switch begins with a read lock.
+    SQLite's own busy timeout does not apply, because the switch begins with a read lock. Raises
+    sqlite3.OperationalError if the file stays locked for TIMEOUT seconds.
     """
     deadline = clock.monotonic() + TIMEOUT
     while True:

@@ -46,7 +46,7 @@ class WriteLock:
 
     @contextmanager
     def hold(self) -> Iterator[None]:
-        """Hold the lock. Raises DatabaseLocked if it does not become free in time."""
+        """Hold the SQLite file's write lock during the block. Raises DatabaseLocked if it is not free in time."""
         timeout = LOCK_TIMEOUT if self._lock.acquire(blocking=False) else self._wait()
         try:
             self._timeout = timeout

@@ -106,7 +106,7 @@ class Sources(Protocol):
         ...
 
     def upload(self, image: str, data: ImageData) -> None:
-        """Upload data and its formats to an existing image. Reads nothing if the image already has data.
+        """Upload disk data to an existing Glance image. Does not read `data` if the image already has data.
 
         Raises ImageNotFound, ImageConflict, QuotaExceeded or Unavailable.
         """
@@ -347,7 +347,7 @@ class Shares(Protocol):
         ...
 
     def unmount(self, host: str, server: str, share: Share) -> None:
-        """Unmount a guest's share from the host, unless other guests still use it. Idempotent.
+        """Unmount a guest's Manila share from the host, unless other guests still use the share. Idempotent.
 
         Raises ShareFailed, or GuestUnharmed if the guest is not shut off.
         """
@@ -399,7 +399,7 @@ class ColdMigration(Protocol):
     """
 
     def pack(self, host: str, server: str, migration: str) -> Mapping[str, Any]:
-        """Mark a stopped guest as a migration's source; return JSON data with which the destination fetches it.
+        """Mark a stopped guest as a migration's source; return the JSON data needed to copy it to the destination.
 
         Raises GuestNotFound.
         """
@@ -413,14 +413,14 @@ class ColdMigration(Protocol):
         ...
 
     def activate(self, host: str, server: str, migration: str, version: Version) -> None:
-        """Select which `version` of a resized guest, the original or the copy, later calls act on. Idempotent.
+        """Make the original or the resized copy (`version`) the guest that later driver calls act on. Idempotent.
 
         Raises GuestNotFound if the host does not have that version.
         """
         ...
 
     def discard(self, host: str, server: str, migration: str, version: Version, disks: Sequence[Disk]) -> None:
-        """Delete one `version` of a resized guest, the original or the copy; later calls act on the other.
+        """Delete the original or the copy (`version`) of a resized guest; later driver calls act on the remaining one.
 
         Deletes no other guest. Succeeds if the version does not exist.
         """

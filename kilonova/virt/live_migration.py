@@ -88,8 +88,9 @@ class LiveMigration(Protocol):
         ...
 
     def withdraw(self, host: str, server: str, migration: str, disks: Sequence[Disk]) -> bool:
-        """Remove the migration's guest and connections from a host, but not its shared disks.
+        """Clean up after a live migration on the host that does not have the guest.
 
-        Returns False and changes nothing if the guest has arrived on this host, or is still being sent from it.
+        Removes the leftover guest and its volume and network connections, but no disks on shared storage. Returns False
+        and changes nothing if the guest has arrived on this host, or is still being sent from it.
         """
         ...

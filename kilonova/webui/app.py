@@ -103,7 +103,10 @@ def _is_browser(accept: str) -> bool:
 
 
 def _send_document(page: WebUiContext, environ: dict[str, Any], start: StartResponse) -> Iterable[bytes]:
-    """Send an HTML page of the web UI. Redirects first if the trailing slash is wrong, because links are relative."""
+    """Send an HTML page of the web UI.
+
+    A URL with a missing or extra trailing slash is redirected instead, because the page's relative links would break.
+    """
     path = environ.get("PATH_INFO", "")
     if path in static_files.DOCUMENTS:
         return static_files.send(static_files.DOCUMENTS[path], page.consoles, environ, start)

@@ -83,10 +83,13 @@ def by_credential(page: WebUiContext, client: str, credential: Doc) -> Doc:
 
 
 def by_key(page: WebUiContext, client: str, host: str, key: str) -> Doc:
-    """Sign in as administrator with a one-time key; return the session, which includes a new one-time key.
+    """Sign in to the web UI as administrator with a one-time key, and return the session.
 
-    The web UI uses the next key to replace a token that has become invalid. host: the request's Host header, which must
-    be a loopback name to prevent DNS rebinding. Raises KeyRefused if the key or the host is not accepted.
+    The session includes a new one-time key, with which the web UI signs in again if its token becomes invalid.
+
+    host: the request's Host header; it must be a loopback name, to prevent DNS rebinding.
+
+    Raises KeyRefused if the key or the host is not accepted.
     """
     owner = page.owner
     if owner is None or not one_time_keys.is_loopback(host) or not one_time_keys.is_valid(owner.state_dir, key):

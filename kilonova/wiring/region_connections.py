@@ -106,9 +106,10 @@ class RegionConnections:
 
 
 class RegionBrokerUnknown(Unavailable):
-    """No process has published the region's broker URL yet.
+    """The URL of the top-level message broker is unknown, because no process has published it yet.
 
-    A conductor needs that URL: it runs the workflows of the API database only if it uses the same broker.
+    A conductor compares that URL with its own broker's. It runs the workflows stored in the API database only if both
+    are the same.
     """
 
     code = "region_unknown"
@@ -118,14 +119,14 @@ class RegionBrokerUnknown(Unavailable):
 def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) -> RegionConnections:
     """Open the databases, message buses and API clients that the configuration names.
 
-    Raises DatabaseEmpty, DatabaseOlder or DatabaseNewer unless the API database's schema matches this release;
-    `kilonova db sync` fixes the first two. Afterwards the process uses the API database's clock.
+    Afterwards the process uses the API database's clock.
 
-    for_clients: fail bus calls after about two seconds without a broker, because API clients are waiting.
+    for_clients: fail bus calls after about two seconds without a broker, because API clients are waiting. of_cell: the
+    process belongs to the cell in `[database]`, if that is set; `transport_url` is then the cell's broker.
 
-    of_cell: the process belongs to the cell in `[database]`, if that is set, so `transport_url` is the cell's broker.
-    It then needs the region's broker URL, which processes outside cells publish, and raises RegionBrokerUnknown until
-    one has done so.
+    Raises DatabaseEmpty, DatabaseOlder or DatabaseNewer unless the API database's schema matches this release.
+    `kilonova db sync` fixes the first two. A cell's process raises RegionBrokerUnknown until a process outside the
+    cells has published the top-level broker's URL.
     """
     opened: list[Database] = []
     open_cell = database_urls.build_opener(conf)
@@ -202,9 +203,9 @@ def _find_separate_region_url(conf: Any, api: Database) -> str | None:
 
 
 class _TransportUrls:
-    """A cached lookup of the transport URLs of cells and of the region, and of each agent's cell.
+    """A cached lookup of the message broker URLs of the cells and the top level, and of each agent's cell.
 
-    own: this process's URL. region: the region's URL, or None if it is the same.
+    own: the broker URL of this process. region: the top-level broker's URL; None if it equals `own`.
     """
 
     def __init__(self, api: Database, own: str, region: str | None) -> None:
@@ -212,7 +213,10 @@ class _TransportUrls:
         self._known: dict[str, str] = {}
 
     def get_url(self, database: str) -> str | None:
-        """Return the transport URL of a cell or of `api`, or None if it is this process's own URL."""
+        """Return the message broker URL for a cell, or the top-level broker's URL if `database` is `api`.
+
+        Returns None if this process uses that broker itself.
+        """
         if database == API:
             return self._region
         if database not in self._known:

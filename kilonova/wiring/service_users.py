@@ -44,7 +44,10 @@ class ServiceUsers:
             LOG.warning("[service_user] send_service_user_token = false has no effect: a service token is always sent.")
 
     def find_credentials_group(self, group: str) -> str | None:
-        """Return the option group whose credentials `group` uses: its own, a fallback's, or None without any."""
+        """Return the name of the option group that provides the service user's credentials for `group`.
+
+        That is `group` itself if it has credentials, else a fallback group. Returns None if neither has any.
+        """
         return next((name for name in (group, *CREDENTIALS) if has_credentials(self._conf, name)), None)
 
     def create_transport(self, group: str) -> Transport:

@@ -24,8 +24,8 @@ _EXISTS: Final = NOTIFICATIONS["exists"]
 class ActionNotifications:
     """Sender of the start, end and error notifications of server actions.
 
-    Its methods are called inside the transactions that store a workflow's progress. It reads the server and sends the
-    notifications only after the commit.
+    Its methods are called inside the transaction that stores a workflow's progress. They defer reading the server and
+    sending the notifications until that transaction has committed.
     """
 
     def __init__(self, api: ApiContext) -> None:

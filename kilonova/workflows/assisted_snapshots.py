@@ -1,6 +1,7 @@
 """Workflow `assisted_snapshot`: creates or deletes a snapshot of an attached file-based volume.
 
-It runs in the server's cell. A failure does not affect the server: the result is reported to the volume service.
+The workflow runs in the server's cell. Its result is reported to the volume service. A failure does not affect the
+server.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Workflows that complete an API request's calls to other services. They change no server.
+"""Workflows that complete an API request's calls to other OpenStack services. They change no server.
 
-`delete_volumes` always runs on a conductor. The request makes the other calls itself, and a conductor retries them if
-the API process died or the other service was unreachable (see `compute.crash_safe_call`).
+Normally the API process makes such a call itself. A conductor retries the call if the API process died or the called
+service was unreachable (see `compute.crash_safe_call`). The exception is `delete_volumes`, which always runs on a
+conductor.
 """
 
 from __future__ import annotations

@@ -220,9 +220,9 @@ def on_detach_done(_api: ApiContext, run: DetachRun) -> Write:
 
 
 def on_detach_error(api: ApiContext, run: DetachRun, _failure: Failure) -> Write:
-    """Remove an unplugged interface after releasing its port has failed.
+    """Finish detaching an interface that is already unplugged, although deleting or unbinding its port failed.
 
-    The release is tried once more, and otherwise left to a reconciler.
+    The port is tried once more. If that fails too, a periodic reconciler releases the port later.
     """
     with suppress(KilonovaError):
         release(api, run)

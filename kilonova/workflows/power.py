@@ -1,8 +1,9 @@
 """Workflow `power`, in the server's cell: brings a guest to the power state that the action asks for.
 
-After a failure the server keeps its state and gets a fault. Suspend, resume and hard reboot end in ERROR, unless the
-guest is known to be unchanged, and so does a start if a share cannot be mounted. Once a later action has been accepted,
-this workflow writes nothing to the server any more.
+After a failure, the server normally keeps its state and gets a fault. A failed suspend, resume or hard reboot sets it
+to ERROR, unless the guest is known to be unchanged. A start also ends in ERROR if a share cannot be mounted.
+
+Once the API has accepted a later action on the server, this workflow no longer updates the server.
 """
 
 from __future__ import annotations
@@ -67,12 +68,12 @@ def power() -> Workflow[NoParams, NoState]:
 
 @dataclass(frozen=True, slots=True)
 class PowerOutcome:
-    """The agent command of a power action, and the server's states after it.
+    """The agent command of a power action, and the server's states after the action.
 
-    command: the power state to request from the agent. vm_state, power_state: the server's states after success.
-
-    error: whether a failure puts the server into ERROR, because the guest's state is then unknown. starts: whether the
-    action may start a stopped guest, which needs the current connections of its devices.
+    command: the power state to request from the compute agent. vm_state, power_state: the server's states after
+    success. error: whether a failure sets the server to ERROR, because the guest's state is then unknown. starts:
+    whether the action may start a stopped guest. If so, current port bindings and volume connection details are fetched
+    first.
     """
 
     command: Literal["running", "paused", "shutdown", "suspended", "reboot-soft", "reboot-hard"]

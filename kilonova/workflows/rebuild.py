@@ -121,7 +121,7 @@ def start(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
 
 
 def rebuild_guest(api: ApiContext, run: RebuildRun) -> Outcome[Any]:
-    """Have the agent start the guest with its new disk, and with the current connections of volumes and ports."""
+    """Have the agent start the guest with its new root disk, using current port bindings and volume connections."""
     guest_spec.refresh_connections(api, run)
     return _START(api, run)
 
@@ -217,7 +217,10 @@ def on_done(api: ApiContext, run: RebuildRun) -> Write:
 
 
 def on_failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
-    """Set the server to ERROR, unless its guest is known to be unchanged and its host accepts the image."""
+    """Set the server to ERROR after a failed rebuild.
+
+    The server keeps its state if the guest is known to be unchanged, unless the host was unsuitable for the new image.
+    """
     untouched = not guest_spec.has_refreshed_connections(run) or (
         failure.step == "start" and failure.code in GUEST_UNCHANGED_CODES
     )

@@ -190,8 +190,9 @@ def _delete_unused(api: ApiContext, run: AnyRun, created: list[str]) -> None:
 def reimage(api: ApiContext, run: RebuildRun) -> Outcome[NoState]:
     """Have the volume service reimage the root volume, and wait for the volume-reimaged event.
 
-    The workflow stores a flag once reimaging has begun, since the volume's metadata may have named the image before. If
-    the flag is missing the request is repeated, which is harmless while the guest is off.
+    The workflow stores a flag once reimaging has begun. The volume's image metadata cannot show that, because a rebuild
+    may use the same image. If the flag is missing, the reimage request is repeated, which is harmless while the guest
+    is off.
     """
     image, volume = run.params.image, _get_root_device(api, run).volume_id or ""
     details, event = api.volumes.show(run.ctx, volume), run.event(_EVENT, volume)
@@ -272,7 +273,10 @@ def reattach(api: ApiContext, run: AnyRun) -> Done[Any]:
 
 
 def on_failed(api: ApiContext, run: RebuildRun, failure: Failure) -> Write:
-    """Set the server to ERROR, unless its guest is known to be unchanged and its host accepts the image."""
+    """Set a volume-backed server to ERROR after a failed rebuild.
+
+    The server keeps its state if the guest is known to be unchanged, unless the host was unsuitable for the new image.
+    """
     untouched = failure.step in ("settle", "check") or (
         failure.step == "release" and failure.code in GUEST_UNCHANGED_CODES
     )

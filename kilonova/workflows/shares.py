@@ -102,10 +102,12 @@ def _find_share(api: ApiContext, run: ShareRun) -> ServerShare | None:
 
 
 def grant(api: ApiContext, run: ShareRun) -> Outcome[NoState]:
-    """Grant the host access to the share, and wait until the access rule is active.
+    """Grant the server's host access to a Manila share, and wait until the access rule is active.
 
-    The grantee is stored in the share's row first, so that other servers do not revoke the rule from then on. Raises
-    AccessRefused if the rule fails, and HostUnreachable if the host's agent does not respond.
+    The rule's `access_to` is first stored in the database. Other servers then see that the rule is in use, and do not
+    revoke it.
+
+    Raises AccessRefused if the rule fails, and HostUnreachable if the host's agent does not respond.
     """
     share = _find_share(api, run)
     if share is None:
@@ -145,7 +147,10 @@ def on_attach_done(_api: ApiContext, run: ShareRun) -> Write:
 
 
 def on_attach_failed(_api: ApiContext, run: ShareRun, _failure: Failure) -> Write:
-    """Set the share to "error". It is not mounted at the next start, unless its access could not be revoked."""
+    """Set a share's status to "error" after attaching it to a server failed.
+
+    The share is not mounted when the server next starts, unless revoking its access rule failed too.
+    """
     return lambda connection: _set_status(connection, run, ATTACHING, ERROR)
 
 

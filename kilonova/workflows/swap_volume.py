@@ -1,6 +1,7 @@
 """Workflow `swap_volume`, in the server's cell: copies the data of an attached volume to another volume.
 
-The volume service requests the swap, and gives the old volume's id to the new volume when notified of completion.
+The volume service (Cinder) requests the swap. When the copy is complete, Cinder gives the old volume's id to the new
+volume.
 """
 
 from __future__ import annotations

@@ -160,9 +160,9 @@ def on_attach_done(api: ApiContext, run: VolumeRun) -> Write:
 
 
 def on_attach_error(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
-    """Finish an attach whose disk is already in the guest, after completing the attachment has failed.
+    """Finish attaching a volume that the guest already has, although completing the Cinder attachment failed.
 
-    Completion is tried once more, and otherwise left to a reconciler.
+    The Cinder call is tried once more. If that fails too, a periodic reconciler completes the attachment later.
     """
     with suppress(KilonovaError):
         complete(api, run)
@@ -191,9 +191,9 @@ def _delete_device(connection: Connection, run: VolumeRun) -> None:
 
 
 def on_detach_error(api: ApiContext, run: VolumeRun, _failure: Failure) -> Write:
-    """Finish a detach whose disk has already left the guest, after deleting the attachment has failed.
+    """Finish detaching a volume that the guest has released, although deleting the Cinder attachment failed.
 
-    The deletion is tried once more, and otherwise left to a reconciler.
+    The Cinder call is tried once more. If that fails too, a periodic reconciler deletes the attachment later.
     """
     with suppress(KilonovaError):
         disconnect(api, run)

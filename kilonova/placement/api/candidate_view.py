@@ -94,7 +94,7 @@ def _group_positions(numbers: Ints) -> list[list[int]]:
 
 
 def _compute_pattern_ids(table: Rows) -> Ints:
-    """Assign ids to allocation candidates: two get the same id if and only if they have the same pattern.
+    """Return one id per allocation candidate; two ids are equal exactly if the candidates have the same pattern.
 
     A candidate's pattern says which parts of the request are served by the same provider.
     """

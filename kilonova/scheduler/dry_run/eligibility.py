@@ -41,10 +41,12 @@ Columns = Sequence[tuple[Column, Sequence[str]]]
 
 
 def build_columns(snapshot: HostSnapshot, names: Sequence[str] | None) -> tuple[Columns, int]:
-    """Return the eligibility matrix's columns (host aggregates), and how many were omitted as too many.
+    """Return the columns of the eligibility matrix, which shows the hosts per aggregate that accept a request.
 
-    There is a column for each named aggregate (each aggregate if `names` is None), and a last one for the hosts outside
-    all aggregates. Raises UnknownAggregate if a name does not exist.
+    Each aggregate in `names` gets a column; with None, all aggregates do. A last column has the hosts outside all
+    aggregates. Also returns the number of aggregates omitted because there were too many.
+
+    Raises UnknownAggregate if a name does not exist.
     """
     hosts = {row.host for row in snapshot.hosts.values()}
     aggregates = {row.name: row for row in snapshot.aggregates.rows}

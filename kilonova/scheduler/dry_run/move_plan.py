@@ -1,4 +1,4 @@
-"""Dry run of a series of server moves, in which each choice accounts for the moves planned before it."""
+"""Dry run that chooses destination hosts for a series of migrations; each choice accounts for earlier ones."""
 
 from __future__ import annotations
 
@@ -69,7 +69,12 @@ def plan(
 
 
 def _apply_planned_moves(moved: Mapping[str, str], request: Request) -> Request:
-    """Return the request with servers of its group and scheduler hints placed on their planned hosts (`moved`)."""
+    """Return a copy of the scheduling request that assumes the migrations planned so far have happened.
+
+    This affects the hosts of server group members and of servers named in scheduler hints.
+
+    moved: the planned destination host of each server.
+    """
     placed = [(member, moved.get(member, host)) for member, host in (request.group.placed if request.group else ())]
     hinted = {server: moved.get(server, host) for server, host in request.hosts_of.items()}
     return dataclasses.replace(request, group=group_of(request.spec, placed), hosts_of=hinted)

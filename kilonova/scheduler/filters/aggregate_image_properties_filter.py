@@ -1,7 +1,7 @@
 """AggregateImagePropertiesIsolation: the image's properties agree with the metadata of the host's aggregates.
 
-Only metadata keys that are names of known image properties count and, if a namespace is configured, only keys with that
-prefix. An image that does not set the property passes.
+A metadata key counts only if it is the name of a known image property. If a namespace is configured, the key must also
+have that prefix. An image that does not set the property passes.
 """
 
 from __future__ import annotations

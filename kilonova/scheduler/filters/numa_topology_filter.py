@@ -1,8 +1,9 @@
 """NUMATopologyFilter: the guest's NUMA cells, pinned CPUs, memory pages and PCI devices fit into the host's NUMA cells.
 
-A guest without a topology passes on every host; one with a topology fails on hosts that report none. Fitting is slow,
-so results are cached across requests: hosts with the same hardware and usage report the same JSON, which are the cache
-key.
+A guest without a NUMA topology passes on every host. A guest with one fails on hosts that report no topology.
+
+Fitting is slow, so results are cached across requests. The cache key includes the JSON that the host reports, so hosts
+with the same hardware and usage share a result.
 """
 
 from __future__ import annotations

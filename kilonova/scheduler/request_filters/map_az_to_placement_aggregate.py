@@ -1,6 +1,7 @@
 """Request filter that restricts hosts to the aggregates of the requested availability zone.
 
-Nothing is added for a zone without aggregates: it is the default zone, because the API has checked that it exists.
+A zone without aggregates adds no restriction. The API has checked that the zone exists, so such a zone must be the
+default zone.
 """
 
 from __future__ import annotations

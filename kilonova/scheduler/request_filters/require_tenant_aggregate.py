@@ -1,6 +1,7 @@
-"""Request filter that restricts a project to the aggregates whose metadata names it, if there are any.
+"""Request filter that restricts a project to the aggregates that name the project in their metadata.
 
-The metadata key begins with `filter_tenant_id`; its value is one project id. A list of ids never matches.
+A project that no aggregate names is not restricted. The metadata key begins with `filter_tenant_id`, and its value is
+one project id. A list of ids never matches.
 """
 
 from __future__ import annotations

@@ -26,9 +26,9 @@ def a_guest_goes_back_to_its_original(harness: DriverHarness) -> None:
 
 
 def a_copy_outlives_its_original(harness: DriverHarness) -> None:
-    """Check that confirming a resize leaves only the resized guest.
+    """Check that confirming a resize deletes the original guest and leaves only the resized guest.
 
-    A delayed cleanup call (`discard`) for a different migration must delete nothing.
+    Also check that the driver's cleanup call (`discard`) deletes nothing if it names a different migration.
     """
     migrator = need(harness.driver, ColdMigration)
     for spec, destination, migration in _resize_guests(harness):

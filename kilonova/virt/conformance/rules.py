@@ -201,9 +201,10 @@ def a_guest_that_is_not_there_is_not_found(harness: DriverHarness) -> None:
 
 @_rule(Lifecycle)
 def a_removal_does_not_wait_for_a_start(harness: DriverHarness) -> None:
-    """Check that `remove` does not block on a concurrent `start` of the same guest.
+    """Check that the driver's `remove` does not block on a concurrent `start` of the same guest.
 
-    The start may fail. The agent repeats the removal after the start has ended, which must leave nothing behind.
+    The start may fail. A second `remove` after the start has ended, as the compute agent sends it, must leave nothing
+    of the guest behind.
     """
     spec, outcome = harness.guest(), list[object]()
 

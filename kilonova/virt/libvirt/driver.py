@@ -42,9 +42,10 @@ def _wrap_call(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Co
 
 
 def _wrap_change(function: Callable[Concatenate[Hypervisor, P], T]) -> Callable[Concatenate[LibvirtDriver, str, P], T]:
-    """Wrap a function that changes a guest as a driver method.
+    """Turn a function that changes a guest into a method of the libvirt driver.
 
-    Power state changes during the call are expected, so they are not reported to the `Watch` callback.
+    The guest's power state changes during the call are expected, so they are not reported to the compute agent as
+    events.
     """
 
     def method(driver: LibvirtDriver, host: str, /, *args: P.args, **kwargs: P.kwargs) -> T:

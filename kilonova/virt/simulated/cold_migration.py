@@ -21,7 +21,10 @@ _MARK: Final = "INSERT OR REPLACE INTO versions VALUES (?, ?, ?, ?)"
 
 
 def pack(store: GuestStore, guest: Guest, migration: str) -> dict[str, Any]:
-    """Mark a guest as a cold migration's source, and return its simulated disk content: the boot count."""
+    """Mark a simulated guest as the source of a cold migration, and return the data for the destination.
+
+    That data is the guest's boot count, which stands in for the content of its disks.
+    """
     with store.file.transaction() as db:
         _delete(db, guest.host, guest.spec.uuid + ASIDE)
         db.execute(_MARK, (guest.host, guest.spec.uuid, migration, "original"))

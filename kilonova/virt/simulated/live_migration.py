@@ -46,8 +46,8 @@ class _IncomingState(msgspec.Struct, frozen=True, tag="incoming"):
 class _OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
     """The source host's record of a simulated live migration.
 
-    begun: the start time. amounts: the transfer progress, as of `seconds` after the start. memory: the guest's state at
-    the start.
+    begun: when the migration started. seconds: for how long the transfer has been simulated. amounts: the transfer
+    progress after that time. memory: the simulated guest's state when the migration started.
     """
 
     migration: str

@@ -142,7 +142,10 @@ class GuestStore:
             db.execute(sql, values)
 
     def remove(self, host: str, server: str, *, keep_disks: bool) -> None:
-        """Delete a guest. With `keep_disks`, its boot count is preserved as the content of its disks."""
+        """Delete a simulated guest.
+
+        keep_disks: preserve the guest's boot count, which stands in for the content of its disks.
+        """
         key = (host, server)
         with self._file.transaction() as db:
             row = db.execute("SELECT boots FROM guests WHERE host = ? AND server = ?", key).fetchone()
@@ -264,7 +267,7 @@ class GuestStore:
         return by_host
 
     def close(self) -> None:
-        """Close the file."""
+        """Close the SQLite file of the simulated guests."""
         self._file.close()
 
 

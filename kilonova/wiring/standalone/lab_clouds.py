@@ -1,8 +1,8 @@
-"""Lab clouds: temporary, isolated clouds that the main cloud's HTTP server serves under `/clouds/<id>`.
+"""Lab clouds: temporary, isolated test clouds that the main cloud's HTTP server serves under `/clouds/<id>`.
 
-Each has its own databases, passwords, threads and simulated hosts, regardless of the main cloud's configuration. They
-end with the process. When a client takes a cloud with the default options, a spare cloud is started for the next
-client.
+Each has its own databases, passwords, threads and simulated hosts, regardless of the main cloud's configuration. Lab
+clouds end with the process. When a client requests one with the default options, a spare is started in advance for the
+next client.
 """
 
 from __future__ import annotations

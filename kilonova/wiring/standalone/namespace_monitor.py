@@ -27,8 +27,10 @@ _INTERVAL: Final = 1.0  # seconds
 class NamespaceMonitor:
     """A component that keeps the guests' rootless namespace running, and serves the cloud's APIs inside it.
 
-    It checks every second. serve: creates an HTTP server of the cloud for a listening socket. renewed: a callback that
-    starts the daemons again after the namespace was recreated.
+    It checks the namespace every second.
+
+    serve: a function that creates an HTTP server for the cloud's APIs on a listening socket. renewed: a callback that
+    restarts the daemons in the namespace after the namespace was recreated.
     """
 
     def __init__(

@@ -46,10 +46,10 @@ class SharedResources:
             self._in_memory += 1
 
     def record_discarded(self) -> None:
-        """Count a discarded cloud, and collect garbage once discarded clouds are half of those in memory.
+        """Record that a cloud in this process was discarded, and run Python's garbage collector if it is due.
 
-        Collection pauses the running clouds, so it is batched. It is needed because discarded clouds are old reference
-        cycles, which Python rarely collects by itself.
+        Discarded clouds are long-lived reference cycles, which Python rarely collects by itself. A collection pauses
+        the running clouds, so it runs only once half of the clouds in memory are discarded.
         """
         with self._lock:
             self._discarded += 1

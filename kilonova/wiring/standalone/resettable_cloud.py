@@ -141,9 +141,9 @@ class ReplaceableCloud:
         return self._files.list_snapshots()
 
     def save(self, name: str, *, replace: bool) -> CloudSnapshot:
-        """Save a snapshot while new requests are held back.
+        """Save a snapshot of the whole cloud's state, holding back new API requests meanwhile.
 
-        Running workflows continue; after a restore they resume from their journal.
+        Running workflows continue. If the snapshot is restored later, they resume from their stored progress.
         """
         with self._lock_for_change():
             self._require_own_state()
@@ -179,9 +179,10 @@ class ReplaceableCloud:
             self._gate.enter()
 
     def _save_with_guests(self, hosts: QemuHosts, name: str, replace: bool) -> CloudSnapshot:
-        """Stop the cloud, save its QEMU guests and a snapshot, and start it again.
+        """Stop the cloud, save the memory of its QEMU guests, save a cloud snapshot, and start the cloud again.
 
-        Every start resumes saved guests: after this save, after a crash during it, and after a restore.
+        Any start of the cloud resumes saved guests. That also covers a crash during the save, and a later restore of
+        the snapshot.
         """
         self._files.check_name(name, replace=replace)
         self._require_ready()

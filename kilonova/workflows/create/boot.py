@@ -56,7 +56,10 @@ _OLD_REQUEST_AGE_S: Final = 30.0
 
 
 class DuplicateClaim(Unavailable):
-    """A stalled scheduler has claimed a host for an earlier try of the same boot. The retry releases both claims."""
+    """A server has two Placement claims, because a stalled scheduler also completed an earlier try of its boot.
+
+    The next try releases both claims.
+    """
 
     code, message = "claimed_twice", "An earlier request has claimed a host for the same server: {reason}"
 
@@ -151,9 +154,10 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
 def _find_in_cells(
     api: ApiContext, pending: Mapping[str, request_queries.BuildRequest]
 ) -> dict[str, tuple[Selection, ...]]:
-    """Return the hosts of those `pending` servers that already exist in a cell, even as deleted.
+    """Return the hosts of the `pending` servers that already exist in a cell, even as deleted servers.
 
-    Such a server should no longer have a build request. Only old build requests are checked.
+    Normally a server with a build request is in no cell, but a restored API database can break this rule. Only servers
+    with old build requests are looked up.
     """
     old = [uuid for uuid, request in pending.items() if request.server.created_at < clock.after(-_OLD_REQUEST_AGE_S)]
     placed: dict[str, tuple[Selection, ...]] = {}
@@ -330,10 +334,10 @@ def _insert_failed(
 
 
 def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[Selection, ...]]) -> set[str]:
-    """Set the cell of each server in its mapping, and delete its build request.
+    """Write each server's selected cell into its instance mapping, and delete its build request.
 
-    Returns the servers that are mapped to the selected cell now. The others were deleted, or another conductor has
-    mapped them to another cell.
+    Returns the servers that are now mapped to their selected cell. A server is missing from the result if it was
+    deleted, or if another conductor mapped it to a different cell.
     """
     uuids = run.params.servers
     mapped: set[str] = set()
@@ -358,7 +362,7 @@ def _map_to_cells(api: ApiContext, run: BootRun, selections: Mapping[str, tuple[
 def _remove_unmapped(
     api: ApiContext, run: BootRun, selections: Mapping[str, tuple[Selection, ...]], mapped: set[str]
 ) -> None:
-    """Delete the servers from their selected cells if the API database does not map them to those cells."""
+    """Delete each server's rows from its selected cell if its instance mapping does not name that cell."""
     for uuid in run.params.servers:
         if uuid not in mapped:
             _remove_from_cell(api, run, _get_cell(selections.get(uuid)), uuid)

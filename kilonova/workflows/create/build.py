@@ -54,10 +54,10 @@ def build() -> Workflow[Build, BuildState]:
 
 @declare
 def build_with_accelerators() -> Workflow[Build, BuildState]:
-    """Build a server whose flavor has a device profile, and bind its accelerators.
+    """Build a server that needs accelerators (its flavor has a device profile), and bind the accelerators.
 
-    This is a separate workflow because running workflows store their position as a step index, so adding a step to
-    `build` would break them.
+    This is separate from the workflow `build`. Running workflows store their position as a step index, so adding a step
+    to `build` would break builds that are in progress during an upgrade.
     """
     return _build_workflow(
         "build_with_accelerators",

@@ -149,9 +149,10 @@ def _get_used_ids(run: BuildRun) -> set[str | None]:
 
 
 def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
-    """Detach the volumes, and delete the volumes that the build created.
+    """Roll back a build attempt: detach the server's volumes, and delete the volumes that the attempt created.
 
-    Volumes that the API request created remain for the next host, because the build could not create them again.
+    Volumes created earlier by the API request are kept for the attempt on the next host, because the build cannot
+    recreate them.
     """
     volume_devices = block_device_volumes.select_volume_devices(
         block_devices.list_for_server(api.cells.database(run.database), run.subject)
@@ -175,9 +176,10 @@ def undo_devices(api: ApiContext, run: BuildRun) -> Done[BuildState]:
 
 
 def release_volumes(api: ApiContext, run: BuildRun) -> Write:
-    """Release volumes after the last build attempt has failed.
+    """Release a server's volumes after its last build attempt has failed.
 
-    This covers the volumes that the API request reserved or created, and those that an undo could not delete.
+    This covers the volumes that the API request reserved or created. It also covers volumes that the rollback of an
+    attempt failed to delete.
     """
     database = api.cells.database(run.database)
     server = servers.get(database, run.subject, deleted=True) if run.params.has_volumes else None

@@ -58,10 +58,10 @@ def release(api: ApiContext, run: AnyRun, host: str) -> None:
 
 
 def store_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
-    """Record for `kilonova explain` that a failed build had a host rejected by its server group's policy, if so.
+    """If a server group's policy rejected a host of a failed build, record that for `kilonova explain`.
 
-    It is stored as a scheduling decision record. Errors are logged and ignored. A retry stores the record twice, which
-    is harmless.
+    The record is stored with the scheduler's decisions. Errors are logged and ignored. A retry stores the record twice,
+    which is harmless.
     """
     if _FORBIDDEN_HOSTS not in run.notes or failure.code == "cancelled" or not api.settings.decisions_kept:
         return

@@ -78,10 +78,12 @@ class CommandOutbox:
     def open(
         self, workflow: tuple[str, str], host: str, id_: str, row: Call[Any, Any], request: Any, ctx: Context
     ) -> bool:
-        """Send a command to a host's agent, or queue it. Returns False if the host never had an agent.
+        """Send a workflow's command to a host's compute agent, or queue it if the agent has too many in flight.
 
-        row: the RPC method. A pending command with the same id is replaced if its request differs, as it does after the
-        workflow has changed owners.
+        Returns False if the host never had an agent. A pending command with the same id but a different request is
+        replaced; that happens after the workflow has changed owners.
+
+        row: the RPC method.
         """
         address = self._find_agent(host)
         if address is None:

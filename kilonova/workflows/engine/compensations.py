@@ -50,9 +50,10 @@ class Compensations:
     def begin(self, run: ActiveRun, *, fenced: bool) -> None:
         """Run or queue the cleanup callbacks that a workflow step registered before an error interrupted it.
 
-        Callbacks that wait for the workflow's end are always queued; they are harmless if this conductor continues the
-        workflow. The others run now, but only if `fenced`, which means that another conductor has taken the workflow
-        over.
+        Callbacks registered for the end of the workflow are always queued. They are harmless if this conductor
+        continues the workflow. All other callbacks run now, but only if `fenced` is true.
+
+        fenced: whether another conductor has taken the workflow over.
         """
         for compensation in run.compensations:
             pending = _PendingCompensation(run, compensation)

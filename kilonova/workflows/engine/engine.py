@@ -379,7 +379,7 @@ class Engine:
         return run
 
     def _hand_to_owner(self, entry: Entry, journal: sql.Journal) -> None:
-        """Drop a workflow that could not be claimed, and notify the conductor that owns it, if any."""
+        """Forget a workflow that this conductor failed to take over, and notify the owning conductor, if any."""
         self._drop(entry)
         with journal.database.read() as connection:
             row = journal.load(connection, entry.id)

@@ -23,7 +23,10 @@ LOG = logging.getLogger(__name__)
 
 
 class WriteFailed(Exception):
-    """A workflow step's SQL, or the update of its action records, raised `cause`, and was rolled back."""
+    """A workflow step's database write failed with the exception `cause`, and was rolled back.
+
+    The write was the step's own SQL, or the update of the server's instance action records.
+    """
 
     def __init__(self, cause: Exception) -> None:
         super().__init__(str(cause))
@@ -107,9 +110,9 @@ def reload(journal: sql.Journal, entry: Entry, new_run: Callable[[sql.Row], Acti
 
 
 def read_entry(row: sql.Row, plans: Mapping[str, Plan]) -> tuple[Plan, Checkpoint] | None:
-    """Return the step list (plan) and the stored progress (checkpoint) for a workflow's database row.
+    """Return a workflow's list of steps and its stored progress, given the workflow's database row.
 
-    Logs an error and returns None if only another release can run the workflow.
+    Logs an error and returns None if this release of Kilonova cannot run the workflow.
     """
     try:
         log = state_machine.decode(row.log)
@@ -157,7 +160,10 @@ def _execute(write: Write | None, connection: Connection) -> None:
 
 
 def _publish_end(journal: sql.Journal, connection: Connection, run: ActiveRun) -> list[sql.WorkflowSummary]:
-    """Notify the other unfinished workflows on the same object (usually a server) of this one's end; return them."""
+    """Notify the other unfinished workflows of the same server (or other object) that this workflow has ended.
+
+    Returns the notified workflows.
+    """
     others = [live for live in sql.list_live(connection, journal.tables, run.subject) if live.id != run.id]
     if others:
         sql.add_event(connection, journal.tables, run.subject, ENDED, run.id, {"state": run.checkpoint.state})

@@ -37,13 +37,10 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
 class Log(msgspec.Struct, frozen=True, omit_defaults=True):
     """The details of a workflow's progress, stored as JSON in its database row.
 
-    since: the start of the current step or undo, in milliseconds since 1970; 0 before the first step. outputs: for each
-    finished step, the fields of the workflow's state that it has set.
-
-    back: the rollback in progress, if any. end: the workflow's outcome, set when only its final failure handler is left
-    to run.
-
-    timeline: the timings of past tries of steps. activity: the timing data of the current try.
+    since: when the current step or undo began, in milliseconds since 1970; 0 before the first step. outputs: for each
+    finished step, the values that it stored in the workflow's state. back: the rollback in progress, if any. end: the
+    workflow's outcome; None until only its final failure handler is left to run. timeline: the timings of earlier tries
+    of steps. activity: the timings of the current try.
     """
 
     attempt: int = 1
@@ -95,8 +92,9 @@ class Checkpoint(msgspec.Struct, frozen=True):
 class Plan:
     """A workflow as a flat list of steps.
 
-    group: the indexes of the steps that can be retried with another candidate, such as an alternate host; empty if
-    there are none. last_return: the index of the step that is the point of no return: later failures undo nothing.
+    group: the indexes of the steps that are retried together on an alternate host (or other candidate); empty if there
+    are none. last_return: the index of the step that is the point of no return. A failure after that step undoes
+    nothing.
     """
 
     workflow: Workflow[Any, Any]
@@ -213,7 +211,10 @@ def needs_candidate(checkpoint: Checkpoint) -> bool:
 
 
 def start_next_attempt(plan: Plan, checkpoint: Checkpoint, now: int) -> Checkpoint:
-    """Return the checkpoint that restarts a workflow's retriable steps on the next alternate, without old outputs."""
+    """Return a workflow's progress (checkpoint) at the start of its attempt on the next alternate host.
+
+    The retried steps run again from the first, and their results from the failed attempt are dropped.
+    """
     inner = {plan.steps[index].name for index in plan.group}
     outputs = {name: value for name, value in checkpoint.log.outputs.items() if name not in inner}
     log = msgspec.structs.replace(
@@ -299,9 +300,9 @@ def _advance_log(checkpoint: Checkpoint, name: str, result: str, now: int, **cha
 
 
 def _skip_empty_undos(plan: Plan, checkpoint: Checkpoint) -> Checkpoint:
-    """Return the checkpoint with the rollback advanced past the steps that have no undo.
+    """Return a workflow's progress (checkpoint) with its rollback advanced past the steps that have no undo.
 
-    When no step is left to undo, the failure handler or the attempt with the next candidate comes next.
+    If no step is left to undo, the workflow continues with its failure handler, or with the next alternate host.
     """
     back = checkpoint.log.back or Rollback(0)
     step = checkpoint.step

@@ -211,7 +211,7 @@ class Run(Protocol[Params_co, State_co]):
     def failure(self) -> Failure | None: ...
     @property
     def events(self) -> Sequence[DeliveredEvent]:
-        """The delivered, unconsumed events, oldest first. A finished step consumes the events that it waited for."""
+        """The events that were delivered to this workflow and that no finished step has waited for, oldest first."""
         ...
 
     def event(self, name: str, key: str = "") -> DeliveredEvent | None:
@@ -237,7 +237,10 @@ class Run(Protocol[Params_co, State_co]):
         ...
 
     def ticket(self, host: str) -> CommandId:
-        """Return the id of this step's agent command. It stays the same until the step or its undo is retried."""
+        """Return the id for the command that this workflow step sends to the host's compute agent.
+
+        The id stays the same until the step or its undo is retried.
+        """
         ...
 
     def open_command(self, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:

@@ -95,7 +95,7 @@ def _call_step(services: EngineServices, run: ActiveRun, step: Step[Any, Any]) -
 
 
 def fail_at_start(run: ActiveRun, error: Exception) -> Checkpoint:
-    """Return a failed checkpoint for a new workflow whose instance action could not be recorded."""
+    """Return the progress (checkpoint) that fails a new workflow because recording its instance action failed."""
     step = run.plan.steps[0]
     return state_machine.fail_step(
         run.plan, state_machine.start(run.checkpoint, now_ms()), _to_failure(error, step), now_ms()
@@ -126,7 +126,10 @@ def _handle_outcome(services: EngineServices, run: ActiveRun, step: Step[Any, An
 def _try_at_once(
     services: EngineServices, run: ActiveRun, step: Step[Any, Any], checkpoint: Checkpoint
 ) -> Done[Any] | None:
-    """Try the next step's shortcut, which saves a commit. Returns its outcome, or None to run the step normally."""
+    """Try to complete the next workflow step in the current transaction, with the step's `at_once` function.
+
+    This saves a commit. Returns the step's outcome, or None if the step must run normally.
+    """
     if step.at_once is None:
         return None
     before = run.checkpoint

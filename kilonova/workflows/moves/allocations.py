@@ -1,4 +1,7 @@
-"""Placement allocations during a move: the migration holds those on the source, the server those on the destination."""
+"""Placement allocations during a migration, resize or evacuation.
+
+The migration record is the consumer of the source host's allocations. The server is the consumer of the destination's.
+"""
 
 from __future__ import annotations
 

@@ -71,9 +71,9 @@ def _read_batch(api: ApiContext, run: BatchRun) -> Batch:
 
 
 def announce(api: ApiContext, run: BatchRun) -> Outcome[NoState]:
-    """Notify the scheduler and the agent of the host's status.
+    """Notify the scheduler and the host's agent of whether the host is enabled, before a batch of migrations.
 
-    If servers are to move onto the host, wait until Placement no longer marks it as disabled.
+    If servers are to migrate onto the host, wait until Placement no longer marks the host as disabled.
     """
     batch = _read_batch(api, run)
     if not run.expired:
@@ -132,9 +132,9 @@ def _has_incoming_servers(api: ApiContext, run: BatchRun, batch: Batch) -> bool:
 
 
 def _check_member(api: ApiContext, run: BatchRun, batch: Batch, member: Member, server: Server | None) -> Member:
-    """Check whether a waiting server of a batch move can move now, and return its updated batch entry.
+    """Check whether a waiting server in a batch of migrations can migrate now; return its updated `member` record.
 
-    The server is ready to move if the entry's status is "waiting" and its `reason` is None.
+    The server is ready if the returned record has the status "waiting" and its `reason` is None.
     """
     kind = KINDS[batch.kind]
     if server is None or server.host is None or (server.host == batch.host) == kind.inwards:
@@ -155,7 +155,10 @@ def _mark_busy(member: Member, reason: str) -> Member:
 
 
 def _refresh_member(api: ApiContext, run: BatchRun, member: Member, server: Server | None) -> Member:
-    """Return a server's batch entry, updated from its migration's status. Confirms a finished cold migration."""
+    """Return a server's record in a batch of migrations (`member`), updated from its migration's status.
+
+    A cold migration that has finished is also confirmed.
+    """
     with api.cells.database(run.database).read() as connection:
         migration = migrations.get(connection, member.migration or "")
     if server is None or migration is None:
@@ -197,9 +200,9 @@ def _store(
 def _start_move(
     api: ApiContext, run: BatchRun, connection: Connection, batch: Batch, member: Member, server: Server
 ) -> Member:
-    """Start moving one server of a batch, and return its updated batch entry (`member`).
+    """Start migrating one server of a batch, and return the server's updated record in the batch (`member`).
 
-    The move is postponed if the server has changed since it was checked.
+    The migration is postponed if the server has changed since `_check_member` found it ready.
     """
     kind, ctx = KINDS[batch.kind], _create_context(run)
     method = kind.ways[server.vm_state]
@@ -222,7 +225,7 @@ def _create_context(run: BatchRun) -> Context:
 
 
 def on_end(_api: ApiContext, run: BatchRun, failure: Failure | None = None) -> Write:
-    """Mark the batch as done, cancelled or failed. Servers whose move has not started stay on their host."""
+    """Mark a batch of migrations as done, cancelled or failed. Servers not yet started stay on their host."""
 
     def write(connection: Connection) -> None:
         batch = move_batches.read(connection, run.subject, lock=True)

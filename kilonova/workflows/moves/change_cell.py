@@ -57,9 +57,9 @@ def freeze(api: ApiContext, run: CellRun) -> Done[NoState]:
 
 
 def copy(api: ApiContext, run: CellRun) -> None:
-    """Copy the server's rows into the new cell, replacing an older copy.
+    """Copy the server's database rows into its new cell, replacing an older copy there.
 
-    A server's version only increases, across all cells, so it identifies the newer copy.
+    The server's version number tells which copy is newer, because it only increases, even across cells.
     """
     run.on_fenced(partial(delete_unmapped, api, run.params.cell, run.subject), at_end=True)
     with api.cells.database(run.database).read() as connection:
@@ -74,9 +74,9 @@ def copy(api: ApiContext, run: CellRun) -> None:
 
 
 def map_server(api: ApiContext, run: CellRun) -> None:
-    """Write the new cell into the instance mapping, at most once.
+    """Write the server's new cell into its instance mapping, at most once.
 
-    A revert may move the server back before this step is retried, and the retry must then change nothing.
+    A retry of this step must change nothing, because a resize revert may have moved the server back in the meantime.
     """
     mapping = build_requests.get_mapping(api.cells.api, run.subject)
     server = servers.get(api.cells.database(run.database), run.subject)
@@ -90,7 +90,10 @@ def map_server(api: ApiContext, run: CellRun) -> None:
 
 
 def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Write:
-    """Delete the server's rows from the cell that it is not mapped to, and start any queued user deletion."""
+    """Delete the server's rows from the cell that its instance mapping does not name.
+
+    If the user asked to delete the server during the change of cells, that deletion starts now.
+    """
     mapping = build_requests.get_mapping(api.cells.api, run.subject)
     moved = mapping is not None and mapping.cell_uuid != run.database
     if mapping is not None and not moved:
@@ -111,7 +114,7 @@ def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Wr
 
 
 def on_failed(api: ApiContext, run: CellRun, _failure: Failure) -> Write:
-    """Clear the task_state after a failure before the rows were frozen. They stay in their cell."""
+    """Clear the task_state when moving a server's rows to another cell fails early. The rows stay in their cell."""
     return change_unless_overridden(api, run, {"task_state": None})
 
 

@@ -1,4 +1,4 @@
-"""The step `connect` of a move: gives the destination access to the server's shares, volumes and ports.
+"""The step `connect` of a migration or resize: gives the destination access to shares, volumes and ports.
 
 Volumes get a second attachment, so that they stay reserved for the server whichever of the two is deleted later.
 """
@@ -58,7 +58,7 @@ def disconnect(api: ApiContext, run: MoveRun) -> None:
 
 
 def build_destination_server(api: ApiContext, run: MoveRun) -> Server:
-    """Return the server as it will be after the move: with the destination's host, flavor and port resources."""
+    """Return the server as it will be after migration: with the destination's host, flavor and port resources."""
     server, destination = get_server(api, run), get_destination(run)
     vifs = [_set_resources(vif, destination.ports.get(vif["id"], {})) for vif in server.network_info]
     return replace(server, network_info=vifs, **destination.columns)
@@ -88,9 +88,10 @@ def _attach(api: ApiContext, run: MoveRun, server: Server, device: BlockDevice) 
 
 
 def _get_destination_shares(api: ApiContext, run: MoveRun) -> tuple[ServerShare, ...]:
-    """Return the server's shares with the access rules that the destination needs.
+    """Return a migrating server's Manila shares, with the access rules that the destination host needs.
 
-    NFS grants access to a host's address. CEPHFS grants it to a user, which moves with the server.
+    An NFS rule names a host's address, so it changes. A CEPHFS rule names a user that belongs to the server, so it
+    stays the same.
     """
     shares, host = run.state.source_shares, get_destination_host(run)
     if shares and host and _SHARE_ADDRESS not in run.notes:
@@ -104,7 +105,10 @@ def _get_destination_shares(api: ApiContext, run: MoveRun) -> tuple[ServerShare,
 def revoke_shares(
     api: ApiContext, run: MoveRun, shares: tuple[ServerShare, ...], kept: tuple[ServerShare, ...]
 ) -> None:
-    """Start revoking a host's access to shares, except for the access rules in `kept`, which the move still needs."""
+    """Start revoking a host's access to a migrating server's Manila shares.
+
+    kept: the access rules to leave in place, because they are still needed.
+    """
     for share in shares:
         if share not in kept:
             share_access.revoke(api, api.cells.database(run.database), share)

@@ -102,9 +102,9 @@ _SWITCH_OFF = command(guest_power, build=_build_power_off_request, host=get_sour
 
 
 def fence(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Wait until the source's agent has powered the guest off, or has stopped sending heartbeats.
+    """Wait until the old host's agent has powered off the guest to be evacuated, or has stopped its heartbeats.
 
-    Raises CommandFailed if the agent fails to power it off.
+    Raises CommandFailed if the agent fails to power the guest off.
     """
     agent = hosts.get_agent_uncached(api, get_source_host(run) or "")
     outcome = _SWITCH_OFF(api, run) if agent is not None and agent.alive else None
@@ -136,7 +136,10 @@ def on_done(api: ApiContext, run: MoveRun, failure: Failure | None = None) -> Wr
 
 
 def on_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Finish an evacuation that failed after the host switch. The server is in ERROR if its guest does not run."""
+    """Finish an evacuation that failed after the server was assigned to its new host in the database.
+
+    The server is set to ERROR if its guest is not running.
+    """
     finish_on_destination.try_once(api, run, release)
     return on_done(api, run, failure)
 

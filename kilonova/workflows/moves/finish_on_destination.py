@@ -1,7 +1,7 @@
-"""The steps of a move that start the guest at the destination and switch the server to that host.
+"""The migration steps that start the guest on the destination and assign the server to that host.
 
-The guest starts paused, and runs only after the step `switch`. So two guests of a server never run at once, even if a
-destination becomes unreachable and the next one is tried.
+The guest starts paused. It is unpaused only after the step `switch` has written the new host to the database. So a
+server never has two running guests, even if a destination becomes unreachable and the next one is tried.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def get_destination_disks(run: MoveRun) -> tuple[Disk, ...]:
 
 
 def build_destination_guest(api: ApiContext, run: MoveRun) -> GuestSpec:
-    """Return the guest with the flavor and the connections that it has at the destination."""
+    """Return a migrating guest's spec with the flavor, volume connections and ports that it has on the destination."""
     extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
     extra = msgspec.structs.replace(extra, pci_requests=get_destination(run).pci_requests)
     password = api.passwords.open(run.params.sealed_password) if run.params.sealed_password else None
@@ -118,9 +118,9 @@ def _get_awaited_vifs(run: MoveRun) -> tuple[dict[str, Any], ...]:
 
 
 def switch(api: ApiContext, run: MoveRun) -> Done[MoveState]:
-    """Write the destination host into the server's database rows.
+    """Write the destination host of a migration into the server's database rows.
 
-    Fails with Cancelled if a later action on the server has overridden the move.
+    Raises Cancelled if a later action on the server has superseded the migration.
     """
 
     def write(connection: Connection) -> None:
@@ -169,9 +169,9 @@ def disconnect_source(api: ApiContext, run: MoveRun) -> None:
 
 
 def get_final_state(run: MoveRun, failure: Failure | None = None) -> dict[str, Any]:
-    """Return the server's vm_state and power_state at the end of a move.
+    """Return the server's vm_state and power_state at the end of a migration, resize or evacuation.
 
-    failure: the failure of a step after `switch`, if any.
+    failure: the failure, if any, that occurred after the server was assigned to the destination host.
     """
     if failure is not None and failure.step == RUN.name:
         return {"vm_state": states.ERROR}
@@ -181,10 +181,12 @@ def get_final_state(run: MoveRun, failure: Failure | None = None) -> dict[str, A
 
 
 def end_task(api: ApiContext, run: AnyRun, values: dict[str, Any], *more: Write) -> Write:
-    """Return the SQL callback that ends a move: it stores `values` in the server and clears its task_state.
+    """Return the SQL callback that ends a migration: it stores `values` in the server and clears its task_state.
 
-    If a later action has overridden the move, the values are still stored, but that action keeps its task_state. more:
-    further callbacks for the same transaction.
+    If a later action on the server has superseded the migration, `values` are still stored, but the task_state is left
+    unchanged.
+
+    more: further SQL callbacks for the same transaction.
     """
 
     def write(connection: Connection) -> None:

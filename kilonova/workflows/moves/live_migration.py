@@ -1,7 +1,7 @@
 """Workflow `live_migration`, in the server's cell: moves a running guest to another host.
 
-It has no point of no return (`last_return`), because the hypervisors decide when the guest switches hosts. Each undo
-function cleans up whichever host does not have the guest (see `live_migration_steps`).
+The hypervisors decide when the guest switches hosts, so no fixed step is the point of no return. After a failure, each
+undo function cleans up the host that does not have the guest (see `live_migration_steps`).
 """
 
 from __future__ import annotations

@@ -50,10 +50,10 @@ def connect(api: ApiContext, run: MoveRun) -> Done[MoveState]:
 
 
 def announce(api: ApiContext, run: MoveRun) -> None:
-    """Set `migrating_to` to the destination host in the binding profile of each port that lacks it.
+    """Set `migrating_to` to the destination host in the binding profile of each port that lacks this key.
 
-    For OVN ports this is delayed until the hypervisors' checks have passed, because Neutron shows them as DOWN if the
-    key is removed again.
+    For OVN ports, this waits until the hypervisors' pre-migration checks have passed. The reason is that Neutron shows
+    an OVN port as DOWN if a rollback removes the key again.
     """
     for port in api.network.list_ports(id=[vif["id"] for vif in run.state.vifs], device_id=run.subject):
         with suppress(PortNotFound):

@@ -234,7 +234,7 @@ def _build_stop_original_request(_api: ApiContext, run: MoveRun, ticket: Command
 
 
 def restart_source(version: Version, api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Restore the guest at the source to its state before the move. If that fails, set the server to ERROR."""
+    """Restore the source host's guest to its state before the resize or revert. On failure, set the server to ERROR."""
 
     def request(api: ApiContext, run: MoveRun, ticket: CommandId) -> ActivateGuestVersion:
         guest = guest_spec.build_stored_guest(api, run) if get_server(api, run).power_state == states.RUNNING else None
@@ -307,7 +307,10 @@ def on_revert_done(api: ApiContext, run: MoveRun, failure: Failure | None = None
 
 
 def on_revert_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Finish a revert that failed after the host switch. The server is in ERROR if the original guest does not run."""
+    """Finish a resize revert that failed after the server was assigned back to its original host.
+
+    The server is set to ERROR if the original guest is not running.
+    """
     agent_commands.send_once(api, run, guest_discard, _build_discard_old_request, get_source_host(run))
     finish_on_destination.try_once(api, run, release_copy)
     return on_revert_done(api, run, failure)

@@ -1,4 +1,4 @@
-"""The steps of a move that describe its source, and find and claim its destination."""
+"""The first steps of a migration, resize or evacuation: record the source, then find and claim a destination."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from kilonova.workflows.steps.request_guard import require_response
 
 
 def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
-    """Wait for the server's earlier workflows, then record its current location as the source of the move."""
+    """Wait for the server's earlier workflows, then record its current host as the source of the migration."""
     waiting = wait_for_all_others(api, run)
     if isinstance(waiting, Parked):
         return waiting
@@ -85,7 +85,10 @@ def unschedule(api: ApiContext, run: MoveRun) -> None:
 
 
 def claim(api: ApiContext, run: MoveRun) -> Done[MoveState]:
-    """Check this attempt's destination against the server group's policy; claim it if the scheduler has not."""
+    """Check a migration's destination host against the server group's policy, and claim it in Placement.
+
+    The claim is skipped if the scheduler has already made it.
+    """
     selection, group = get_selection(run), run.state.group
     if run.attempt > 1:
         set_group_hosts(api, group, run.subject, get_source(run).host)

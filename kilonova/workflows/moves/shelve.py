@@ -128,7 +128,10 @@ _RUN = agent_commands.build_command_step(
 
 
 def undo_stop(api: ApiContext, run: ShelveRun) -> Outcome[ShelveState]:
-    """Restart the guest if it was running. A paused or suspended guest lost its memory, so its server is stopped."""
+    """Roll back the power-off of a failed shelve: restart the guest if it was running.
+
+    A paused or suspended guest has lost its memory, so its server is marked as stopped instead.
+    """
     if get_server(api, run).power_state == states.RUNNING:
         return _RUN(api, run)
     stopped = {"vm_state": states.STOPPED, "power_state": states.SHUTDOWN}
@@ -183,7 +186,10 @@ def on_offload_done(api: ApiContext, run: MoveRun) -> Write:
 
 
 def on_offload_error(api: ApiContext, run: MoveRun, _failure: Failure) -> Write:
-    """Set the server to SHELVED_OFFLOADED despite a failed cleanup of its former host, which is tried once more."""
+    """Set the server to SHELVED_OFFLOADED although releasing its resources on its former host failed.
+
+    The release is tried once more.
+    """
     agent_commands.send_once(api, run, guest_destroy, _build_destroy_request, get_source_host(run))
     finish_on_destination.try_once(api, run, release)
     return on_offload_done(api, run)

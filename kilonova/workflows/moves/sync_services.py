@@ -1,6 +1,7 @@
-"""Synchronizes ports, volumes, allocations and server groups with a server's row after a move or a failed move.
+"""Updates ports, volumes, allocations and server groups to match a server's database row after a migration.
 
-The same functions finish a move, undo it, and repair changes that a conductor made after losing the workflow.
+The same functions complete a successful migration and roll back a failed one. They also repair the changes that a
+stalled conductor made after another conductor took its workflow over.
 """
 
 from __future__ import annotations
@@ -114,10 +115,11 @@ def _sync_all(api: ApiContext, run: MoveRun, earlier: MoveState) -> None:
 
 
 def _get_needed_allocations(api: ApiContext, server: Server, known: Iterable[Location | None]) -> Mapping[str, Any]:
-    """Return the Placement allocations to assign to the server, or an empty mapping if they need no change.
+    """Return the Placement allocations that a server needs after a migration; empty if they need no change.
 
-    known: the move's source and destination, with their allocations. If the server is at neither, a periodic reconciler
-    claims its resources later.
+    If the server is on neither the source nor the destination, a periodic reconciler claims its resources later.
+
+    known: the migration's source and destination, with their allocations.
     """
     if server.deleted or server.host is None:
         return {server.uuid: {}}

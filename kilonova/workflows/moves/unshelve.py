@@ -133,9 +133,9 @@ def on_unshelve_done(api: ApiContext, run: MoveRun) -> Write:
 
 
 def on_unshelve_error(api: ApiContext, run: MoveRun, failure: Failure) -> Write:
-    """Finish an unshelve that failed after the host switch.
+    """Finish an unshelve that failed after the server was assigned to its new host in the database.
 
-    If the guest does not run, the server is set to ERROR and keeps its image.
+    If the guest is not running, the server is set to ERROR and keeps its shelved image.
     """
     if failure.step == RUN.name:
         finish_on_destination.try_once(api, run, finish_on_destination.disconnect_source)
@@ -160,7 +160,10 @@ def on_start_done(api: ApiContext, run: AnyRun) -> Write:
 
 
 def on_start_error(api: ApiContext, run: AnyRun, _failure: Failure) -> Write:
-    """Set the server to ACTIVE although deleting its image has failed. If a last try fails too, the image remains."""
+    """Set an unshelved server to ACTIVE although deleting its shelved image failed.
+
+    The deletion is tried once more. If that fails too, the image remains.
+    """
     with suppress(Unavailable):
         _delete_image(api, run)
     return on_start_done(api, run)

@@ -115,7 +115,10 @@ def fail(_run: AnyRun, _host: str) -> Outcome[Any]:
 
 
 def leave_guest(run: AnyRun, host: str) -> Outcome[Any]:
-    """Finish the step, leaving the guest on its host until the agent returns. For use as `on_agent_down`."""
+    """Finish a workflow step although the agent is down, leaving the guest on its host until the agent returns.
+
+    For use as the `on_agent_down` callback.
+    """
     LOG.warning("The guest of server %s stays on host %s until the agent there returns", run.subject, host)
     return Done()
 

@@ -74,9 +74,9 @@ def with_root_image(guest: GuestSpec, image: Image) -> GuestSpec:
 
 
 def refresh_connections(api: ApiContext, run: AnyRun) -> None:
-    """Read the current connections of the server's ports, volumes, accelerators and shares, once per workflow.
+    """Fetch the current port bindings, volume connection_info, accelerators and shares of a workflow's server.
 
-    Raises AttachmentNotFound, AcceleratorsMissing and Unavailable.
+    They are fetched once per workflow. Raises AttachmentNotFound, AcceleratorsMissing or Unavailable.
     """
     if _NOTE in run.notes:
         return
@@ -127,9 +127,9 @@ def build_current_guest(api: ApiContext, run: AnyRun, password: str | None = Non
 
 
 def build_stored_guest(api: ApiContext, run: AnyRun) -> GuestSpec:
-    """Return the guest with the stored connections of its last start.
+    """Return a guest's spec with the port bindings and volume connection_info stored at its last start.
 
-    With these it can be restarted while other services are unreachable.
+    With this spec, the guest can be restarted while Neutron or Cinder is unreachable.
     """
     server = get_server(api, run)
     extra = servers.get_extras(api.cells.database(run.database), [run.subject]).get(run.subject, ServerExtra())
@@ -139,7 +139,7 @@ def build_stored_guest(api: ApiContext, run: AnyRun) -> GuestSpec:
 
 
 def get_stored_disks(api: ApiContext, run: AnyRun) -> tuple[Disk, ...]:
-    """Return the guest's disks with the stored connections of its last start, which are needed to destroy it."""
+    """Return a guest's disks with the volume connection_info stored at its last start, for destroying the guest."""
     mapped = block_devices.list_for_server(api.cells.database(run.database), run.subject)
     return tuple(disks.to_disk(device) for device in mapped)
 

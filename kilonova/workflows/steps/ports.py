@@ -149,11 +149,11 @@ def release(
     *,
     building: Sequence[dict[str, Any]] = (),
 ) -> None:
-    """Delete the ports that were created for a server, and unbind its other ports.
+    """Delete the Neutron ports that were created for a server, and unbind the server's other ports.
 
     given: ids of the ports that the user supplied. made: ids of the ports that the database records as created for the
-    server; they count even if their profile or device has changed since. building: the requested interfaces, if the
-    server's build has not finished.
+    server. These count as created even if their binding profile or device has changed since. building: the requested
+    interfaces, if the server's build has not finished.
     """
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server)}
     unlisted = [port for port in made if port not in ports]

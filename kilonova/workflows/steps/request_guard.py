@@ -1,4 +1,4 @@
-"""Fails a workflow if the API request that started it got no response from another service that it called.
+"""Fails a workflow if its API request called another OpenStack service and got no response.
 
 The check wraps the workflow's first step. See `compute.crash_safe_call`.
 """

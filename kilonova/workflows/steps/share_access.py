@@ -1,9 +1,9 @@
 """Management of the access rules by which the shared file system service (Manila) lets hosts mount shares.
 
-NFS identifies hosts by address, so all servers of a host use one rule; with CEPHFS each server has its own.
+NFS identifies hosts by address, so all servers of a host use one rule. With CEPHFS each server has its own.
 
-Before a server uses a rule, the rule is recorded in the database (`access_to` of the share). Each poll of a revocation
-reads the rule and then these records, and grants access again if another server has attached the share concurrently.
+Before a server uses a rule, that use is recorded in the database (`access_to` of the share). A revocation checks these
+records each time it polls Manila. If another server has attached the share in the meantime, access is granted again.
 """
 
 from __future__ import annotations
@@ -88,10 +88,10 @@ def revoke(api: ApiContext, database: Database, share: ServerShare) -> bool:
 
 
 def release(api: ApiContext, database: Database, server: str) -> None:
-    """Start revoking the access to all shares of a server that is being deleted.
+    """Start revoking the access to all Manila shares of a server that is being deleted.
 
-    The shares' rows remain until `conductor.reconcilers.shares` finds the access revoked, so that a server can be
-    deleted while the service is unreachable.
+    The server's deletion does not wait, so it also works while Manila is unreachable. The shares' database rows remain
+    until `conductor.reconcilers.shares` finds the access revoked.
     """
     for share in rows.list_for_server(database, server):
         try:

@@ -1,7 +1,7 @@
 """The table that maps flavor extra specs and image properties to domain XML.
 
-The driver reads them only through these rows, so every value is validated. `docs/reference/guest-hardware.md` is
-generated from the table.
+The libvirt driver reads extra specs and image properties only through this table, so every value is validated.
+`docs/reference/guest-hardware.md` is generated from the table.
 """
 
 from __future__ import annotations

@@ -111,9 +111,10 @@ def _find_free_slot(drive: Drive, bus: str, taken: Collection[str]) -> int:
 
 
 def _get_naming_key(drive: Drive) -> tuple[bool, bool, bool, int]:
-    """Return the sort key that decides the order in which drives get target names.
+    """Return the sort key for the order in which a guest's disks get device names (vda, vdb, …).
 
-    A rescue disk is first, unless it has an explicit bus: then the guest's own disks keep their names.
+    A rescue disk normally comes first. If it has an explicit bus it does not, so the guest's own disks keep their
+    names.
     """
     leads, named = drive.role == "rescue" and not drive.disk.bus, _get_requested_slot(drive)
     return not leads, drive.role != "root", named is None, named or 0

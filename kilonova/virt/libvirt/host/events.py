@@ -68,7 +68,7 @@ class Watcher:
         threads.start(f"libvirt-watch-{self._host.name}", lambda: self._loop(changed))
 
     def close(self) -> None:
-        """Stop watching."""
+        """Stop watching the host's guests for power state changes."""
         self._closed = True
         self._wake.set()
 

@@ -22,7 +22,10 @@ def get_guest(host: Hypervisor, server: str) -> GuestState:
 
 
 def list_guests(host: Hypervisor) -> Sequence[GuestState]:
-    """List the guests of a host. Files without a domain are listed as a NOSTATE guest, so they get cleaned up."""
+    """List the guests of a host.
+
+    A guest directory without a libvirt domain is listed as a guest in state NOSTATE, so that it gets cleaned up.
+    """
     by_server = {
         server: GuestState(server, "", states.NOSTATE) for server in sorted(orphans.list_servers_with_files(host))
     }
@@ -57,7 +60,8 @@ def list_dedicated_resources(host: Hypervisor) -> list[DedicatedResources]:
 def _read_specs(host: Hypervisor) -> dict[str, GuestSpec]:
     """Return the specs of the host's guests by server id.
 
-    The inactive guest of a resize (the original or the copy) is included under its directory name.
+    During a resize, a host may have both the original guest and its resized copy. The inactive one is keyed by its
+    directory name instead.
     """
     specs = {guest_record.spec.uuid: guest_record.spec for _, guest_record in domains.list_with_records(host)}
     for version in host.list_inactive_versions():

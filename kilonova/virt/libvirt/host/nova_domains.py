@@ -1,4 +1,7 @@
-"""Refuses to start the agent on a host with Nova guests, whose resources it would delete as orphans."""
+"""Refuses to start the compute agent on a host that has guests created by OpenStack Nova.
+
+The agent would otherwise delete the resources of those guests as orphans.
+"""
 
 from __future__ import annotations
 

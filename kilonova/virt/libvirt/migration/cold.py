@@ -129,9 +129,10 @@ def _rename_aside(host: Hypervisor, server: str) -> GuestDirectory:
 
 
 def _undefine(host: Hypervisor, server: str) -> None:
-    """Save a guest's domain XML in its directory and undefine the domain.
+    """Save a guest's domain XML in the guest's directory, and undefine the libvirt domain.
 
-    This makes room for the other guest of a resize, because libvirt allows only one domain per server.
+    A resize on one host has two guests, the original and the copy. libvirt allows only one domain per server, so one
+    guest must be undefined before the other is defined.
     """
     if (domain := domains.find(host, server)) is not None:
         with files.create_atomically(host.get_directory(server).domain_xml) as partial:

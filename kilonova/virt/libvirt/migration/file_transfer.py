@@ -32,7 +32,7 @@ class Origin(msgspec.Struct, frozen=True):
 
     @classmethod
     def for_guest(cls, host: Hypervisor, server: str) -> Origin:
-        """Describe a guest's directory on this host, so that another host can fetch its files."""
+        """Return the location of a guest's directory on this host, from which another host can fetch its files."""
         directory = host.get_directory(server)
         address = host.settings.migration_inbound_addr or host.settings.my_ip or host.address
         return cls(host.name, address.replace("%s", host.name), str(directory.path), directory.data_files)

@@ -91,10 +91,12 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
 
 
 def check(host: Hypervisor, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
-    """Check on the source that the prepared destination suits the guest, and return the live migration plan.
+    """Check on the source host that the prepared destination suits the guest; return the live migration plan.
 
-    offer: the destination's description of what it has prepared. block: whether to copy local disks. The hosts share
-    storage if the source can see the destination's migration state file. Raises CannotMigrate.
+    offer: the destination's description of what it has prepared. block: whether to copy local disks.
+
+    To detect shared storage, the source looks for a file that the destination has written for this migration. Raises
+    CannotMigrate if the destination is unsuitable.
     """
     domain, destination = _get_migratable_domain(host, server), msgspec.convert(offer, Destination)
     if destination.shared != (

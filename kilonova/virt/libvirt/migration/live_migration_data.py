@@ -36,7 +36,10 @@ class LocalDisk(msgspec.Struct, frozen=True):
 
 
 class Description(msgspec.Struct, frozen=True):
-    """The source's description of a migrating guest. cpu: its <cpu> XML, if that names a model."""
+    """The details of a guest that the source host of a live migration sends to the destination.
+
+    cpu: the guest's <cpu> XML element, if the element names a CPU model.
+    """
 
     origin: Origin
     disks: tuple[LocalDisk, ...]
@@ -46,12 +49,11 @@ class Description(msgspec.Struct, frozen=True):
 
 
 class Destination(msgspec.Struct, frozen=True):
-    """A live migration destination's data for the source: its address, and what it has prepared for the guest.
+    """The data that the destination host of a live migration sends to the source, such as its address.
 
-    kernel: its kernel's boot id, which shows whether both hosts are on one machine. shared: whether it can see the
-    source's disks. copied: the disks to copy to it.
-
-    domain: the domain XML that it would define for the guest, with its own tap devices, volumes, consoles and CPUs.
+    kernel: the destination's kernel boot id, which shows whether both hosts are on one machine. shared: whether the
+    destination can see the source's disks. copied: the disks that must be copied. domain: the guest's domain XML with
+    the destination's tap devices, volumes, consoles and CPUs.
     """
 
     host: str

@@ -15,9 +15,9 @@ from kilonova.virt.libvirt.storage import guest_files
 
 
 def save(host: Hypervisor, server: str) -> None:
-    """Move a stopped guest's TPM state from libvirt into the guest's directory.
+    """Move the emulated TPM state of a stopped guest from libvirt's directory into the guest's directory.
 
-    The state is discarded if this host does not own that directory.
+    The state is discarded instead if this host does not own the guest's directory (on shared storage).
     """
     live, directory = host.tpm_path / server, host.get_directory(server)
     if live.exists() and directory.owner == host.name and not directory.tpm.exists():

@@ -73,7 +73,10 @@ class AttachedVolume:
         domains.write_record(self.domain, replace(record, spec=replace(record.spec, disks=disks)))
 
     def check_not_suspended(self) -> None:
-        """Raise GuestUnharmed if the guest is suspended: its saved state refers to the current source."""
+        """Raise GuestUnharmed if the guest is suspended.
+
+        A suspended guest's saved state refers to the volume's current file or device, which therefore must not change.
+        """
         if self.domain.hasManagedSaveImage():
             raise GuestUnharmed(reason="the files of its volumes cannot change while it is suspended")
 

@@ -41,7 +41,10 @@ def pivot(domain: Domain, target: str) -> None:
 
 
 def cancel(domain: Domain, target: str) -> None:
-    """Cancel the disk's block job, if any. The guest keeps its disk; a ready copy remains as a snapshot."""
+    """Cancel the libvirt block job of a disk, if any. The guest keeps using its original disk.
+
+    If the job was a copy that already had all data, the copy remains as a point-in-time snapshot.
+    """
     with ignore(libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_INVALID_ARG):  # the guest or the job has ended
         if is_running(domain, target):
             domain.blockJobAbort(target, 0)

@@ -98,9 +98,10 @@ class GuestDirectory:
         self._write(_VERSION, version)
 
     def belongs_to(self, host: str) -> bool:
-        """Return whether the host may delete this directory.
+        """Return whether this guest directory belongs to the host, which may then delete it.
 
-        A directory with guest files but no owner was created by other software.
+        A directory that has guest files but names no owning host was created by other software, and must not be
+        deleted.
         """
         owner = self.owner
         return owner == host or (owner is None and set(self.data_files) <= {self.tpm.name})
@@ -131,7 +132,7 @@ class GuestDirectory:
             delete(self.path / _LENDER)
 
     def restore_owner(self, host: str) -> None:
-        """Give the directory back to its previous owner, if the host's claim is still tentative."""
+        """Give a guest directory back to the host that owned it before, unless `host` has confirmed its takeover."""
         if self.owner == host and (lender := self._read(_LENDER)):
             self._write(_OWNER, lender)
             delete(self.path / _LENDER)

@@ -133,7 +133,10 @@ def _is_qcow2_disk(path: Path) -> bool:
 
 
 def _is_space_low(host: Hypervisor) -> bool:
-    """Return whether the disk is nearly full. No quota limits the cache, so it must then yield space to guests."""
+    """Return whether the disk of the image cache is nearly full.
+
+    The cache has no size limit, so it must then free space for guests.
+    """
     disk = shutil.disk_usage(host.instances_path)
     return disk.free < _LOW_SPACE_RATIO * disk.total
 

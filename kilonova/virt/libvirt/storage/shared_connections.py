@@ -27,9 +27,12 @@ class ConnectionReference:
 
     @classmethod
     def for_device(cls, host: Hypervisor, address: str, server: str, device: str) -> ConnectionReference:
-        """Return the reference for a guest's volume or share, without recording it.
+        """Return an object for one guest's use of a shared storage connection, such as an NFS mount or a LUN.
 
-        address: any text that is equal for all users of the connection. device: the id of the volume or share.
+        The use is not recorded until `acquire` is called.
+
+        address: any text that identifies the connection, equal for all its users. device: the id of the guest's volume
+        or share.
         """
         return cls(_get_directory(host) / _hash_address(address) / f"{server}.{device}")
 
@@ -40,7 +43,7 @@ class ConnectionReference:
 
     @contextmanager
     def acquire(self) -> Iterator[None]:
-        """Record the reference, and lock the connection while the block opens it."""
+        """Record that a guest uses a shared storage connection, and lock the connection while the block opens it."""
         with files.locked(self.marker.parent):
             self.marker.parent.mkdir(mode=0o700, exist_ok=True)
             self.marker.touch()
@@ -48,9 +51,10 @@ class ConnectionReference:
 
     @contextmanager
     def release(self) -> Iterator[bool]:
-        """Lock the shared connection, and yield whether this is its last reference, so that the block can close it.
+        """Lock a shared storage connection, and yield whether this guest is its last user.
 
-        The reference is dropped if the block succeeds.
+        If so, the `with` block should close the connection. The guest's use is removed from the records if the block
+        succeeds.
         """
         with files.locked(self.marker.parent):
             last = list(self.marker.parent.glob("*.*")) == [self.marker]

@@ -67,7 +67,10 @@ def _connect_local(host: Hypervisor, server: str, disk: Disk) -> Drive:
 
 
 def _connect_rbd(host: Hypervisor, server: str, disk: Disk) -> Drive:
-    """Describe an RBD volume, to which QEMU connects directly. The operator stores its key as a libvirt secret."""
+    """Return the network disk definition for a Ceph RBD volume. QEMU connects to the volume directly.
+
+    The operator must have stored the Ceph key as a libvirt secret.
+    """
     data, auth = disk.connection_data, None
     secret = data.get("secret_uuid") or host.settings.rbd_secret_uuid
     if data.get("auth_enabled") or secret:
