@@ -56,7 +56,7 @@ def find_target_nodes(spec: RequestSpec, snapshot: HostSnapshot) -> list[HostRow
 def pin_destination(spec: RequestSpec, node: HostRow) -> RequestSpec:
     """Return the request spec with its requested destination set to the exact host and node names of `node`.
 
-    A spec without a requested destination is returned unchanged.
+    A spec that requests no particular host or node is returned unchanged.
     """
     destination = spec.requested_destination
     if destination is None or not (destination.host or destination.node):

@@ -14,8 +14,8 @@ _PAUSE: Final = 0.01
 def enable(connection: sqlite3.Connection) -> None:
     """Switch an SQLite file to write-ahead logging (WAL), retrying while the file is locked.
 
-    SQLite's own busy timeout does not apply, because the switch begins with a read lock. Raises
-    sqlite3.OperationalError if the file stays locked for TIMEOUT seconds.
+    If another connection is writing, SQLite ignores its own busy timeout, because the switch begins with a read lock.
+    Raises sqlite3.OperationalError if the file stays locked for TIMEOUT seconds.
     """
     deadline = clock.monotonic() + TIMEOUT
     while True:

@@ -1,7 +1,9 @@
 """Request filter that restricts a project to the aggregates that name the project in their metadata.
 
-A project that no aggregate names is not restricted. The metadata key begins with `filter_tenant_id`, and its value is
-one project id. A list of ids never matches.
+The metadata key begins with `filter_tenant_id`, and its value is one project id. A list of ids never matches.
+
+A project that no aggregate names is not restricted. With `placement_aggregate_required_for_tenants`, its requests fail
+instead.
 """
 
 from __future__ import annotations

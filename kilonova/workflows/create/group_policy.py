@@ -58,7 +58,7 @@ def release(api: ApiContext, run: AnyRun, host: str) -> None:
 
 
 def store_decision(api: ApiContext, run: AnyRun, failure: Failure) -> None:
-    """If a server group's policy rejected a host of a failed build, record that for `kilonova explain`.
+    """Record for `kilonova explain` that a server group's policy rejected a host of a failed build, if it did.
 
     The record is stored with the scheduler's decisions. Errors are logged and ignored. A retry stores the record twice,
     which is harmless.

@@ -191,7 +191,7 @@ class Engine:
             self._adopt_own(name)
 
     def renew(self) -> None:
-        """Renew this conductor's ownership lease in every database; where it had expired, reclaim the workflows."""
+        """Renew this conductor's lease on its workflows in each database; reclaim them if the lease expired."""
         for name in self._api.databases():
             self._renew_lease(name)
 
