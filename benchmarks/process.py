@@ -17,7 +17,8 @@ from pathlib import Path
 class CloudProcess:
     """A running `kilonova up` process.
 
-    ready_s: seconds from its start until it printed "ready". login: the administrator's OS_* variables.
+    ready_s: seconds from its start until it printed "ready".
+    login: the administrator's OS_* variables.
     """
 
     pid: int
@@ -31,7 +32,8 @@ def run_cloud(
 ) -> Iterator[CloudProcess]:
     """Run `kilonova up` on a free port during the block, which starts once the cloud is ready.
 
-    checkout: another checkout to run, with its own .venv. options: further options of the command.
+    checkout: another checkout to run, with its own .venv.
+    options: further options of the command.
     """
     python = str(checkout / ".venv/bin/python") if checkout else sys.executable
     command = [python, "-m", "kilonova.cmd.main", "up", "--state-dir", str(state_dir), "--port", "0"]

@@ -36,8 +36,10 @@ Totals = dict[tuple[str, str, tuple[Any, ...]], dict[str, int]]
 class Table:
     """The columns and keys of an SQLite table.
 
-    integers: integer columns that are not part of a key. number: the integer primary key. unique: each set of columns
-    that is unique. references: for each foreign key column, the table and column that it refers to.
+    integers: integer columns that are not part of a key.
+    number: the integer primary key.
+    unique: each set of columns that is unique.
+    references: for each foreign key column, the table and column that it refers to.
     """
 
     name: str

@@ -68,7 +68,8 @@ class Api:
 class Target:
     """A cloud under benchmark, with an administrator's token.
 
-    roots: the ids of its top-level processes. urls: the public URL of each service type.
+    roots: the ids of its top-level processes.
+    urls: the public URL of each service type.
     """
 
     name: str

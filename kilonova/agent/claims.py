@@ -87,7 +87,8 @@ class Claims:
         Yields the guest's spec with these resources filled in. A guest that is already on the host keeps its resources.
         Raises ClaimRefused.
 
-        limits: the scheduler's allocation ratios. providers: the resource providers claimed for each PCI request.
+        limits: the scheduler's allocation ratios.
+        providers: the resource providers claimed for each PCI request.
         beside: claim new resources for a second copy of the guest, as in a resize.
         """
         request = _build_request(guest)

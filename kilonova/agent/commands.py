@@ -66,10 +66,11 @@ class Command:
 
     The handler takes the driver, the claims and the request.
 
-    build: the command may take long, and counts against `max_concurrent_builds`. upload: the command counts against
-    `max_concurrent_snapshots`. moves_usage: the command changes the host's resource usage, which must be reported.
+    build: the command may take long, and counts against `max_concurrent_builds`.
+    upload: the command counts against `max_concurrent_snapshots`.
+    moves_usage: the command changes the host's resource usage, which must be reported.
     removes: the command deletes a guest. If an earlier command finishes later, it may have created the guest, so the
-    deletion is repeated.
+        deletion is repeated.
     """
 
     row: Call[Any, Any]

@@ -54,8 +54,8 @@ class _Job:
 class _ServerQueue:
     """The queue of commands for one server.
 
-    running: the first command has started. passed: an urgent command has replaced this queue with a new one, so this
-    queue ends after its running command.
+    running: the first command has started.
+    passed: an urgent command has replaced this queue with a new one, so this queue ends after its running command.
     """
 
     jobs: deque[_Job] = field(default_factory=deque)
@@ -66,8 +66,8 @@ class _ServerQueue:
 class Dispatcher:
     """Queues incoming commands per server, runs them, and reports their results to the conductor.
 
-    moved: called with the host after a command that changes its resource usage. put_off: called when a command is
-    deferred; the caller must then call `resume` shortly afterwards.
+    moved: called with the host after a command that changes its resource usage.
+    put_off: called when a command is deferred; the caller must then call `resume` shortly afterwards.
     """
 
     def __init__(

@@ -39,7 +39,8 @@ class CardSpecInvalid(Invalid):
 class Provider:
     """The desired state of a host's resource provider in Placement.
 
-    An allocation_ratio of None keeps the ratio that Placement has. children: the providers of the host's PCI cards.
+    An allocation_ratio of None keeps the ratio that Placement has.
+    children: the providers of the host's PCI cards.
     absent: standard traits that the host lacks, and that must be removed from the provider.
     """
 

@@ -70,7 +70,8 @@ class Reporter:
     def send_heartbeat(self, in_hand: tuple[str, ...], *, ask: bool, first: bool) -> HeartbeatReply:
         """Send a heartbeat to the conductor, and return its reply.
 
-        in_hand: the ids of the commands that the agent is still running. ask: request the list of disabled hosts.
+        in_hand: the ids of the commands that the agent is still running.
+        ask: request the list of disabled hosts.
         first: ask whether the conductor has records of this agent's hosts.
         """
         serving = len(self._inventory.hosts()) - len(self._refused)

@@ -196,8 +196,10 @@ class AmqpBus:
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
         """Send an RPC call through the broker and wait for the reply.
 
-        row: the RPC method's declaration. to: the id of the agent to address. Raises the errors of `Bus.call`,
-        RuntimeError inside a write transaction, and TypeError if the method is declared as a cast.
+        row: the RPC method's declaration.
+        to: the id of the agent to address.
+        Raises the errors of `Bus.call`, RuntimeError inside a write transaction, and TypeError if the method is
+        declared as a cast.
         """
         if row.kind != "call":
             raise TypeError(f"{row.name} is cast, not called")

@@ -64,8 +64,8 @@ SHARE_FAILED = "share_failed"
 class CommandReport(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of a workflow's command, sent by the agent to the conductor.
 
-    retriable: the command failed, but may succeed on another host. phases: the duration in milliseconds of parts of the
-    work, such as an image download (`core.phases`).
+    retriable: the command failed, but may succeed on another host.
+    phases: the duration in milliseconds of parts of the work, such as an image download (`core.phases`).
     """
 
     ticket: CommandId
@@ -99,8 +99,8 @@ CHANGED_WHILE_AGENT_DOWN = "found so when its agent started"
 class GuestChangedReply(msgspec.Struct, frozen=True):
     """The conductor's reply to an agent's notice that a guest's power state changed (`GuestChanged`).
 
-    settled: the change needs no further action. version: the version of the server's database row; None if the server
-    is busy.
+    settled: the change needs no further action.
+    version: the version of the server's database row; None if the server is busy.
     """
 
     settled: bool
@@ -272,7 +272,8 @@ class MeasureCapacity(msgspec.Struct, frozen=True):
 class ComputeEligibility(msgspec.Struct, frozen=True):
     """A request to compute which hosts of the given aggregates accept each given flavor, image or project.
 
-    aggregates: None selects the first few aggregates. filters: the filters to enable or disable for this request only.
+    aggregates: None selects the first few aggregates.
+    filters: the filters to enable or disable for this request only.
     """
 
     subjects: tuple[Subject, ...]
@@ -342,8 +343,9 @@ class ListGuests(msgspec.Struct, frozen=True):
 class Guest(msgspec.Struct, frozen=True):
     """A guest on a hypervisor, as listed by an agent.
 
-    power_state: a `core.states` number. made: whether the agent created the guest. last_workflow: a number that changes
-    whenever a new workflow sends the agent a command for this server.
+    power_state: a `core.states` number.
+    made: whether the agent created the guest.
+    last_workflow: a number that changes whenever a new workflow sends the agent a command for this server.
 
     A request to remove or stop the guest repeats `last_workflow`. The agent ignores the request if the number has
     changed, because the server may have been migrated to this host meanwhile.
@@ -399,9 +401,10 @@ class ReconcilerList(msgspec.Struct, frozen=True):
 class Reconcile(msgspec.Struct, frozen=True):
     """A request to run a reconciler, a task that finds and repairs inconsistencies, now.
 
-    dry_run: only list the repairs. apply: repair only the inconsistencies with these ids. apply_all: repair all that
-    await an operator's approval. no_limit: repair even if more servers are affected than `[reconcilers]
-    max_affected_servers`.
+    dry_run: only list the repairs.
+    apply: repair only the inconsistencies with these ids.
+    apply_all: repair all that await an operator's approval.
+    no_limit: repair even if more servers are affected than `[reconcilers] max_affected_servers`.
     """
 
     name: str
@@ -414,9 +417,11 @@ class Reconcile(msgspec.Struct, frozen=True):
 class UnrepairedFinding(msgspec.Struct, frozen=True):
     """An inconsistency that a reconciler found but did not repair.
 
-    text: a one-sentence description. seconds: how much longer it must persist before it may be repaired. repairable:
-    whether Kilonova can repair it. id: identifies it in `Reconcile.apply`. reason: why the repair needs an operator's
-    approval; empty if it does not.
+    text: a one-sentence description.
+    seconds: how much longer it must persist before it may be repaired.
+    repairable: whether Kilonova can repair it.
+    id: identifies it in `Reconcile.apply`.
+    reason: why the repair needs an operator's approval; empty if it does not.
     """
 
     text: str

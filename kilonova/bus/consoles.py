@@ -34,8 +34,9 @@ class ConsoleAddress(msgspec.Struct, frozen=True, omit_defaults=True):
     """The address at which a guest's console listens.
 
     host, port: the TCP address. A host that starts with a slash is a Unix socket, for proxies on the same machine.
-    tls_port: the TLS port, if any. path: selects the guest if several guests share the port. The client then first
-    sends the HTTP request `CONNECT path`, and gets a 200 response.
+    tls_port: the TLS port, if any.
+    path: selects the guest if several guests share the port. The client then first sends the HTTP request `CONNECT
+        path`, and gets a 200 response.
     """
 
     host: str

@@ -25,9 +25,11 @@ class Image(msgspec.Struct, frozen=True, omit_defaults=True):
 class Disk(msgspec.Struct, frozen=True, omit_defaults=True):
     """A disk of a guest: a volume or a local disk.
 
-    size: in GiB, or in MiB for swap. source: "volume", or "image" or "blank" for a local disk. device: the name that
-    the user sees, such as /dev/vdb. format: for a blank disk, "swap" or a file system. connection: the volume service's
-    connection_info.
+    size: in GiB, or in MiB for swap.
+    source: "volume", or "image" or "blank" for a local disk.
+    device: the name that the user sees, such as /dev/vdb.
+    format: for a blank disk, "swap" or a file system.
+    connection: the volume service's connection_info.
     """
 
     source: str = "volume"
@@ -90,8 +92,9 @@ class Vif(msgspec.Struct, frozen=True, omit_defaults=True):
 class Share(msgspec.Struct, frozen=True, omit_defaults=True):
     """A file share that the host mounts and exposes to the guest through virtiofs, under its tag.
 
-    protocol: NFS or CEPHFS. export: the export location from the shared file system service. user, key: the credentials
-    for CEPHFS.
+    protocol: NFS or CEPHFS.
+    export: the export location from the shared file system service.
+    user, key: the credentials for CEPHFS.
     """
 
     id: str
@@ -105,8 +108,9 @@ class Share(msgspec.Struct, frozen=True, omit_defaults=True):
 class DeviceAddress(msgspec.Struct, frozen=True):
     """The bus address of a device inside a guest, for the guest's device metadata.
 
-    device: a port id, or the `device` of a tagged disk. bus: pci, scsi, ide or usb. address: the PCI address, such as
-    0000:00:05.0.
+    device: a port id, or the `device` of a tagged disk.
+    bus: pci, scsi, ide or usb.
+    address: the PCI address, such as 0000:00:05.0.
     """
 
     device: str
@@ -119,10 +123,12 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
     disks: all disks, including the root disk, ephemeral disks and swap. The flavor limits the sizes of those three.
     numa_topology: the NUMA cells that the agent claimed for the guest, serialized by `core.numa.serialization`.
-    pci_devices: the addresses of the claimed PCI devices. accelerators: the devices that Cyborg bound to the guest,
-    with their attach handles. shares: the file shares to mount before the guest starts. existing: the guest has run
-    before, so a missing root disk is an error and must not be recreated. addresses: the bus addresses of the guest's
-    devices. A driver that knows them sets them when it requests the config drive.
+    pci_devices: the addresses of the claimed PCI devices.
+    accelerators: the devices that Cyborg bound to the guest, with their attach handles.
+    shares: the file shares to mount before the guest starts.
+    existing: the guest has run before, so a missing root disk is an error and must not be recreated.
+    addresses: the bus addresses of the guest's devices. A driver that knows them sets them when it requests the config
+        drive.
     """
 
     uuid: str

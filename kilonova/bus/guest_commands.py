@@ -18,8 +18,9 @@ class CommandId(msgspec.Struct, frozen=True):
 
     An agent responds to a repeated id with the earlier result.
 
-    epoch: rises when a conductor takes the workflow over; an agent rejects commands with an outdated epoch. overrides:
-    the server's earlier workflows that this workflow has cancelled; the agent runs no more of their commands.
+    epoch: rises when a conductor takes the workflow over; an agent rejects commands with an outdated epoch.
+    overrides: the server's earlier workflows that this workflow has cancelled; the agent runs no more of their
+        commands.
     """
 
     database: str
@@ -40,9 +41,9 @@ class CommandId(msgspec.Struct, frozen=True):
 class Spawn(msgspec.Struct, frozen=True):
     """A command to create and start a guest. With `paused` it stays paused until `Power(state="running")`.
 
-    limits: the scheduler's limits, which the claim of NUMA cells must respect. devices_from: for each PCI request, the
-    resource providers claimed in Placement, if any. replace: an existing guest of this server on the host is stale and
-    is removed first.
+    limits: the scheduler's limits, which the claim of NUMA cells must respect.
+    devices_from: for each PCI request, the resource providers claimed in Placement, if any.
+    replace: an existing guest of this server on the host is stale and is removed first.
     """
 
     ticket: CommandId
@@ -63,9 +64,10 @@ class Destroy(msgspec.Struct, frozen=True):
 class Power(msgspec.Struct, frozen=True):
     """A command to bring a guest to a power state.
 
-    timeout: seconds allowed for a clean shutdown. guest: for the state "running", the spec from which a stopped guest
-    is started. shares, disks: for the state "shutdown", the shares to unmount and the disks to disconnect once the
-    guest is off. if_there: succeed even if the guest does not exist.
+    timeout: seconds allowed for a clean shutdown.
+    guest: for the state "running", the spec from which a stopped guest is started.
+    shares, disks: for the state "shutdown", the shares to unmount and the disks to disconnect once the guest is off.
+    if_there: succeed even if the guest does not exist.
 
     Release 0.1.0 omits `guest`, and sends the state "reboot-hard" instead of `Reboot`.
     """
@@ -93,8 +95,10 @@ class Reboot(msgspec.Struct, frozen=True):
 class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
     """A command to restart a guest with a new root disk, and with the volumes and ports given in `guest`.
 
-    disks: the disks as they are connected before the rebuild. keep_ephemeral: preserve the contents of ephemeral disks
-    and swap. paused: leave the guest paused after it starts. timeout: seconds allowed for a clean shutdown.
+    disks: the disks as they are connected before the rebuild.
+    keep_ephemeral: preserve the contents of ephemeral disks and swap.
+    paused: leave the guest paused after it starts.
+    timeout: seconds allowed for a clean shutdown.
     """
 
     ticket: CommandId
@@ -108,8 +112,9 @@ class Rebuild(msgspec.Struct, frozen=True, omit_defaults=True):
 class Rescue(msgspec.Struct, frozen=True):
     """A command to boot a guest from a rescue image, with the guest's root disk attached as an additional disk.
 
-    guest: the full spec; its admin_password is for the rescue system. device: the image's hw_rescue_device ("disk",
-    "cdrom" or "floppy"). bus: the image's hw_rescue_bus ("virtio", "usb" …).
+    guest: the full spec; its admin_password is for the rescue system.
+    device: the image's hw_rescue_device ("disk", "cdrom" or "floppy").
+    bus: the image's hw_rescue_bus ("virtio", "usb" …).
 
     If `device` and `bus` are None, the rescue image becomes the first disk, and the root disk comes after it.
     """
@@ -157,9 +162,10 @@ class MigrateDiskAndPowerOff(msgspec.Struct, frozen=True):
 class FinishMigration(msgspec.Struct, frozen=True):
     """A command to create a cold-migrated guest's copy on the destination host.
 
-    packed: the source host's data for copying the guest, as returned by `MigrateDiskAndPowerOff`. start: start the copy
-    paused; otherwise it stays off. limits: the scheduler's limits for the NUMA claim. devices_from: the resource
-    providers claimed for each PCI request.
+    packed: the source host's data for copying the guest, as returned by `MigrateDiskAndPowerOff`.
+    start: start the copy paused; otherwise it stays off.
+    limits: the scheduler's limits for the NUMA claim.
+    devices_from: the resource providers claimed for each PCI request.
     """
 
     ticket: CommandId
@@ -174,8 +180,8 @@ class FinishMigration(msgspec.Struct, frozen=True):
 class ActivateGuestVersion(msgspec.Struct, frozen=True):
     """A command to choose which guest of a cold migration is active on this host: the original or the copy.
 
-    guest: the spec from which to start the chosen guest; None to not start it. if_packed: also succeed if the guest
-    exists but the migration has not touched it yet.
+    guest: the spec from which to start the chosen guest; None to not start it.
+    if_packed: also succeed if the guest exists but the migration has not touched it yet.
     """
 
     ticket: CommandId
@@ -235,9 +241,10 @@ class SwapDisk(msgspec.Struct, frozen=True):
 class VolumeSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     """A command to create or merge a snapshot of a file-based volume (see `virt.driver.VolumeSnapshots`).
 
-    take: the new file that the guest writes to after the snapshot; None for a merge. merge: the file to commit into its
-    backing file `into`. With None, the files above `into` are pulled into the active file instead. into: the backing
-    file; None pulls in all backing files.
+    take: the new file that the guest writes to after the snapshot; None for a merge.
+    merge: the file to commit into its backing file `into`. With None, the files above `into` are pulled into the active
+        file instead.
+    into: the backing file; None pulls in all backing files.
 
     When creating a snapshot, `merge` and `into` are both None.
     """

@@ -60,8 +60,9 @@ class Bus(Protocol):
     def call(self, row: Call[Req, Rep], request: Req, *, to: str = "", ctx: Context | None = None) -> Rep:
         """Send an RPC call and wait for its reply.
 
-        row: the RPC method's declaration. to: the id of the agent to address. Raises the handler's domain error,
-        NoConsumer, RpcTimeout or BrokerUnavailable.
+        row: the RPC method's declaration.
+        to: the id of the agent to address.
+        Raises the handler's domain error, NoConsumer, RpcTimeout or BrokerUnavailable.
         """
         ...
 

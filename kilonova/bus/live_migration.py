@@ -57,8 +57,8 @@ class Amounts(msgspec.Struct, frozen=True):
 class Progress(msgspec.Struct, frozen=True, omit_defaults=True):
     """The progress of a live migration.
 
-    seconds: the time since it began. handover: data for `PostLiveMigrationAtDestination`, set once the guest has left
-    the source.
+    seconds: the time since it began.
+    handover: data for `PostLiveMigrationAtDestination`, set once the guest has left the source.
     """
 
     phase: Phase
@@ -76,8 +76,9 @@ class Describe(msgspec.Struct, frozen=True):
 class PreLiveMigration(msgspec.Struct, frozen=True):
     """A command to prepare the destination host for a live migration.
 
-    guest: the guest's spec, with the volume connections and port bindings for the destination. limits: the scheduler's
-    limits for the NUMA claim. devices_from: the resource providers claimed for each PCI request.
+    guest: the guest's spec, with the volume connections and port bindings for the destination.
+    limits: the scheduler's limits for the NUMA claim.
+    devices_from: the resource providers claimed for each PCI request.
     """
 
     ticket: CommandId
@@ -91,7 +92,8 @@ class PreLiveMigration(msgspec.Struct, frozen=True):
 class Check(msgspec.Struct, frozen=True):
     """A command to the source host to check that its guest is compatible with the prepared destination.
 
-    offer: the result of `PreLiveMigration`. block: whether to copy local disks; None copies them if necessary.
+    offer: the result of `PreLiveMigration`.
+    block: whether to copy local disks; None copies them if necessary.
     """
 
     ticket: CommandId

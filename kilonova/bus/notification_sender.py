@@ -11,8 +11,9 @@ from typing import Any, Protocol
 class Notification:
     """One notification to send.
 
-    versioned: whether it has the versioned or the legacy format, which also selects its topics. context: the request
-    context of the caller. error: whether its priority is ERROR instead of INFO.
+    versioned: whether it has the versioned or the legacy format, which also selects its topics.
+    context: the request context of the caller.
+    error: whether its priority is ERROR instead of INFO.
     """
 
     event_type: str

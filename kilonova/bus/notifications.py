@@ -32,8 +32,8 @@ class _NullSender:
 class Notifications:
     """A queue that accepts notifications from any thread and sends them in the background once started.
 
-    formats: the enabled notification formats, as a collection of True (versioned) and False (legacy). sender: a factory
-    for the sender, called in the background thread for the first notification.
+    formats: the enabled notification formats, as a collection of True (versioned) and False (legacy).
+    sender: a factory for the sender, called in the background thread for the first notification.
     """
 
     def __init__(
@@ -73,8 +73,8 @@ class Notifications:
     ) -> None:
         """Queue a notification if its format is enabled and the queue has room. Never blocks or raises.
 
-        payload: called later in the sending thread, so the data that it reads must not change. publisher: in the form
-        `service:host`.
+        payload: called later in the sending thread, so the data that it reads must not change.
+        publisher: in the form `service:host`.
         """
         if self.is_enabled(versioned=versioned):
             context = ctx.to_message() if ctx is not None else {}

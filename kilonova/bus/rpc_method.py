@@ -15,9 +15,9 @@ Rep = TypeVar("Rep", bound="msgspec.Struct | None")
 class Call(Generic[Req, Rep]):
     """The declaration of one RPC method.
 
-    topic: the service that handles it; an agent is addressed by its id, the other services by topic alone. timeout:
-    "short" is `rpc_response_timeout`, "long" is `long_rpc_timeout`; casts have none. urgent: the agent runs the command
-    immediately, even while another command for the same server is running.
+    topic: the service that handles it; an agent is addressed by its id, the other services by topic alone.
+    timeout: "short" is `rpc_response_timeout`, "long" is `long_rpc_timeout`; casts have none.
+    urgent: the agent runs the command immediately, even while another command for the same server is running.
     """
 
     name: str

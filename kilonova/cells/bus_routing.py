@@ -21,9 +21,9 @@ class CellBuses:
 
     It receives messages only on this process's own bus.
 
-    open_bus: opens the bus for a transport URL; if it raises, the next message retries. address_of: maps a cell's UUID,
-    or `api` for the region, to a transport URL, or to None for this process's own bus. cell_of_agent: returns the UUID
-    of an agent's cell.
+    open_bus: opens the bus for a transport URL; if it raises, the next message retries.
+    address_of: maps a cell's UUID, or `api` for the region, to a transport URL, or to None for this process's own bus.
+    cell_of_agent: returns the UUID of an agent's cell.
     """
 
     def __init__(

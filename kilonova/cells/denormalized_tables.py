@@ -45,8 +45,8 @@ def _build_keyed_table(
 ) -> DerivedTable:
     """Build the check and the repair of a denormalized table from two queries.
 
-    find: returns the keys of the wrong rows. correct: fixes the rows of one key. Each key gets a short transaction of
-    its own.
+    find: returns the keys of the wrong rows.
+    correct: fixes the rows of one key. Each key gets a short transaction of its own.
     """
 
     def find_keys() -> list[str]:

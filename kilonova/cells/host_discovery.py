@@ -27,8 +27,8 @@ _SCHEDULER: Final = "nova-scheduler"
 class HostDiscovery:
     """A thread that discovers hosts every `interval` seconds, between `start` and `stop`.
 
-    host: this scheduler's name in the services table. down_time: seconds without a heartbeat after which another
-    scheduler counts as down.
+    host: this scheduler's name in the services table.
+    down_time: seconds without a heartbeat after which another scheduler counts as down.
     """
 
     def __init__(

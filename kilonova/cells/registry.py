@@ -77,8 +77,9 @@ class HostHasServers(Conflict):
 class DiscoveredCell:
     """The result of host discovery in one cell.
 
-    hosts: the number of hosts registered in the cell's database. mapped: newly mapped hosts. elsewhere: hosts that are
-    mapped to another cell, with that cell's uuid.
+    hosts: the number of hosts registered in the cell's database.
+    mapped: newly mapped hosts.
+    elsewhere: hosts that are mapped to another cell, with that cell's uuid.
     """
 
     uuid: str

@@ -30,7 +30,8 @@ class DeviceProfileNotFound(NotFound):
 class Binding:
     """The target of an accelerator request (ARQ) binding.
 
-    hostname: the hypervisor's name. provider: the device's resource provider in Placement.
+    hostname: the hypervisor's name.
+    provider: the device's resource provider in Placement.
     """
 
     arq: str

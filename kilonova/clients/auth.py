@@ -231,8 +231,8 @@ def create_rest_client(
 ) -> RestClient:
     """Create a REST client for the OpenStack service that an option group such as [neutron] describes.
 
-    tokens: the source of the `X-Auth-Token` header. service: the source of the `X-Service-Token` header; by default
-    `tokens`.
+    tokens: the source of the `X-Auth-Token` header.
+    service: the source of the `X-Service-Token` header; by default `tokens`.
 
     The URL is the option `endpoint_override` (for Cinder `endpoint_template`) if set, otherwise the URL in the catalog.
     A project id is removed from Cinder's URL.

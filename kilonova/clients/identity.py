@@ -95,9 +95,9 @@ class HttpIdentity:
     def get_limits(self, project_id: str, region: str | None = None, service: str | None = None) -> dict[str, int]:
         """Return a project's unified limits by resource, falling back to the registered limits; -1 is unlimited.
 
-        Keystone shows a project's limits to that project and to services. region: omit limits of other regions, and
-        prefer this region's limits to limits without a region. service: a service type in the catalog; omit the limits
-        of other services.
+        Keystone shows a project's limits to that project and to services.
+        region: omit limits of other regions, and prefer this region's limits to limits without a region.
+        service: a service type in the catalog; omit the limits of other services.
         """
         registered = self.get_registered_limits(region, service)
         limits = self._filter_by_service(self._list("limits", project_id=project_id), service)

@@ -51,7 +51,8 @@ OPTIONAL_SERVICES: Final = (
 class BootstrapResult:
     """The outcome of ensuring one Keystone resource.
 
-    what: the resource type. how: `made` (created), `changed` (updated) or `there` (unchanged).
+    what: the resource type.
+    how: `made` (created), `changed` (updated) or `there` (unchanged).
     """
 
     what: str
@@ -104,8 +105,9 @@ class KeystoneBootstrap:
     def ensure(self, password: str | None, urls: Mapping[str, Mapping[str, str]]) -> Iterator[BootstrapResult]:
         """Create or update the service users, roles, region, services and endpoints, and yield each result.
 
-        password: for the service users. urls: endpoint URLs by service type and interface. Raises the errors of this
-        module.
+        password: for the service users.
+        urls: endpoint URLs by service type and interface.
+        Raises the errors of this module.
         """
         domain = self._get_domain_id()
         where = {"domain_id": domain}

@@ -157,8 +157,8 @@ class HttpNetwork:
     ) -> list[Doc]:
         """Return the matching networks. filters: Neutron's query parameters.
 
-        project_id: only networks on which this project can boot servers, its own and shared ones. ids: only these
-        networks.
+        project_id: only networks on which this project can boot servers, its own and shared ones.
+        ids: only these networks.
         """
         chosen = filters if ids is None else {**filters, "id": sorted(set(ids))}
         if project_id is None:

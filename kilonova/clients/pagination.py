@@ -57,8 +57,9 @@ def iter_pages(
 ) -> Iterator[list[Doc]]:
     """Yield the pages of a list from an OpenStack API. Raises ListIncomplete, and the errors of `get`.
 
-    key: the key of the items in the response body. marker_key: the item field to use as the marker, for APIs that send
-    no link to the next page, such as Cinder's attachments. Such a list ends with an empty page.
+    key: the key of the items in the response body.
+    marker_key: the item field to use as the marker, for APIs that send no link to the next page, such as Cinder's
+        attachments. Such a list ends with an empty page.
     """
     first = dict(filters or {})
     body = get(path + format_query(first))

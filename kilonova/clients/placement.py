@@ -63,9 +63,11 @@ class ProviderSummary(msgspec.Struct, frozen=True, gc=False):
 class Candidates(msgspec.Struct, frozen=True):
     """The response body of `GET /allocation_candidates`.
 
-    allocation_requests: left as raw JSON, because few are needed. position: a cursor with which a later request can ask
-    for only the changed candidates; None if Placement gives no cursor. changed: in such an incremental response, the
-    root providers of the trees that have changed; None in a full response.
+    allocation_requests: left as raw JSON, because few are needed.
+    position: a cursor with which a later request can ask for only the changed candidates; None if Placement gives no
+        cursor.
+    changed: in such an incremental response, the root providers of the trees that have changed; None in a full
+        response.
     """
 
     allocation_requests: list[msgspec.Raw]
@@ -191,8 +193,8 @@ class HttpPlacement:
     ) -> bool:
         """Claim an allocation candidate for a consumer. Returns False if another host should be tried.
 
-        generation: the consumer's expected generation; None if it must have no allocations yet. merge: add to the
-        consumer's allocations instead of replacing them, for evacuations and forced moves.
+        generation: the consumer's expected generation; None if it must have no allocations yet.
+        merge: add to the consumer's allocations instead of replacing them, for evacuations and forced moves.
 
         Makes up to four attempts if a provider changes concurrently. Raises ConsumerConflict if the consumer's
         allocations changed concurrently, and RemoteUnavailable.

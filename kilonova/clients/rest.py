@@ -151,8 +151,9 @@ class Response:
 class RestClient:
     """A REST client for one OpenStack service at one endpoint.
 
-    endpoint: a URL, or a function that returns it and is called for each request. microversion: the service's name in
-    the `OpenStack-API-Version` header. service_tokens: sent as `X-Service-Token` with every request.
+    endpoint: a URL, or a function that returns it and is called for each request.
+    microversion: the service's name in the `OpenStack-API-Version` header.
+    service_tokens: sent as `X-Service-Token` with every request.
     """
 
     def __init__(
@@ -218,7 +219,8 @@ class RestClient:
     ) -> Response:
         """Send an HTTP request and return the response, even one with an error status.
 
-        json: a value to encode as the body. data: a raw body.
+        json: a value to encode as the body.
+        data: a raw body.
 
         After a 401, the token is renewed and the request is repeated once. Raises RemoteBusy for a 503 with a
         Retry-After header. Raises RemoteUnavailable if there is no response, or only a 404 from a proxy.
@@ -258,7 +260,8 @@ class RestClient:
         """Send a request and return the decoded body. Raises an error for a status of 300 or more.
 
         errors: the exception classes to raise. A key is a status, or a pair of a status and the error body's type or
-        code. Other statuses raise this module's errors. details: values for the exception's message.
+            code. Other statuses raise this module's errors.
+        details: values for the exception's message.
         """
         return self.expect(self.request(method, path, json=json, headers=headers, version=version), errors, **details)
 
@@ -305,8 +308,9 @@ _BY_STATUS: Errors = {
 def to_exception(service: str, response: Response, errors: Errors | None = None, **details: Any) -> KilonovaError:
     """Return the exception for an HTTP response with a status of 300 or more.
 
-    service: the name of the service that responded. errors: exception classes by status, which override this module's
-    defaults. A status without a class gives RemoteUnavailable.
+    service: the name of the service that responded.
+    errors: exception classes by status, which override this module's defaults. A status without a class gives
+        RemoteUnavailable.
     """
     if _is_proxy_404(response):
         return RemoteUnavailable(service=service, reason="HTTP 404 without an error in JSON, probably from a proxy")

@@ -36,7 +36,8 @@ class EmbeddedFlavor:
 class Server:
     """A server as the Compute API shows it.
 
-    node: the hypervisor's name; empty if it has none. size: its flavor; None if its cell is unreachable.
+    node: the hypervisor's name; empty if it has none.
+    size: its flavor; None if its cell is unreachable.
     """
 
     id: str

@@ -111,7 +111,8 @@ class HttpVolumes:
     def create(self, ctx: Context | None, *, size: int, **fields: Any) -> Doc:
         """Start creating a Cinder volume.
 
-        size: in GiB. fields: further attributes under Cinder's names; those that are None are omitted.
+        size: in GiB.
+        fields: further attributes under Cinder's names; those that are None are omitted.
 
         Raises VolumeNotFound, VolumeQuotaExceeded and RemoteInvalid.
         """

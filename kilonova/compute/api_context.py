@@ -33,8 +33,9 @@ _CELL_JOURNAL = get_tables(cell_schema.metadata)
 class ApiContext:
     """The dependencies of API operations, workflow steps and reconcilers; one object per process.
 
-    agent_of: finds the agent of a host. resources_of: returns the Placement resources that a request spec needs, by
-    resource class. passwords: encrypts the administrator passwords of new servers.
+    agent_of: finds the agent of a host.
+    resources_of: returns the Placement resources that a request spec needs, by resource class.
+    passwords: encrypts the administrator passwords of new servers.
 
     journals: names of the databases whose workflows this process runs; None for all.
     """

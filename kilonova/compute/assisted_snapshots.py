@@ -36,8 +36,8 @@ class VolumeSharedByServers(Invalid):
 class AssistedSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `assisted_snapshot`, which creates or merges a snapshot of an attached volume.
 
-    take: the new file to write to after the snapshot. merge, into: the files to merge. See
-    `bus.guest_commands.VolumeSnapshot`.
+    take: the new file to write to after the snapshot.
+    merge, into: the files to merge. See `bus.guest_commands.VolumeSnapshot`.
     """
 
     snapshot: str

@@ -34,8 +34,10 @@ _VERSION_SECONDS: Final = 15
 class HostSelection:
     """The hosts to show on the web UI's map of the cloud.
 
-    zone: only hosts in this availability zone. search: only hosts whose name contains this text. offset: the number of
-    hosts to skip. named: the hosts to list when the map is grouped by zone.
+    zone: only hosts in this availability zone.
+    search: only hosts whose name contains this text.
+    offset: the number of hosts to skip.
+    named: the hosts to list when the map is grouped by zone.
 
     The map is grouped by zone if the cloud has more than MAX_HOSTS hosts, and neither `zone` nor `search` is given.
     """

@@ -121,8 +121,8 @@ class JournaledCall:
     ) -> None:
         """Let the paused workflow run with these parameters, after the call to the other service has succeeded.
 
-        write: a callback that runs extra SQL in the same transaction. remove: a callback that reverts the call to the
-        other service.
+        write: a callback that runs extra SQL in the same transaction.
+        remove: a callback that reverts the call to the other service.
 
         Raises RequestHoldTimeout if the pause has timed out and a conductor has already started the workflow. The
         workflow's undo may then have run too early, so `remove` is called. If `remove` fails, a reconciler cleans up.

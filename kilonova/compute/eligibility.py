@@ -25,9 +25,11 @@ from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, Request
 class EligibilityRequest:
     """A request for a matrix that shows which aggregates accept which flavors, images and projects.
 
-    flavors, images, projects: the matrix rows, by id or name; None selects the first few. aggregates: the matrix
-    columns; None selects the first few. flavor, image, project_id: the server request that is scheduled for each row.
-    The row replaces one of these three values. filters: scheduler filters to enable or disable.
+    flavors, images, projects: the matrix rows, by id or name; None selects the first few.
+    aggregates: the matrix columns; None selects the first few.
+    flavor, image, project_id: the server request that is scheduled for each row. The row replaces one of these three
+        values.
+    filters: scheduler filters to enable or disable.
     """
 
     flavors: Sequence[str] | None = None

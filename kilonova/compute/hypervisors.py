@@ -82,7 +82,8 @@ def list_page(
 ) -> list[Hypervisor]:
     """Return one page of hypervisors, by cell, then by id. Raises MarkerNotFound.
 
-    limit: None for all. marker: the UUID or the numeric id of the last hypervisor on the previous page.
+    limit: None for all.
+    marker: the UUID or the numeric id of the last hypervisor on the previous page.
     """
     cells = list(api.cells)
     first, after = (0, 0) if marker is None else _locate_marker(api, marker)

@@ -140,7 +140,8 @@ def check_boot_images(api: ApiContext, ctx: Context, image: dict[str, Any]) -> N
 def check_use(image: ImageSpec, *, is_bfv: bool, resized: bool) -> None:
     """Raise ImageUnusable if the image's encryption or disk config rules out the requested boot.
 
-    is_bfv: the root disk is a volume. resized: the request has OS-DCF:diskConfig=AUTO, which resizes the partition.
+    is_bfv: the root disk is a volume.
+    resized: the request has OS-DCF:diskConfig=AUTO, which resizes the partition.
     """
     if not is_bfv and image.properties.get("cinder_encryption_key_id"):
         raise ImageUnusable(

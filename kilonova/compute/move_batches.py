@@ -55,7 +55,8 @@ class HostNotUp(Conflict):
 class MoveMethod:
     """A method of moving a server: live or cold migration.
 
-    action: the name of the server action. migration_type, status: initial values of the migration record.
+    action: the name of the server action.
+    migration_type, status: initial values of the migration record.
     """
 
     name: str
@@ -69,8 +70,9 @@ class BatchKind:
     """The definition of a kind of batch migration: a host drain, or a restore that moves the servers back.
 
     chosen: a function of (connection, host) that returns the servers to migrate, as names by UUID. It is called again
-    while the batch runs. ways: the migration method (live or cold) for each vm_state. inwards: True if the host is the
-    destination, and gets enabled. False if it is the source, and gets disabled.
+        while the batch runs.
+    ways: the migration method (live or cold) for each vm_state.
+    inwards: True if the host is the destination, and gets enabled. False if it is the source, and gets disabled.
     """
 
     chosen: Callable[[Connection, str], dict[str, str]]

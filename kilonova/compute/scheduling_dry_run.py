@@ -48,9 +48,11 @@ class RequestSpecNotFound(Invalid):
 class DryRunRequest:
     """The description of a hypothetical server for a scheduling dry run.
 
-    flavor, image: id or name. spec: a full request spec. server: a server whose stored request spec is used. The other
-    fields override values of that spec. project_id: None for the caller's project. filters: scheduler filters to enable
-    or disable for this request.
+    flavor, image: id or name.
+    spec: a full request spec.
+    server: a server whose stored request spec is used. The other fields override values of that spec.
+    project_id: None for the caller's project.
+    filters: scheduler filters to enable or disable for this request.
     """
 
     flavor: str | None = None

@@ -44,7 +44,8 @@ class RecordedRequest(msgspec.Struct, frozen=True):
 class Recording(msgspec.Struct, frozen=True):
     """A recording of scheduling requests with the hosts, aggregates and traits needed to replay them.
 
-    requests: oldest first. traits: for each trait, the UUIDs of the hosts that have it.
+    requests: oldest first.
+    traits: for each trait, the UUIDs of the hosts that have it.
     """
 
     format: int

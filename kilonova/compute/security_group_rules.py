@@ -47,8 +47,10 @@ def to_neutron_rule(
 ) -> dict[str, Any]:
     """Convert a nova-network style rule to the attributes of a Neutron security group rule.
 
-    low, high: the port range, or ICMP type and code. cidr: the source addresses; all by default. source: the id of a
-    source security group, used instead of `cidr`. Raises RuleIncomplete, ProtocolInvalid, PortsInvalid and CidrInvalid.
+    low, high: the port range, or ICMP type and code.
+    cidr: the source addresses; all by default.
+    source: the id of a source security group, used instead of `cidr`.
+    Raises RuleIncomplete, ProtocolInvalid, PortsInvalid and CidrInvalid.
     """
     if source is not None and low is None and high is None:
         attributes = {"protocol": _parse_protocol(protocol)} if protocol else {}

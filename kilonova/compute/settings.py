@@ -22,9 +22,10 @@ QUOTA_RESOURCES = (
 class ComputeSettings:
     """Configuration options under their Nova names; ram is in MiB, times are in seconds.
 
-    quotas: default limits by resource, -1 for unlimited. quota_driver: the class name of Nova's driver, such as
-    UnifiedLimitsDriver. limits_strategy, limits_list: which resources need a limit in Keystone. only_compute_service:
-    no other compute service uses the same Cinder; set by `wiring`, not by an option.
+    quotas: default limits by resource, -1 for unlimited.
+    quota_driver: the class name of Nova's driver, such as UnifiedLimitsDriver.
+    limits_strategy, limits_list: which resources need a limit in Keystone.
+    only_compute_service: no other compute service uses the same Cinder; set by `wiring`, not by an option.
     """
 
     quotas: dict[str, int] = field(

@@ -94,8 +94,8 @@ def build_limit_check(api: ApiContext, project: str, servers: int, amounts: Mapp
     Limits and usage are fetched now. The function locks the project's usage until the transaction ends, and raises
     LimitExceeded if fewer than `least` servers fit.
 
-    servers: 1 for a new server, 0 for a server that is already counted. amounts: each server's needs, by resource
-    class.
+    servers: 1 for a new server, 0 for a server that is already counted.
+    amounts: each server's needs, by resource class.
     """
     limits, allocated = fetch_project_limits(api, project), api.placement.get_usages(project)
     per_server = {"servers": servers} | {f"class:{name}": amount for name, amount in amounts.items()}

@@ -36,7 +36,8 @@ HeartbeatCallback = Callable[[str, int, tuple[str, ...]], object]
 class NewHostPolicy:
     """The policy for registering a host that reports for the first time.
 
-    discover: map it to the cell immediately, without `manage discover_hosts`. enable: its service starts enabled.
+    discover: map it to the cell immediately, without `manage discover_hosts`.
+    enable: its service starts enabled.
     down_time: seconds without a heartbeat from a host's agent after which another agent may take the host over.
     """
 

@@ -22,7 +22,8 @@ SCHEDULER = {"nova-scheduler": "scheduler"}
 class Heartbeat:
     """A thread that writes the heartbeats of this process's services (conductor, scheduler) to the database.
 
-    binaries: maps each service's binary name to its RPC topic. report_interval: seconds between heartbeats.
+    binaries: maps each service's binary name to its RPC topic.
+    report_interval: seconds between heartbeats.
 
     A service that was deleted through the API is registered again at the next start.
     """

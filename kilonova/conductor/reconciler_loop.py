@@ -112,7 +112,8 @@ class RepairChoiceInvalid(Invalid):
 class Reconciler:
     """A periodic check for one kind of inconsistency or overdue task.
 
-    find(api, state): yields each problem as a `Finding`, with its repair. interval: seconds between runs, at least 60.
+    find(api, state): yields each problem as a `Finding`, with its repair.
+    interval: seconds between runs, at least 60.
     purpose: a short description.
     """
 
@@ -177,7 +178,8 @@ def reconcile(row: Reconciler, api: ApiContext, state: ReconcilerState, meters: 
 def get_delay(row: Reconciler, state: ReconcilerState, *, took: float, cpu: float, uptime: float) -> float:
     """Return the seconds until the reconciler `row` should run again.
 
-    took, cpu: the wall time and CPU time of its last run. uptime: seconds since the conductor started.
+    took, cpu: the wall time and CPU time of its last run.
+    uptime: seconds since the conductor started.
 
     A reconciler that scans the whole cloud is delayed further, so that it uses only a fixed share of a CPU core. That
     extra delay does not apply shortly after the start, and ends when one of the reconciler's repairs is due.

@@ -24,8 +24,8 @@ from kilonova.workflows.engine.timers import Timers
 class Conductor:
     """A conductor: the workflow engine with its RPC handlers.
 
-    me: its id, which is unique among conductors and stable across restarts. on_events: called with external events
-    after they have been delivered to the waiting workflows.
+    me: its id, which is unique among conductors and stable across restarts.
+    on_events: called with external events after they have been delivered to the waiting workflows.
     """
 
     def __init__(

@@ -30,8 +30,8 @@ NAMESPACE_DIR, HOSTS_DIR, VOLUMES_DIR, SSH_KEY = "yard", "hosts", "volumes", "ss
 class Secrets:
     """The generated passwords of the built-in users and the cloud's keys, stored in the state directory.
 
-    metadata_secret: the shared secret of the metadata proxy. password_key: encrypts administrator passwords of new
-    servers.
+    metadata_secret: the shared secret of the metadata proxy.
+    password_key: encrypts administrator passwords of new servers.
     """
 
     admin_password: str = field(repr=False)
@@ -58,14 +58,18 @@ class Certificate:
 class AllInOneSettings:
     """The settings of an all-in-one cloud, which runs in one process.
 
-    state_dir: an existing directory that this process has locked. hosts: the number of hypervisors. real_guests: run
-    guests with QEMU. private_cidr, public_cidr: the ranges of the networks that the first start creates.
+    state_dir: an existing directory that this process has locked.
+    hosts: the number of hypervisors.
+    real_guests: run guests with QEMU.
+    private_cidr, public_cidr: the ranges of the networks that the first start creates.
 
     secrets: passwords for users that do not exist yet; with `reset_admin`, the existing user admin gets the new
-    password too. checked: a callback, run after the start-up checks have passed and before anything is changed.
+        password too.
+    checked: a callback, run after the start-up checks have passed and before anything is changed.
 
-    seed: makes ids and random choices repeatable. prefix: the URL path of a test (lab) cloud that shares a process with
-    others. temporary: discard the state when the process ends, as for such a cloud.
+    seed: makes ids and random choices repeatable.
+    prefix: the URL path of a test (lab) cloud that shares a process with others.
+    temporary: discard the state when the process ends, as for such a cloud.
     """
 
     host: str

@@ -149,8 +149,9 @@ def load(
 ) -> cfg.ConfigOpts:
     """Load and validate an application's options: defaults, then the files in order, then `overrides`.
 
-    overrides: values by `"group.name"` or `"name"`. warn: log each option in the files that has no effect. All declared
-    options are validated here, not at first use. Raises ConfigError, which names the wrong file or option.
+    overrides: values by `"group.name"` or `"name"`.
+    warn: log each option in the files that has no effect. All declared options are validated here, not at first use.
+    Raises ConfigError, which names the wrong file or option.
     """
     paths = [str(path) for path in files]
     conf = cfg.ConfigOpts()

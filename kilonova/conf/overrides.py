@@ -12,7 +12,8 @@ from typing import Any
 class Overlay:
     """A view of an oslo.config object that overrides some values and is read in the same way.
 
-    below: the underlying configuration. values: overrides by `"group.name"` or `"name"`; they are not validated.
+    below: the underlying configuration.
+    values: overrides by `"group.name"` or `"name"`; they are not validated.
     """
 
     def __init__(self, below: Any, values: Mapping[str, Any]) -> None:

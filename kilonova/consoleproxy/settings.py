@@ -12,8 +12,9 @@ from kilonova.conf.settings import option, read_settings
 class ProxySettings:
     """The console proxy's connection limits, allowed origins and session timeout.
 
-    connections, connections_per_project, connections_per_token: maximum numbers of concurrent connections. origins:
-    hosts whose pages may open consoles. ends_with_token: whether a connection is closed when its token expires.
+    connections, connections_per_project, connections_per_token: maximum numbers of concurrent connections.
+    origins: hosts whose pages may open consoles.
+    ends_with_token: whether a connection is closed when its token expires.
     """
 
     connections: int = option("console.max_connections")

@@ -17,8 +17,9 @@ _OFFSETS: Final = {"hour": (0, 59), "day": (0, 23), "month": (1, 31), "year": (1
 class AuditPeriod:
     """The length and start of the usage audit period.
 
-    unit: hour, day, month or year. offset: the minute, hour, day of the month or month at which each period starts. A
-    month with fewer days than the offset starts its period on its last day.
+    unit: hour, day, month or year.
+    offset: the minute, hour, day of the month or month at which each period starts. A month with fewer days than the
+        offset starts its period on its last day.
     """
 
     unit: str = "month"

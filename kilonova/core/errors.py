@@ -12,8 +12,10 @@ from typing import Any, ClassVar
 class KilonovaError(Exception):
     """An error whose text may be shown to users and other services.
 
-    message: a format string for the keyword details. code: a stable identifier for programs. status: the kind's HTTP
-    status. Details are sent over the bus (`bus.codec`), so they must be strings, numbers, lists or maps.
+    message: a format string for the keyword details.
+    code: a stable identifier for programs.
+    status: the kind's HTTP status. Details are sent over the bus (`bus.codec`), so they must be strings, numbers, lists
+        or maps.
     """
 
     status: ClassVar[int] = 500

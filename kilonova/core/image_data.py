@@ -11,7 +11,9 @@ from typing import Any
 class ImageData:
     """An image's bytes as a stream of chunks, with its formats, size and checksum.
 
-    size: in bytes. checksum: (algorithm, hex digest). pieces: the chunks.
+    size: in bytes.
+    checksum: (algorithm, hex digest).
+    pieces: the chunks.
     """
 
     disk_format: str

@@ -35,7 +35,9 @@ class MetricsDirectoryMissing(Invalid):
 class Metric:
     """The declaration of one Prometheus metric.
 
-    help: description, with the unit. labels: label names. buckets: a histogram's upper bounds.
+    help: description, with the unit.
+    labels: label names.
+    buckets: a histogram's upper bounds.
     """
 
     name: str

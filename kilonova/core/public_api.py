@@ -22,7 +22,8 @@ ALL: Final = ()
 class Area(NamedTuple):
     """One part of the public Python API.
 
-    manual: path of its documentation page under docs/. modules: the public names of each module.
+    manual: path of its documentation page under docs/.
+    modules: the public names of each module.
     """
 
     title: str

@@ -14,8 +14,9 @@ from kilonova.core import states
 class Server(msgspec.Struct, frozen=True, kw_only=True):
     """One row of the table `instances`; the fields are its columns in their order.
 
-    Memory is in MiB, disks are in GiB. network_info: a list of vifs (`compute.networks`). flavor: a FlavorSpec as a
-    map.
+    Memory is in MiB, disks are in GiB.
+    network_info: a list of vifs (`compute.networks`).
+    flavor: a FlavorSpec as a map.
     """
 
     id: int = 0
@@ -126,8 +127,8 @@ class BlockDevice(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 class ServerShare(msgspec.Struct, frozen=True):
     """A Manila share that is attached to a server: one row of the table `share_mapping`.
 
-    status: attaching, inactive (the server is off), active (mounted for its guest), detaching or error. access_to: the
-    address or user that Manila's access rule allows; None until access is granted.
+    status: attaching, inactive (the server is off), active (mounted for its guest), detaching or error.
+    access_to: the address or user that Manila's access rule allows; None until access is granted.
     """
 
     uuid: str

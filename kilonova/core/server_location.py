@@ -13,8 +13,9 @@ from kilonova.core.scheduling.request_spec import FlavorSpec
 class Location(msgspec.Struct, frozen=True, omit_defaults=True):
     """The source or destination of a server's migration or resize: a host, and the server's resources on it.
 
-    host: None for a shelved and offloaded server. allocations: the server's Placement allocations on that host. ports:
-    maps the id of each port with a resource request to its `allocation` and `resources` (see `port_resources`).
+    host: None for a shelved and offloaded server.
+    allocations: the server's Placement allocations on that host.
+    ports: maps the id of each port with a resource request to its `allocation` and `resources` (see `port_resources`).
     numa_topology, pci_requests: JSON, as in the `instance_extra` table.
     """
 

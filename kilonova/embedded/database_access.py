@@ -72,8 +72,8 @@ class Rows:
     ) -> list[Row]:
         """Return all rows that match `where`, in no particular order.
 
-        tests: additional SQL conditions, whose bind parameters are in `values`. lock: lock the rows until the
-        transaction ends.
+        tests: additional SQL conditions, whose bind parameters are in `values`.
+        lock: lock the rows until the transaction ends.
         """
         where = where or {}
         result = run(
@@ -142,8 +142,9 @@ def paginate(
 ) -> tuple[list[Row], bool]:
     """Sort and paginate rows in memory; return the page and whether more rows follow.
 
-    sort: (column, "asc" or "desc") pairs, most significant first; nulls sort lowest. marker: the `key` value of the
-    previous page's last row. Raises MarkerNotFound if no row has it.
+    sort: (column, "asc" or "desc") pairs, most significant first; nulls sort lowest.
+    marker: the `key` value of the previous page's last row.
+    Raises MarkerNotFound if no row has it.
     """
     ordered = list(rows)
     first: dict[str, str] = {}

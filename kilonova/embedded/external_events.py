@@ -113,8 +113,9 @@ class Outbox:
 class AppWithEvents:
     """The WSGI application of an embedded service that also sends external events to the compute API.
 
-    Events are delivered between `start` and `stop`. outbox: the event queue; None if there is no compute service to
-    notify. lost: a function that returns the events that may have been lost when the service last stopped.
+    Events are delivered between `start` and `stop`.
+    outbox: the event queue; None if there is no compute service to notify.
+    lost: a function that returns the events that may have been lost when the service last stopped.
     """
 
     app: Callable[..., Iterable[bytes]]

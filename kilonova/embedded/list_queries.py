@@ -60,7 +60,8 @@ EVERYTHING: Final = Conditions()
 def condition(kind: Any, on: Any, **values: Any) -> Conditions:
     """Build a list query's filter from a single condition.
 
-    kind, on: the comparison and its column or SQL expression (see `Term`). values: the bind parameters of its SQL.
+    kind, on: the comparison and its column or SQL expression (see `Term`).
+    values: the bind parameters of its SQL.
     """
     return Conditions((Term(kind, on),), values)
 
@@ -131,8 +132,8 @@ def _is_indexed(table: sa.Table, term: Term) -> bool:
 class ScanPlan(NamedTuple):
     """The query plan for one page of a list: which index to scan.
 
-    term: the filter condition whose index is scanned; None to scan all rows. few: True to read all rows that match this
-    condition and sort them; False if an index provides the page's order.
+    term: the filter condition whose index is scanned; None to scan all rows.
+    few: True to read all rows that match this condition and sort them; False if an index provides the page's order.
     """
 
     term: Term | None = None

@@ -38,10 +38,11 @@ RawResponse = tuple[int, Sequence[tuple[str, str]], bytes | Iterable[bytes]]
 class HttpService(Generic[Api]):
     """The definition of an HTTP service: its operations, error format, microversions and policy.
 
-    api: the object that handlers receive as `req.api`. project_in_path: whether every path may have the prefix
-    `/{project_id}`. relaxed: behave as Nova's legacy API `/v2`, which has no microversions and drops unknown body keys.
-    auth_uri: the identity service URL to name in 401 responses. checks: the checks that each request must pass before
-    its handler runs, in order.
+    api: the object that handlers receive as `req.api`.
+    project_in_path: whether every path may have the prefix `/{project_id}`.
+    relaxed: behave as Nova's legacy API `/v2`, which has no microversions and drops unknown body keys.
+    auth_uri: the identity service URL to name in 401 responses.
+    checks: the checks that each request must pass before its handler runs, in order.
     """
 
     name: str

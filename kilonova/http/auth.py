@@ -117,8 +117,8 @@ class Authenticator(Protocol):
 class Auth:
     """An authenticator that validates tokens with the identity service configured in `[keystone_authtoken]`.
 
-    transport: carries the calls to the identity service; None uses keystonemiddleware's own sockets. overrides:
-    keystonemiddleware options by name, which take precedence over the configuration.
+    transport: carries the calls to the identity service; None uses keystonemiddleware's own sockets.
+    overrides: keystonemiddleware options by name, which take precedence over the configuration.
 
     Several services may share one instance. Nothing is imported or connected until the first token arrives.
     """

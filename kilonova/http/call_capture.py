@@ -34,8 +34,8 @@ _LOGINS_AND_DRY_RUNS: Final = {
 class Exchange:
     """A completed API call: the request and its response.
 
-    path: relative to the cloud's base URL, with the query, and with tokens masked. response: the body as the
-    application returned it; observers may read it only if it is a list or tuple.
+    path: relative to the cloud's base URL, with the query, and with tokens masked.
+    response: the body as the application returned it; observers may read it only if it is a list or tuple.
     """
 
     environ: dict[str, Any]

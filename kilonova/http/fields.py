@@ -219,7 +219,8 @@ class AnyOf:
 class Converted:
     """A schema type that validates a value with a wrapped type, and then converts it.
 
-    read: the conversion function. none: the value to use if the client sent null.
+    read: the conversion function.
+    none: the value to use if the client sent null.
     """
 
     type: Type
@@ -307,8 +308,9 @@ class Param:
 
     By default, the last value of a repeated parameter is used.
 
-    many: keep all values instead. once: reject a repeated parameter. words: the parameter's description in the OpenAPI
-    document.
+    many: keep all values instead.
+    once: reject a repeated parameter.
+    words: the parameter's description in the OpenAPI document.
     """
 
     name: str
@@ -329,10 +331,11 @@ class Param:
 class Query:
     """The schema of an API operation's query parameters. Unknown parameters are ignored by default.
 
-    strict: the microversion from which unknown parameters are rejected, or True for all versions. open: pass unknown
-    parameters to the handler, as lists. passed: a predicate that selects, by name, the parameters that the handler
-    validates itself because their meaning depends on the caller. words: the query's description in the OpenAPI
-    document.
+    strict: the microversion from which unknown parameters are rejected, or True for all versions.
+    open: pass unknown parameters to the handler, as lists.
+    passed: a predicate that selects, by name, the parameters that the handler validates itself because their meaning
+        depends on the caller.
+    words: the query's description in the OpenAPI document.
     """
 
     params: tuple[Param, ...] = ()

@@ -43,7 +43,8 @@ class _ActiveRequest:
     """The state of a long-polling GET request that is running, or waiting for a task such as a server build.
 
     ended: ids of the resources with a task that finished after this request began. The request may have read such a
-    resource too early. awaited: id of the resource that this request is waiting for.
+        resource too early.
+    awaited: id of the resource that this request is waiting for.
     """
 
     loop: asyncio.AbstractEventLoop
@@ -55,8 +56,8 @@ class _ActiveRequest:
 class TaskWaits:
     """The registry of an HTTP server's GET requests that wait for a task to finish. Thread-safe.
 
-    max_waiting: the maximum number of waiting requests; further ones get their response immediately. timeout: the
-    maximum wait in seconds.
+    max_waiting: the maximum number of waiting requests; further ones get their response immediately.
+    timeout: the maximum wait in seconds.
     """
 
     def __init__(self, max_waiting: int, timeout: float = 1.0) -> None:

@@ -48,8 +48,10 @@ class AdminRule(Protocol):
 class MiddlewareSettings:
     """Settings of the WSGI middleware.
 
-    max_body: the maximum request body size in bytes. streamed: the API operations that are exempt from `max_body`, by
-    full path. conf: the configuration for the oslo.middleware layers. meters: the recorder of request metrics.
+    max_body: the maximum request body size in bytes.
+    streamed: the API operations that are exempt from `max_body`, by full path.
+    conf: the configuration for the oslo.middleware layers.
+    meters: the recorder of request metrics.
     """
 
     max_body: int = option("oslo_middleware.max_request_body_size")

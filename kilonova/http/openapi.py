@@ -33,8 +33,9 @@ def build_document(
 ) -> Document:
     """Build the OpenAPI document of a service for one microversion.
 
-    server: the service's URL, absolute or relative to the document. fault: the schema of error bodies. in_path: the
-    schemas of path variables; unlisted variables are strings.
+    server: the service's URL, absolute or relative to the document.
+    fault: the schema of error bodies.
+    in_path: the schemas of path variables; unlisted variables are strings.
     """
     grouped: dict[tuple[str, str], list[AnyOp]] = {}
     for op in ops:

@@ -44,8 +44,9 @@ INTERCEPT = "kilonova.intercept"
 class Response:
     """A handler's result when it needs more than a JSON document, such as a status or headers.
 
-    body: a document, bytes, an iterator of bytes, or None. status: overrides the operation's `ok`. content_type: an
-    empty string omits the header when there is no body.
+    body: a document, bytes, an iterator of bytes, or None.
+    status: overrides the operation's `ok`.
+    content_type: an empty string omits the header when there is no body.
     """
 
     body: Any = None
@@ -58,20 +59,29 @@ class Response:
 class Op(Generic[Api, Target]):
     """The declaration of one API operation: its route, handler, policy, schemas and microversions.
 
-    Authorization. target: a function that looks up the object that the operation acts on, or raises a domain error.
-    policy: the rule that is checked against that object's project, or else the caller's own. policy_first: check the
-    policy before the lookup. also: further rules that the handler or view checks. auth: False if no token is needed.
+    Authorization.
+    target: a function that looks up the object that the operation acts on, or raises a domain error.
+    policy: the rule that is checked against that object's project, or else the caller's own.
+    policy_first: check the policy before the lookup.
+    also: further rules that the handler or view checks.
+    auth: False if no token is needed.
 
-    Responses. response: the type of the success body, for the OpenAPI document; None if there is no body. ok: the
-    success status. or_ok: other success statuses that the handler may choose. errors: the possible error statuses
-    besides IMPLICIT_STATUSES. faults: statuses for error classes, where they differ from the class's own.
+    Responses.
+    response: the type of the success body, for the OpenAPI document; None if there is no body.
+    ok: the success status.
+    or_ok: other success statuses that the handler may choose.
+    errors: the possible error statuses besides IMPLICIT_STATUSES.
+    faults: statuses for error classes, where they differ from the class's own.
 
-    Microversions. since, until, when: the versions that have the operation (see `versions.span`). flags: named
-    behaviours, each with its versions (see `Request.flag`).
+    Microversions.
+    since, until, when: the versions that have the operation (see `versions.span`).
+    flags: named behaviours, each with its versions (see `Request.flag`).
 
-    Requests. action: the operation's name in the body, for operations that share a path. stream: the handler reads the
-    body itself, as it arrives. task_on: a function that returns the object's id if it has a task in progress, for which
-    a GET may wait (`http.long_polling`).
+    Requests.
+    action: the operation's name in the body, for operations that share a path.
+    stream: the handler reads the body itself, as it arrives.
+    task_on: a function that returns the object's id if it has a task in progress, for which a GET may wait
+        (`http.long_polling`).
     """
 
     method: str
@@ -110,9 +120,10 @@ class Op(Generic[Api, Target]):
 class CompiledOp:
     """An API operation resolved for one microversion, shared by all requests in that version.
 
-    ok: the HTTP status on success. statuses: all HTTP statuses that the operation may return. body, query: the
-    validators, or None if the operation declares none. flags: for each named version-dependent behaviour, whether this
-    microversion has it.
+    ok: the HTTP status on success.
+    statuses: all HTTP statuses that the operation may return.
+    body, query: the validators, or None if the operation declares none.
+    flags: for each named version-dependent behaviour, whether this microversion has it.
     """
 
     ok: int = 200
@@ -188,11 +199,15 @@ class Application(Protocol):
 class Request(Generic[Api, Target_co]):
     """An API request, filled in by the request checks and then passed to the handler.
 
-    api: the service's shared context. target: the object that the operation acts on, such as a server. path: the
-    variables from the URL path. query, body: the validated and converted values.
+    api: the service's shared context.
+    target: the object that the operation acts on, such as a server.
+    path: the variables from the URL path.
+    query, body: the validated and converted values.
 
-    Only the checks use the following. rows: the API operations that may still match. document: the parsed, unvalidated
-    body. compiled: the operation, resolved for the request's microversion.
+    Only the checks use the following.
+    rows: the API operations that may still match.
+    document: the parsed, unvalidated body.
+    compiled: the operation, resolved for the request's microversion.
     """
 
     __slots__ = (

@@ -80,9 +80,10 @@ def load_compute_rules() -> tuple[Rule, ...]:
 class Policy:
     """The policy engine of one application. Thread-safe.
 
-    conf: provides `[oslo_policy]`. policy_file: overrides the option of that name. administrators: the rule that
-    defines administrators. Raises ValueError if a policy file cannot be read at startup. If a file becomes invalid
-    later, the old rules stay in force.
+    conf: provides `[oslo_policy]`.
+    policy_file: overrides the option of that name.
+    administrators: the rule that defines administrators. Raises ValueError if a policy file cannot be read at startup.
+        If a file becomes invalid later, the old rules stay in force.
     """
 
     def __init__(

@@ -161,7 +161,8 @@ class SocketTransport:
     Failed connection attempts are retried. A GET is retried once if its connection breaks, which can happen to pooled
     connections at any time. Other methods are not retried, because they may already have taken effect.
 
-    timeout: seconds for each read. connect_timeout: seconds for connecting; by default `timeout`, but at most 10.
+    timeout: seconds for each read.
+    connect_timeout: seconds for connecting; by default `timeout`, but at most 10.
     cafile, certfile, keyfile, insecure: like the options of the same name in every client's configuration group.
     """
 

@@ -130,8 +130,8 @@ def clean_legacy_body(schema: Schema, value: Any) -> Any:
 class BodyReader:
     """The validator and converter for an operation's request body.
 
-    relaxed: tolerate the mistakes that the legacy API `/v2` accepts. action: for actions, the name by which error
-    messages refer to the whole body.
+    relaxed: tolerate the mistakes that the legacy API `/v2` accepts.
+    action: for actions, the name by which error messages refer to the whole body.
     """
 
     __slots__ = ("action", "convert", "relaxed", "validator")

@@ -164,8 +164,9 @@ def at(value: T | Since[T], version: Version | None) -> T:
 class Versions:
     """An API's microversions, and the HTTP headers with which a client selects one.
 
-    lines: a description of each version, oldest first. legacy_header: the name of an older version header. It is read
-    if the standard header does not name this service, and it is also set on responses.
+    lines: a description of each version, oldest first.
+    legacy_header: the name of an older version header. It is read if the standard header does not name this service,
+        and it is also set on responses.
     """
 
     service: str

@@ -39,9 +39,11 @@ class Out:
 
     A response has variants, such as show, detail and update.
 
-    since, until, when: the microversions that have the key, in all variants. at: an alternative to those; maps each
-    variant that has the key to its microversions. gate: the policy rule needed to see the key. type: the value's type,
-    for generated documents only. optional: whether the key may be missing from a response.
+    since, until, when: the microversions that have the key, in all variants.
+    at: an alternative to those; maps each variant that has the key to its microversions.
+    gate: the policy rule needed to see the key.
+    type: the value's type, for generated documents only.
+    optional: whether the key may be missing from a response.
     """
 
     key: str

@@ -63,7 +63,8 @@ class StateWriteFailed(Unavailable):
 class CloudSnapshot(msgspec.Struct, frozen=True):
     """The manifest of a cloud snapshot, stored as snapshot.json.
 
-    program: the Kilonova version that saved it. files: sizes in bytes by relative path.
+    program: the Kilonova version that saved it.
+    files: sizes in bytes by relative path.
     """
 
     name: str
@@ -76,8 +77,8 @@ class StartHistory(msgspec.Struct, frozen=True):
     """A cloud's first random seed, and how often the cloud was started with a seed. Stored as starts.json.
 
     origin: the first seed. It generates the ids of the initial users, images and networks, so these ids survive a
-    reset. count: the number of seeded starts. It gives each start different random numbers, so that no id is generated
-    twice.
+        reset.
+    count: the number of seeded starts. It gives each start different random numbers, so that no id is generated twice.
     """
 
     origin: str

@@ -30,8 +30,10 @@ def _is_always_present(source: ServerMetadata) -> bool:
 class MetadataEntry:
     """The definition of an entry below EC2's `meta-data/`.
 
-    since: the first version that has it. value: computes a file's text. entries: used instead of `value` for a
-    directory whose entries depend on the server. present: whether a server has the entry.
+    since: the first version that has it.
+    value: computes a file's text.
+    entries: used instead of `value` for a directory whose entries depend on the server.
+    present: whether a server has the entry.
     """
 
     path: str

@@ -17,7 +17,8 @@ _LINK_TYPES = frozenset(("bridge", "dvs", "hw_veb", "hyperv", "ovs", "tap", "vho
 def build_network_data(vifs: Sequence[Doc], subnets: Mapping[str, Doc]) -> Doc:
     """Build the network_data.json document.
 
-    vifs: from the server's network_info. subnets: by id; addresses in a missing (deleted) subnet are skipped.
+    vifs: from the server's network_info.
+    subnets: by id; addresses in a missing (deleted) subnet are skipped.
     """
     networks: list[Doc] = []
     for vif in vifs:

@@ -22,10 +22,11 @@ _STATIC, _DYNAMIC = "StaticJSON", "DynamicJSON"
 class MetadataSettings:
     """The metadata service's options from `[api]` and `[neutron]`.
 
-    proxy: whether requests come from Neutron's metadata proxy. secret: the key with which the proxy signs requests.
-    cache: the cache lifetime in seconds. static: the vendor data from a file; None unless `vendordata_providers`
-    contains StaticJSON. vendor_services: the dynamic vendor data services; empty unless that option contains
-    DynamicJSON.
+    proxy: whether requests come from Neutron's metadata proxy.
+    secret: the key with which the proxy signs requests.
+    cache: the cache lifetime in seconds.
+    static: the vendor data from a file; None unless `vendordata_providers` contains StaticJSON.
+    vendor_services: the dynamic vendor data services; empty unless that option contains DynamicJSON.
     """
 
     proxy: bool = option("neutron.service_metadata_proxy")

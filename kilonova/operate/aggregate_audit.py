@@ -46,7 +46,8 @@ class Aggregate:
 class CloudState:
     """The input of the aggregate audit: aggregates, hosts, scheduler settings, flavors and traits.
 
-    flavors: extra specs by the flavor's name. traits: for each trait in aggregates' metadata, the hosts that have it.
+    flavors: extra specs by the flavor's name.
+    traits: for each trait in aggregates' metadata, the hosts that have it.
     """
 
     aggregates: Sequence[Aggregate]

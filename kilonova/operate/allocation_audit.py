@@ -61,8 +61,8 @@ class Mismatch:
 class FirstPass:
     """The result of the allocation audit's first comparison of all Placement allocations with all servers.
 
-    others: number of consumers that were ignored because compute does not use their type. too_new: number of consumers
-    and servers that were created too recently to be checked.
+    others: number of consumers that were ignored because compute does not use their type.
+    too_new: number of consumers and servers that were created too recently to be checked.
     """
 
     suspects: list[Mismatch] = field(default_factory=list)

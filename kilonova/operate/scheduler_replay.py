@@ -35,8 +35,8 @@ _NAMESPACE: Final = "8f0d3c0e-6b0a-4d9f-9a57-5d1d0c5f7d11"
 class ReplayOptions:
     """Options for replaying recorded scheduling requests offline.
 
-    ratios: allocation ratios by `cpu`, `ram` and `disk`, which override the hosts' recorded ratios. empty: start the
-    replay with no servers on the hosts.
+    ratios: allocation ratios by `cpu`, `ram` and `disk`, which override the hosts' recorded ratios.
+    empty: start the replay with no servers on the hosts.
     """
 
     settings: SchedulerSettings
@@ -49,10 +49,12 @@ class ReplayOptions:
 class ReplayResult:
     """The outcome of a scheduler replay: where servers were placed, failures, and how full the hosts are.
 
-    placements: the chosen host by (index of the request, index of the server in it). failures: the number of unplaced
-    servers, by the filter that left no host. hosts_used: the number of hosts with a server. packing: the average memory
-    use of those hosts, from 0 to 1. spread: the standard deviation of memory use over all hosts. fullest: the memory
-    use of the fullest host.
+    placements: the chosen host by (index of the request, index of the server in it).
+    failures: the number of unplaced servers, by the filter that left no host.
+    hosts_used: the number of hosts with a server.
+    packing: the average memory use of those hosts, from 0 to 1.
+    spread: the standard deviation of memory use over all hosts.
+    fullest: the memory use of the fullest host.
     """
 
     servers: int = 0

@@ -21,10 +21,11 @@ def _get_default(name: str) -> Any:
 class PlacementSettings:
     """Settings of the Placement service.
 
-    incomplete: the placeholder project and user for consumers that are created without them. max_candidates: the most
-    allocation candidates per request; with -1, only the search effort is limited. randomize: return candidates in
-    random order. retries: how often a write is attempted if it conflicts with others. breadth: if candidates are
-    limited, spread them over many provider trees instead of exhausting the first tree.
+    incomplete: the placeholder project and user for consumers that are created without them.
+    max_candidates: the most allocation candidates per request; with -1, only the search effort is limited.
+    randomize: return candidates in random order.
+    retries: how often a write is attempted if it conflicts with others.
+    breadth: if candidates are limited, spread them over many provider trees instead of exhausting the first tree.
     """
 
     incomplete: IncompleteConsumer = field(default_factory=IncompleteConsumer)

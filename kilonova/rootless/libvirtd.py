@@ -63,8 +63,9 @@ class Libvirtd:
 def start(namespace: RootlessNamespace, name: str, number: int, home: Path, *, kvm: bool = False) -> Libvirtd:
     """Start a compute host's libvirt daemon in the rootless namespace if needed, and wait for its socket.
 
-    name, number: the host's name and its index, counted from 1. home: the directory for the subdirectories `libvirt`
-    (definitions and saved states of guests) and `cache` (QEMU's logs).
+    name, number: the host's name and its index, counted from 1.
+    home: the directory for the subdirectories `libvirt` (definitions and saved states of guests) and `cache` (QEMU's
+        logs).
     """
     config, runtime, sockets = _get_folders(namespace, number)
     if not runtime.exists() and not count_guests(

@@ -164,7 +164,8 @@ def get_host_list(
     The result is a pair: the request with an up-to-date snapshot of all hosts, and the host list. Raises NoValidHost if
     there are no candidates.
 
-    lists: the cache of host lists. renew: rebuild the list even if it is cached.
+    lists: the cache of host lists.
+    renew: rebuild the list even if it is cached.
     """
     with trace.timed("request filters"):
         additions = _run_request_filters(pipeline, request, trace)

@@ -62,7 +62,8 @@ class Candidates:
     def with_changes(self, changed: Iterable[str], newer: Candidates) -> Candidates:
         """Return a copy of the candidates in which some provider trees are updated.
 
-        changed: the root providers of those trees. newer: the candidates that hold their new data.
+        changed: the root providers of those trees.
+        newer: the candidates that hold their new data.
         """
         merged = copy(self)
         requests, usages = dict(self._first), dict(self.usages)

@@ -58,7 +58,8 @@ class PlacementClient(Protocol):
 class ClaimAttempt:
     """One attempt to claim a host for a server.
 
-    index: the host's position in the list of host states. taken: whether the claim succeeded.
+    index: the host's position in the list of host states.
+    taken: whether the claim succeeded.
     """
 
     server: str

@@ -54,15 +54,18 @@ class Round:
 class Trace:
     """The record of one scheduling decision, filled in by each stage of the scheduler.
 
-    server: the request's most recently scheduled server. filters: each filter's result for that server. dropped_by: for
-    each host in `hosts`, the number (from 1) of the filter that rejected it; 0 if it passed. first: the filter results
-    for the first server, if the request has several. scores: the best hosts, each with its total score and each
-    weigher's share. seconds: the duration of each stage. shortage: the resources that each host lacks, if Placement
-    returned no candidates.
+    server: the request's most recently scheduled server.
+    filters: each filter's result for that server.
+    dropped_by: for each host in `hosts`, the number (from 1) of the filter that rejected it; 0 if it passed.
+    first: the filter results for the first server, if the request has several.
+    scores: the best hosts, each with its total score and each weigher's share.
+    seconds: the duration of each stage.
+    shortage: the resources that each host lacks, if Placement returned no candidates.
 
     The scheduler may reuse a cached list of filtered and weighed hosts.
 
-    listed_at: when that list was built. looked_at: how many of its hosts were filtered and weighed again.
+    listed_at: when that list was built.
+    looked_at: how many of its hosts were filtered and weighed again.
     """
 
     request_id: str | None

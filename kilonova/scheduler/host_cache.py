@@ -152,8 +152,8 @@ class HostCache:
     def add_claims(self, providers: Iterable[str], flavor: FlavorSpec, guest: HardwareRequest = NO_HARDWARE) -> None:
         """Remember new resource claims until the compute nodes report them as used.
 
-        providers: the provider uuid of each claimed server's host; may contain duplicates. flavor, guest: the flavor,
-        and the NUMA topology and PCI requests, that all these servers have.
+        providers: the provider uuid of each claimed server's host; may contain duplicates.
+        flavor, guest: the flavor, and the NUMA topology and PCI requests, that all these servers have.
         """
         now = clock.utcnow()
         with self._lock:

@@ -114,8 +114,9 @@ class HostSelector:
         Concurrent scheduling requests in this process are blocked meanwhile. Afterwards they count the server's
         resources as used on the chosen host.
 
-        tried: hosts to skip. free_amounts: the free capacity from which the server's resources are reserved; a host
-        without enough is skipped.
+        tried: hosts to skip.
+        free_amounts: the free capacity from which the server's resources are reserved; a host without enough is
+            skipped.
         """
         if not passing:
             return None
@@ -312,8 +313,9 @@ class HostSelector:
     def _build_selection(self, index: int, claimed: str = "") -> Selection:
         """Build the `Selection`, the scheduler's result for one host.
 
-        index: the host's position in the list of host states. claimed: the allocation request that was claimed on the
-        host. An alternate host has no claim, so its allocation request is taken from the candidates.
+        index: the host's position in the list of host states.
+        claimed: the allocation request that was claimed on the host. An alternate host has no claim, so its allocation
+            request is taken from the candidates.
         """
         state = self._states[index]
         zones = state.metadata("availability_zone")

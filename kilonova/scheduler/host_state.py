@@ -103,7 +103,8 @@ def read_room(topology: str | None, pools: str | None) -> FreeHardware:
 class UnreportedClaims(msgspec.Struct, frozen=True):
     """The total resources claimed on a host since its compute node row was last written.
 
-    at: time of the last claim. guests: NUMA topologies and PCI requests of the claimed servers that have any.
+    at: time of the last claim.
+    guests: NUMA topologies and PCI requests of the claimed servers that have any.
     """
 
     at: datetime
@@ -128,8 +129,8 @@ class UnreportedClaims(msgspec.Struct, frozen=True):
 class HostActivity(msgspec.Struct, frozen=True):
     """Host data that is newer than the cached compute node records: recent claims and service liveness.
 
-    unreported: resource claims that the compute node has not yet reported as used, by provider. is_fresh: a function
-    that tells from a service's last heartbeat time whether the service is up.
+    unreported: resource claims that the compute node has not yet reported as used, by provider.
+    is_fresh: a function that tells from a service's last heartbeat time whether the service is up.
     """
 
     unreported: Mapping[str, UnreportedClaims]
@@ -140,7 +141,8 @@ class Aggregates:
     """All host aggregates, oldest first, indexed by host.
 
     by_host: the aggregates of each host; hosts in the same aggregates share one tuple, which filters use as a cache
-    key. keys: every metadata key in use.
+        key.
+    keys: every metadata key in use.
     """
 
     def __init__(self, rows: Iterable[AggregateRow] = ()) -> None:
@@ -160,7 +162,8 @@ class Aggregates:
 class HostSnapshot:
     """All hosts and aggregates at one moment; immutable.
 
-    hosts: each host's database row, by provider uuid. seen: the time of each compute agent's last heartbeat.
+    hosts: each host's database row, by provider uuid.
+    seen: the time of each compute agent's last heartbeat.
     """
 
     def __init__(self, hosts: Mapping[str, HostRow], seen: Mapping[str, datetime], aggregates: Aggregates) -> None:

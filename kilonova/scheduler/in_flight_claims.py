@@ -48,8 +48,8 @@ class InFlightClaims:
 class DecisionClaims:
     """The in-flight claims of one scheduling request, which concurrent requests in this process can see.
 
-    changes: claims and withdrawals by other requests that this request has not applied yet. pending: this request's
-    claims that are not in Placement yet.
+    changes: claims and withdrawals by other requests that this request has not applied yet.
+    pending: this request's claims that are not in Placement yet.
     """
 
     def __init__(self, in_flight: InFlightClaims) -> None:

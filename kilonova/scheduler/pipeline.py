@@ -46,9 +46,9 @@ def select_destinations(
 ) -> Selections:
     """Choose and claim a host for every server, and return for each its host followed by its alternates.
 
-    in_flight: shares claims with concurrent scheduling requests; None if there are none. moving: the servers are
-    migrating, and keep their current allocations in addition to the new ones. renew: filter and weigh all hosts even if
-    cached results exist.
+    in_flight: shares claims with concurrent scheduling requests; None if there are none.
+    moving: the servers are migrating, and keep their current allocations in addition to the new ones.
+    renew: filter and weigh all hosts even if cached results exist.
 
     Raises NoValidHost if a server finds no host. Raises HostRefused if other members of the server group were placed
     concurrently. Errors of the Placement claim propagate. After any error, all claims are rolled back.

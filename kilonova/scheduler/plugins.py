@@ -72,7 +72,8 @@ class Filter:
 class Weigher:
     """A host weigher plug-in.
 
-    multiplier: a number, or the name of the config option that holds it. sign: a factor applied to the multiplier.
+    multiplier: a number, or the name of the config option that holds it.
+    sign: a factor applied to the multiplier.
 
     key: the aggregate metadata key that overrides the multiplier; by default the option's name.
 

@@ -47,8 +47,10 @@ FilterRejection = tuple[int, Verdict]
 class FilterResults:
     """The results of running all filters over the hosts of a cached host list.
 
-    hosts: the host names. passing: indices of the hosts that passed. filters: each filter's result. dropped_by: for
-    each host, the number (from 1) of the filter that rejected it, or 0.
+    hosts: the host names.
+    passing: indices of the hosts that passed.
+    filters: each filter's result.
+    dropped_by: for each host, the number (from 1) of the filter that rejected it, or 0.
     """
 
     hosts: tuple[str, ...]
@@ -63,15 +65,19 @@ class HostList:
 
     Hosts are identified by their index in `states`.
 
-    index_of: each host's index, by provider uuid. refusals: the filter rejections, by host index. made_at: when the
-    list was built from scratch. looked_at: how many hosts the last update filtered and weighed again. limit: the
-    maximum number of allocation candidates. position: a marker with which Placement is asked for later changes; None if
-    the list cannot be updated.
+    index_of: each host's index, by provider uuid.
+    refusals: the filter rejections, by host index.
+    made_at: when the list was built from scratch.
+    looked_at: how many hosts the last update filtered and weighed again.
+    limit: the maximum number of allocation candidates.
+    position: a marker with which Placement is asked for later changes; None if the list cannot be updated.
 
     The inputs of the last update are kept to detect changes.
 
-    snapshot: the hosts' database rows. around: the data from other services. activity: the recent claims. compared: the
-    monotonic time of that update.
+    snapshot: the hosts' database rows.
+    around: the data from other services.
+    activity: the recent claims.
+    compared: the monotonic time of that update.
     """
 
     made_at: datetime
@@ -106,8 +112,8 @@ class HostList:
     ) -> HostList | None:
         """Return a new host list in which changed hosts are filtered and weighed again; None if it must be rebuilt.
 
-        response: Placement's changes since the list's last update. candidates: the allocation candidates parsed from
-        that response.
+        response: Placement's changes since the list's last update.
+        candidates: the allocation candidates parsed from that response.
         """
         snapshot = request.snapshot
         if snapshot.aggregates is not self.snapshot.aggregates or request.around != self.around:

@@ -32,7 +32,8 @@ class GroupState:
 
     placed: (member, host) pairs. A member that is being moved has two hosts; `placed.get(member)` returns one of them.
 
-    count: the number of members on each host that has any. hosts: the hosts that have a member.
+    count: the number of members on each host that has any.
+    hosts: the hosts that have a member.
     """
 
     uuid: str
@@ -59,11 +60,11 @@ class GroupState:
 class SchedulingContext:
     """Data from other services and tables that some scheduler plug-ins need; unneeded fields stay empty.
 
-    project_tags: the tags of the caller's project. compute_zones: the availability zones to which that project is
-    restricted; empty for no restriction.
+    project_tags: the tags of the caller's project.
+    compute_zones: the availability zones to which that project is restricted; empty for no restriction.
 
-    interfaces: for each requested network interface, the aggregates whose hosts reach its segment. bad_segment: the id
-    of a network segment that has no aggregate.
+    interfaces: for each requested network interface, the aggregates whose hosts reach its segment.
+    bad_segment: the id of a network segment that has no aggregate.
 
     lowest_compute: the lowest version of all compute services.
 
@@ -82,8 +83,9 @@ class SchedulingContext:
 class Request:
     """A scheduling request, as filters and weighers see it.
 
-    server: uuid of the server that is being placed; a request may have several identical servers. hosts_of: the host of
-    each server named in scheduler hints. around: data from other services, such as project tags and network segments.
+    server: uuid of the server that is being placed; a request may have several identical servers.
+    hosts_of: the host of each server named in scheduler hints.
+    around: data from other services, such as project tags and network segments.
     """
 
     spec: RequestSpec

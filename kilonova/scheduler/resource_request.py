@@ -53,8 +53,9 @@ def to_query(
 ) -> str:
     """Return the query string of `GET /allocation_candidates`, URL-encoded and sorted by name and value.
 
-    in_tree: uuid of the only provider tree to search. limit: maximum number of candidates. pinned: False requests VCPU
-    in the place of PCPU, for hosts that do not report PCPU yet.
+    in_tree: uuid of the only provider tree to search.
+    limit: maximum number of candidates.
+    pinned: False requests VCPU in the place of PCPU, for hosts that do not report PCPU yet.
     """
     groups, policy = _build_groups(spec, pinned=pinned)
     unnamed = groups.setdefault("", RequestGroupBuilder())

@@ -60,8 +60,9 @@ class Scheduler:
     """The scheduler service's RPC handlers, for the topic `scheduler` (see `bus/calls.py`). Thread-safe.
 
     find_deleted: a callback that returns which of the given servers are deleted or being deleted, so that their claims
-    are released. traces: receives the trace of every scheduling decision. services: clients of the other OpenStack
-    services that filters need data from.
+        are released.
+    traces: receives the trace of every scheduling decision.
+    services: clients of the other OpenStack services that filters need data from.
 
     A server can be deleted during scheduling if this process stalls and the caller turns to another scheduler.
     """

@@ -84,10 +84,12 @@ class Result:
 class Connection:
     """A pooled database connection, for use by one thread.
 
-    driver: the DB-API connection. info: a dictionary that persists with the connection across pool checkouts. added:
-    counter increments to write just before the commit, by table and key. announced: uuids of objects, such as servers,
-    with a task that ended in this transaction; passed to `Database.on_announced` after the commit. after_commit:
-    callbacks to run once the transaction is committed and closed.
+    driver: the DB-API connection.
+    info: a dictionary that persists with the connection across pool checkouts.
+    added: counter increments to write just before the commit, by table and key.
+    announced: uuids of objects, such as servers, with a task that ended in this transaction; passed to
+        `Database.on_announced` after the commit.
+    after_commit: callbacks to run once the transaction is committed and closed.
     """
 
     __slots__ = (

@@ -23,7 +23,8 @@ LOG = logging.getLogger(__name__)
 class DerivedTable(NamedTuple):
     """A table computed from other tables, with the functions that check and repair it.
 
-    find: returns the rows that disagree with the source tables. repair: corrects the given rows.
+    find: returns the rows that disagree with the source tables.
+    repair: corrects the given rows.
     """
 
     name: str

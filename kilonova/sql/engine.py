@@ -86,8 +86,9 @@ class Database:
     ) -> None:
         """Set up the connection pools without connecting. Raises DatabaseUrlInvalid.
 
-        pool_size: connections that stay open. max_overflow: additional connections under load. pool_timeout: seconds to
-        wait for a free connection.
+        pool_size: connections that stay open.
+        max_overflow: additional connections under load.
+        pool_timeout: seconds to wait for a free connection.
 
         For SQLite only: `synchronous` sets that PRAGMA to `normal` or `full`. `small` saves memory and file descriptors
         at the cost of speed: reads and writes share connections, which have small caches.

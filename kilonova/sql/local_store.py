@@ -36,8 +36,8 @@ class FileNewer(Conflict):
 class LocalStore:
     """An SQLite file with one connection. Thread-safe; a committed write survives a crash of the process.
 
-    synchronous: SQLite's PRAGMA, `normal` or `full`. version: the content's format version, stored in the table
-    `file_format`; a file without that table has version 1.
+    synchronous: SQLite's PRAGMA, `normal` or `full`.
+    version: the content's format version, stored in the table `file_format`; a file without that table has version 1.
 
     The constructor raises FileUnusable if the file cannot be opened or is damaged, and FileNewer, without changing the
     file, if its format is newer. Methods raise `errors.TryAgain` for temporary faults, such as a full disk or a lock

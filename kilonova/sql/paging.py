@@ -38,8 +38,8 @@ def build_after_condition(
 ) -> sa.ColumnElement[bool]:
     """Build the condition for rows that sort after the marker, which has one value per key (None for NULL).
 
-    including: also select the row with the marker's values. never_null: a key that is not NULL in any row of the
-    result.
+    including: also select the row with the marker's values.
+    never_null: a key that is not NULL in any row of the result.
     """
     options: list[Any] = []
     equal: list[Any] = []

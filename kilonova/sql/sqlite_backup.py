@@ -38,9 +38,10 @@ def copy_together(
 ) -> None:
     """Copy each SQLite file (key) to a new file (value), all as of the same moment.
 
-    while_locked: called while all files are locked against writes. timeout: seconds to wait for the write locks.
-    emptied: tables that have no rows in the copies. Raises DatabasesBusy and DatabaseDamaged, and OSError if a copy
-    cannot be written.
+    while_locked: called while all files are locked against writes.
+    timeout: seconds to wait for the write locks.
+    emptied: tables that have no rows in the copies.
+    Raises DatabasesBusy and DatabaseDamaged, and OSError if a copy cannot be written.
     """
     with ExitStack() as stack:
         readers = {path: stack.enter_context(closing(_open(path))) for path in files}

@@ -12,7 +12,8 @@ _MAX_TEXT_LENGTH: Final = 4000  # characters; long lists of placeholders exceed 
 class StatementTrace:
     """A context manager that records the SQL statements that its thread runs inside the block.
 
-    count: their number. texts: the SQL text of the first 50.
+    count: their number.
+    texts: the SQL text of the first 50.
     """
 
     __slots__ = ("count", "texts")

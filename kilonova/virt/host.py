@@ -14,9 +14,10 @@ from kilonova.core.pci.devices import PciDevice
 class HostIdentity:
     """The fixed facts about a hypervisor host.
 
-    uuid: the compute node's permanent UUID. hypervisor_version: a number that grows with each version.
-    supported_instances: the (architecture, hypervisor type, VM mode) of guests that it can run. booted_at: the host's
-    boot time in ISO 8601; None if unknown.
+    uuid: the compute node's permanent UUID.
+    hypervisor_version: a number that grows with each version.
+    supported_instances: the (architecture, hypervisor type, VM mode) of guests that it can run.
+    booted_at: the host's boot time in ISO 8601; None if unknown.
     """
 
     host: str
@@ -34,7 +35,9 @@ class HostIdentity:
 class CellFacts:
     """A NUMA node of a host.
 
-    cpus: a bit mask of its CPUs. cores: a bit mask of sibling threads for each core. pages: (size in KiB, count).
+    cpus: a bit mask of its CPUs.
+    cores: a bit mask of sibling threads for each core.
+    pages: (size in KiB, count).
     """
 
     id: int
@@ -51,15 +54,16 @@ class CellFacts:
 class HostState:
     """The current capacity and traits of a host, as its driver reports them. Memory in MiB, disk in GiB.
 
-    free_disk_gb: free space on the guests' disk; None if the driver does not measure it. full: the host cannot take
-    another guest, regardless of claims.
+    free_disk_gb: free space on the guests' disk; None if the driver does not measure it.
+    full: the host cannot take another guest, regardless of claims.
 
     traits: whether the host has each standard trait that the driver manages; other traits are left to operators.
 
-    cells: the NUMA nodes; empty if unknown. devices: all PCI devices, whether or not guests may use them.
+    cells: the NUMA nodes; empty if unknown.
+    devices: all PCI devices, whether or not guests may use them.
 
-    guest_overhead_mb: the hypervisor's memory overhead for one guest. overhead_mb: the overhead for all existing guests
-    and one more, which is reserved in Placement.
+    guest_overhead_mb: the hypervisor's memory overhead for one guest.
+    overhead_mb: the overhead for all existing guests and one more, which is reserved in Placement.
     """
 
     vcpus: int

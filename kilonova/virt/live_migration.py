@@ -52,8 +52,10 @@ class LiveMigration(Protocol):
     def check(self, host: str, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
         """Check on the source that the guest can migrate to the prepared destination, and return the plan.
 
-        offer: the result of `offer` on the destination. block: whether to copy local disks, which must be true exactly
-        if the hosts do not share them; None detects it. Changes nothing. Raises CannotMigrate or GuestNotFound.
+        offer: the result of `offer` on the destination.
+        block: whether to copy local disks, which must be true exactly if the hosts do not share them; None detects it.
+            Changes nothing.
+        Raises CannotMigrate or GuestNotFound.
         """
         ...
 

@@ -42,10 +42,12 @@ class KeySignInSettings:
 class WebUiContext:
     """The web UI's settings and its access to the identity service.
 
-    services: the APIs served at the web UI's address. consoles: URLs of the console proxies.
+    services: the APIs served at the web UI's address.
+    consoles: URLs of the console proxies.
 
-    tokens_url: returns the identity service's `/auth/tokens` URL. transport: returns an HTTP transport to the identity
-    service, given the browser's address. service_user: this process's service user.
+    tokens_url: returns the identity service's `/auth/tokens` URL.
+    transport: returns an HTTP transport to the identity service, given the browser's address.
+    service_user: this process's service user.
 
     owner: the settings for sign-in by one-time key; None if such keys are not accepted.
     """

@@ -73,7 +73,8 @@ def _build_security_policy(document: bytes, consoles: Iterable[str]) -> str:
 def send(name: str, consoles: Iterable[str], environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
     """Respond to a GET or HEAD request with a static file.
 
-    name: one of `list_names()`. consoles: the URLs of the console proxies.
+    name: one of `list_names()`.
+    consoles: the URLs of the console proxies.
     """
     file = _read(name)
     headers = [*_HEADERS, ("ETag", file.etag)]

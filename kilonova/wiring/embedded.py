@@ -56,10 +56,12 @@ from kilonova.wiring.www_authenticate import get_auth_uri
 class EmbeddedSettings:
     """Settings of the embedded identity, image, network and volume services: URLs, storage and initial resources.
 
-    services: the services to run. urls: catalogue endpoints of services that run elsewhere, by type. open: a function
-    that opens a service's database.
+    services: the services to run.
+    urls: catalogue endpoints of services that run elsewhere, by type.
+    open: a function that opens a service's database.
 
-    direct: issue and validate service tokens without HTTP. cheap_hashes: hash passwords with less work, for speed.
+    direct: issue and validate service tokens without HTTP.
+    cheap_hashes: hash passwords with less work, for speed.
     """
 
     base_url: str
@@ -214,8 +216,9 @@ class EmbeddedServices:
     def build(self, clients: Clients, compute_url: str) -> tuple[dict[str, WsgiApp], list[Any]]:
         """Create the services; return their WSGI applications by URL prefix and the components to start.
 
-        clients: the image service reads project limits from identity, and the volume service reads images. compute_url:
-        where network and volumes send events. Raises RemoteUnavailable if an external Keystone is unreachable.
+        clients: the image service reads project limits from identity, and the volume service reads images.
+        compute_url: where network and volumes send events.
+        Raises RemoteUnavailable if an external Keystone is unreachable.
         """
         admin, demo = self._identity.get_owner_projects()
         apps, parts = self._identity.create_apps(), []

@@ -28,8 +28,9 @@ from kilonova.wiring.www_authenticate import get_auth_uri
 def create_placement_app(conf: Any, database: Database | None = None) -> WsgiApp:
     """Create Placement's WSGI application, served at `/` and `/placement`.
 
-    conf: the options of the application `placement`. database: Placement's database, with its tables. If omitted, the
-    configured database is opened and the process uses that database's clock.
+    conf: the options of the application `placement`.
+    database: Placement's database, with its tables. If omitted, the configured database is opened and the process uses
+        that database's clock.
     """
     if database is None:
         database = _open_prepared_database(conf)

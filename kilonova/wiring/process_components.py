@@ -62,8 +62,9 @@ def build_clients(rest: Callable[[str], RestClient]) -> Clients:
 class Cloud:
     """A service process with its components, databases and HTTP server; for `kilonova up`, a whole cloud.
 
-    app: all its HTTP APIs as one WSGI application; None without an HTTP server. mounted: additional ASGI applications
-    by path prefix. reload: a callback that reloads the data that was read at start-up; None if unsupported.
+    app: all its HTTP APIs as one WSGI application; None without an HTTP server.
+    mounted: additional ASGI applications by path prefix.
+    reload: a callback that reloads the data that was read at start-up; None if unsupported.
     """
 
     def __init__(self, base_url: str, parts: list[Any], databases: list[Database], http: HttpServer | None) -> None:
@@ -157,7 +158,8 @@ def mount_apps(
 ) -> WsgiApp:
     """Combine WSGI applications, each under `/<name>`, and add `/healthz` and, if enabled, `/metrics`.
 
-    otherwise: handles all other paths. base_url: the base of links in responses; None to use the request's.
+    otherwise: handles all other paths.
+    base_url: the base of links in responses; None to use the request's.
     """
     services = sorted(apps)
 

@@ -121,8 +121,8 @@ def open_region(conf: Any, *, for_clients: bool = False, of_cell: bool = False) 
 
     Afterwards the process uses the API database's clock.
 
-    for_clients: fail bus calls after about two seconds without a broker, because API clients are waiting. of_cell: the
-    process belongs to the cell in `[database]`, if that is set; `transport_url` is then the cell's broker.
+    for_clients: fail bus calls after about two seconds without a broker, because API clients are waiting.
+    of_cell: the process belongs to the cell in `[database]`, if that is set; `transport_url` is then the cell's broker.
 
     Raises DatabaseEmpty, DatabaseOlder or DatabaseNewer unless the API database's schema matches this release.
     `kilonova db sync` fixes the first two. A cell's process raises RegionBrokerUnknown until a process outside the
@@ -205,7 +205,8 @@ def _find_separate_region_url(conf: Any, api: Database) -> str | None:
 class _TransportUrls:
     """A cached lookup of the message broker URLs of the cells and the top level, and of each agent's cell.
 
-    own: the broker URL of this process. region: the top-level broker's URL; None if it equals `own`.
+    own: the broker URL of this process.
+    region: the top-level broker's URL; None if it equals `own`.
     """
 
     def __init__(self, api: Database, own: str, region: str | None) -> None:

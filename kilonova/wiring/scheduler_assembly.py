@@ -22,7 +22,9 @@ from kilonova.scheduler.service import Scheduler
 class SchedulerCore:
     """An assembled scheduler.
 
-    handlers: its RPC handlers. parts: the components to start before serving them. reload: reloads cells and hosts.
+    handlers: its RPC handlers.
+    parts: the components to start before serving them.
+    reload: reloads cells and hosts.
     """
 
     handlers: dict[str, Any]
@@ -33,8 +35,8 @@ class SchedulerCore:
 def create_scheduler(conf: Any, cells: Cells, placement: Any, others: ExternalServices, me: str) -> SchedulerCore:
     """Assemble a scheduler.
 
-    me: the scheduler's name, which is stored with each of its scheduling decisions. others: the clients of the other
-    services whose data some filters need.
+    me: the scheduler's name, which is stored with each of its scheduling decisions.
+    others: the clients of the other services whose data some filters need.
     """
     retention = Retention.from_conf(conf)
     recorder = Recorder(cells.api, retention, me) if retention.number else None

@@ -28,8 +28,8 @@ class ServiceUsers:
 
     Each service user logs in with the TLS options and the timeout of its own group.
 
-    route: wraps each HTTP transport, to keep requests to embedded services in the process. default: a service account
-    to use instead of the option groups listed in `CREDENTIALS`.
+    route: wraps each HTTP transport, to keep requests to embedded services in the process.
+    default: a service account to use instead of the option groups listed in `CREDENTIALS`.
     """
 
     def __init__(

@@ -70,10 +70,11 @@ def power() -> Workflow[NoParams, NoState]:
 class PowerOutcome:
     """The agent command of a power action, and the server's states after the action.
 
-    command: the power state to request from the compute agent. vm_state, power_state: the server's states after
-    success. error: whether a failure sets the server to ERROR, because the guest's state is then unknown. starts:
-    whether the action may start a stopped guest. If so, current port bindings and volume connection details are fetched
-    first.
+    command: the power state to request from the compute agent.
+    vm_state, power_state: the server's states after success.
+    error: whether a failure sets the server to ERROR, because the guest's state is then unknown.
+    starts: whether the action may start a stopped guest. If so, current port bindings and volume connection details are
+        fetched first.
     """
 
     command: Literal["running", "paused", "shutdown", "suspended", "reboot-soft", "reboot-hard"]

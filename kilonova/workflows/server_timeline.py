@@ -29,8 +29,10 @@ RUNNING: Final = "running"
 class ActionTimeline:
     """The timeline of one action on a server. Times are milliseconds since 1970.
 
-    result: "running", "done", "failed" or "cancelled". error: why it failed. periods: the timings of its workflow
-    steps. decisions: the stored scheduling decisions made for the action, by their id.
+    result: "running", "done", "failed" or "cancelled".
+    error: why it failed.
+    periods: the timings of its workflow steps.
+    decisions: the stored scheduling decisions made for the action, by their id.
     """
 
     name: str

@@ -30,7 +30,8 @@ from kilonova.workflows.steps.request_guard import require_response
 class SwapState(msgspec.Struct, frozen=True, omit_defaults=True):
     """State of workflow `swap_volume`.
 
-    disk: the new volume, in the form that the hypervisor driver receives. connection: its connection_info as JSON.
+    disk: the new volume, in the form that the hypervisor driver receives.
+    connection: its connection_info as JSON.
     """
 
     disk: Disk | None = None

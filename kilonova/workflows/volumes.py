@@ -28,7 +28,8 @@ from kilonova.workflows.steps.request_guard import require_response
 class VolumeState(msgspec.Struct, frozen=True, omit_defaults=True):
     """State of workflow `attach_volume`.
 
-    attachment: the volume attachment's id. disk: the volume in the form that the hypervisor driver receives.
+    attachment: the volume attachment's id.
+    disk: the volume in the form that the hypervisor driver receives.
     """
 
     attachment: str = ""

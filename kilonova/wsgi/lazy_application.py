@@ -40,8 +40,9 @@ def import_bus() -> None:
 class LazyApplication:
     """A WSGI application that is built at the first request of each process.
 
-    If building fails, the response is 503 and the next request tries again. build: creates the application from the
-    loaded configuration. application: whose options to load, `compute` or `placement`.
+    If building fails, the response is 503 and the next request tries again.
+    build: creates the application from the loaded configuration.
+    application: whose options to load, `compute` or `placement`.
     """
 
     def __init__(self, name: str, build: Callable[[Any], WsgiApp], *, application: str = "compute") -> None:

@@ -52,8 +52,9 @@ def _imported(path: str) -> Any:
 class _Signature(NamedTuple):
     """A parsed function signature.
 
-    positional, keywords: the parameters that can be passed by position and by keyword. defaults: by name, "" if
-    required. rest: contains `*` and `**` if the function has such parameters.
+    positional, keywords: the parameters that can be passed by position and by keyword.
+    defaults: by name, "" if required.
+    rest: contains `*` and `**` if the function has such parameters.
     """
 
     positional: list[str]

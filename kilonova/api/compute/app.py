@@ -29,8 +29,8 @@ def make_app(
 ) -> WsgiApp:
     """Create the WSGI application of the Compute API. The root path `/` needs no token.
 
-    behind: a function that wraps the `/v2.1` and `/v2` applications in the WSGI middleware. link_prefix: a URL that
-    replaces the request's scheme and host in links.
+    behind: a function that wraps the `/v2.1` and `/v2` applications in the WSGI middleware.
+    link_prefix: a URL that replaces the request's scheme and host in links.
     """
 
     def build_versioned_app(*, relaxed: bool) -> WsgiApp:

@@ -39,8 +39,10 @@ class Entry:
     """One bar on the timeline of a server action, such as a workflow step or a wait.
 
     kind: "step", "undo" (a step's rollback) or "pause" (between steps). The kinds "decision", "wait" and "phase" are
-    parts of the preceding step. start: seconds since the action began. text: an error message, or the outcome of a
-    scheduling decision. decision: the id of the scheduling decision that the entry shows, if any.
+        parts of the preceding step.
+    start: seconds since the action began.
+    text: an error message, or the outcome of a scheduling decision.
+    decision: the id of the scheduling decision that the entry shows, if any.
     """
 
     kind: str
@@ -57,7 +59,8 @@ class Entry:
 def format_action(timeline: ActionTimeline, server: str, *, internals: bool) -> dict[str, Any]:
     """Return the timeline of one server action as a JSON document.
 
-    server: the server's UUID. internals: include host names and the messages of internal errors.
+    server: the server's UUID.
+    internals: include host names and the messages of internal errors.
     """
     decisions = [_build_decision_entry(timeline, number, server, internals) for number in timeline.decisions]
     entries = list(_iter_entries(timeline, internals))

@@ -49,7 +49,8 @@ def _build_flag(name: str, text: str) -> Option:
 class Action:
     """A subcommand of `kilonova cell`, with its help text, handler and options.
 
-    codes: exit codes by error code; all other errors give 1. table: whether it prints a table and takes --format.
+    codes: exit codes by error code; all other errors give 1.
+    table: whether it prints a table and takes --format.
     """
 
     text: str

@@ -41,8 +41,8 @@ _STOP_CONDUCTORS: Final = (
 class DatabaseTarget:
     """A database that `kilonova db` acts on, with the functions that upgrade and check it.
 
-    revisions: the package with its migrations. check: compares its derived tables with their sources, and repairs them
-    if its second argument is true.
+    revisions: the package with its migrations.
+    check: compares its derived tables with their sources, and repairs them if its second argument is true.
     """
 
     name: str

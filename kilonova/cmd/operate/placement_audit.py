@@ -87,8 +87,10 @@ def run(arguments: argparse.Namespace, conf: Any) -> int:
 class AuditReport:
     """The problems that one audit of Placement found, and the repairs that it made.
 
-    failure: why the checks could not finish. limit: maximum number of repairs. codes: the set of exit codes to use, a
-    key of EXIT_CODES. wants: a filter that selects the problems to report.
+    failure: why the checks could not finish.
+    limit: maximum number of repairs.
+    codes: the set of exit codes to use, a key of EXIT_CODES.
+    wants: a filter that selects the problems to report.
     """
 
     fix: bool
@@ -106,8 +108,8 @@ class AuditReport:
     def add(self, finding: Finding, mend: Callable[[], str], *, can: bool = True) -> None:
         """Record a problem that the audit found, and repair it if repairs were requested.
 
-        mend: a function that performs the repair. It returns "" on success, otherwise the reason for the failure. can:
-        whether a repair is possible; only --dry-run shows this.
+        mend: a function that performs the repair. It returns "" on success, otherwise the reason for the failure.
+        can: whether a repair is possible; only --dry-run shows this.
         """
         if not self.wants(finding):
             return

@@ -27,7 +27,8 @@ def print_paragraph(text: str) -> None:
 def print_decision(doc: Doc, *, stages: bool, note: str = "") -> None:
     """Print a scheduling decision: its summary, then either the host counts after each filter or all stages.
 
-    stages: print all stages. note: an extra line after the summary.
+    stages: print all stages.
+    note: an extra line after the summary.
     """
     console = _create_console()
     console.print(Text(doc["answer"], "bold" if doc["outcome"] == "placed" else "bold red"))

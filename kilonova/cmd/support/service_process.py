@@ -33,7 +33,8 @@ class AddressUnusable(errors.Conflict):
 def add_options(parser: argparse.ArgumentParser, *, port: int | None = None, instances: bool = False) -> None:
     """Add the command-line options that all services share.
 
-    port: the default port, if the service listens. instances: add --instance, for several processes on one host.
+    port: the default port, if the service listens.
+    instances: add --instance, for several processes on one host.
     """
     add = parser.add_argument
     add(
@@ -55,8 +56,8 @@ def add_options(parser: argparse.ArgumentParser, *, port: int | None = None, ins
 def run(name: str, arguments: argparse.Namespace, build: Callable[[Any], Cloud], *, reloads: bool = False) -> int:
     """Run a service until SIGTERM or SIGINT, and return the exit code.
 
-    build: assembles the service from the loaded configuration. reloads: SIGHUP makes the service reload its data
-    instead of ending the process.
+    build: assembles the service from the loaded configuration.
+    reloads: SIGHUP makes the service reload its data instead of ending the process.
     """
     from kilonova.conf.load import ConfigError, load, warn_ignored_options
     from kilonova.core import log

@@ -202,7 +202,8 @@ def acquire_empty(path: Path) -> StateDir:
 def _acquire(path: Path, before: Callable[[Path], None], prepare: Callable[[StateDir], None]) -> StateDir:
     """Create and lock a state directory.
 
-    before: checks the path before anything is created. prepare: called with the lock held.
+    before: checks the path before anything is created.
+    prepare: called with the lock held.
     """
     try:
         before(path)
@@ -246,8 +247,8 @@ def read_process_info(path: Path) -> dict[str, Any] | None:
 def build_secrets(directory: StateDir, *, admin_password: str | None, cloud_exists: bool = False) -> Secrets:
     """Return the cloud's passwords: the stored ones, with missing ones generated. Writes nothing.
 
-    admin_password: replaces the stored password of admin. cloud_exists: the cloud already uses its passwords, so a
-    missing secrets.json raises StateDirDamaged.
+    admin_password: replaces the stored password of admin.
+    cloud_exists: the cloud already uses its passwords, so a missing secrets.json raises StateDirDamaged.
     """
     stored = directory.read("secrets.json")
     if stored is None and cloud_exists:

@@ -43,8 +43,8 @@ def start_action(
     """Validate the server action `name`, set the server's task_state for it, and start its workflow.
 
     params: the workflow's parameters, or a function that builds them in the transaction that claims the server.
-    before_wake: called after the commit, before a conductor is notified. Raises the errors of `actions.check`, and
-    WrongState if a concurrent request claimed the server first.
+    before_wake: called after the commit, before a conductor is notified.
+    Raises the errors of `actions.check`, and WrongState if a concurrent request claimed the server first.
     """
     server, cell = require_cell(found)
     actions.check(api, ROWS[name], server, ctx)
@@ -69,8 +69,9 @@ def accept_action(
 ) -> NewWorkflow:
     """Set a server's task_state, record the instance action and store the workflow, in the caller's transaction.
 
-    row: the action's definition. held_s: keep the workflow paused for this many seconds, or until the API request lets
-    it run. Raises WrongState if the server has changed meanwhile.
+    row: the action's definition.
+    held_s: keep the workflow paused for this many seconds, or until the API request lets it run.
+    Raises WrongState if the server has changed meanwhile.
     """
     if not actions.claim(connection, row, server):
         raise _build_state_error(row, servers.read(connection, server.uuid), server)

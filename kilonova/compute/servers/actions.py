@@ -66,19 +66,23 @@ class NeverActive(WrongState):
 class Action:
     """The definition of a server action, such as reboot: its preconditions, task_state and workflow.
 
-    name: usually the key in the request body. action: the instance action in the server's history; empty for internal
-    work. event: the event of that instance action, named as in Nova.
+    name: usually the key in the request body.
+    action: the instance action in the server's history; empty for internal work.
+    event: the event of that instance action, named as in Nova.
 
     Allowed states: `vm_states` lists the allowed vm_states, or is ANY. `tasks` lists the task states allowed besides no
     task, or is NONE or ANY. `not_tasks` lists exceptions to ANY.
 
-    Other preconditions: refuses: guest features that the action does not support. lock: rejected on a locked server,
-    except for administrators. host: the server must be on a host. host_up: its host's agent, if any, must be up.
+    Other preconditions: refuses: guest features that the action does not support.
+    lock: rejected on a locked server, except for administrators.
+    host: the server must be on a host.
+    host_up: its host's agent, if any, must be up.
     launched: the server must have been ACTIVE once.
 
-    task_state: set when the action is accepted. workflow: the workflow that does the work. notification: sent when the
-    workflow starts and ends; a key of `notifications.NOTIFICATIONS`, or empty for none. as_user: the workflow gets the
-    user's token.
+    task_state: set when the action is accepted.
+    workflow: the workflow that does the work.
+    notification: sent when the workflow starts and ends; a key of `notifications.NOTIFICATIONS`, or empty for none.
+    as_user: the workflow gets the user's token.
     """
 
     name: str

@@ -27,8 +27,9 @@ from kilonova.core.server import BlockDevice, boots_from_volume
 class BootDevices:
     """The validated block devices that each server of a create request gets.
 
-    is_bfv: the root disk is a volume. image: the source image of the root disk. zone: the requested availability zone,
-    or the zone that the volumes require.
+    is_bfv: the root disk is a volume.
+    image: the source image of the root disk.
+    zone: the requested availability zone, or the zone that the volumes require.
     """
 
     devices: list[BlockDevice]
@@ -51,8 +52,10 @@ def from_request(
 ) -> BootDevices:
     """Merge and validate the block devices of a server create request.
 
-    legacy: block_device_mapping. modern: block_device_mapping_v2. zone: the requested availability zone. Raises
-    DeviceInvalid, VolumeInOtherZone and ImageUnusable.
+    legacy: block_device_mapping.
+    modern: block_device_mapping_v2.
+    zone: the requested availability zone.
+    Raises DeviceInvalid, VolumeInOtherZone and ImageUnusable.
     """
     if legacy and modern:
         raise DeviceInvalid(why="block_device_mapping and block_device_mapping_v2 cannot be used together.")

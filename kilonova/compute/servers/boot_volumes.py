@@ -36,7 +36,8 @@ LOG = logging.getLogger(__name__)
 class DeleteVolumes(msgspec.Struct, frozen=True):
     """Parameters of the workflow `delete_volumes`, which cleans up the volumes of a server that was not built.
 
-    devices: block devices whose volumes are released first. volumes: ids of user-provided volumes to delete.
+    devices: block devices whose volumes are released first.
+    volumes: ids of user-provided volumes to delete.
     """
 
     volumes: tuple[str, ...]

@@ -205,8 +205,9 @@ def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResul
 class BootParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `boot`, which schedules new servers and hands them over to their cells.
 
-    fault: {"code", "text"}, for servers that go to ERROR without scheduling. sealed_password: the encrypted
-    administrator password. password: set only in workflows stored by release 0.1.0.
+    fault: {"code", "text"}, for servers that go to ERROR without scheduling.
+    sealed_password: the encrypted administrator password.
+    password: set only in workflows stored by release 0.1.0.
     """
 
     servers: tuple[str, ...]

@@ -25,8 +25,8 @@ NO_EXTRA = ServerExtra()
 class ServerDetail:
     """A server with the related data that API responses show. Data that was not loaded is None or empty.
 
-    security_groups: the names of each port's groups, so a name may repeat; None if no port has any. partial: the
-    server's cell is unreachable.
+    security_groups: the names of each port's groups, so a name may repeat; None if no port has any.
+    partial: the server's cell is unreachable.
     """
 
     server: Server

@@ -30,9 +30,10 @@ def evacuate(
 ) -> str | None:
     """Start an evacuation, and return the guest's new administrator password, if any.
 
-    body: the request's fields. forced: skip the scheduler's filters for the named host. stopped: leave the server
-    stopped, even if it was running. Raises EvacuationInvalid, HostNotFound, SameHostInvalid, and the errors of
-    `start_action`.
+    body: the request's fields.
+    forced: skip the scheduler's filters for the named host.
+    stopped: leave the server stopped, even if it was running.
+    Raises EvacuationInvalid, HostNotFound, SameHostInvalid, and the errors of `start_action`.
     """
     host, password, shared_storage = body.get("host"), body.get("adminPass"), body.get("onSharedStorage")
     server, _ = require_cell(found)

@@ -34,7 +34,9 @@ class SharesAttached(Conflict):
 class Feature:
     """A guest feature that some actions do not support.
 
-    name: as shown in error messages. used_by: tests whether a server has it. error: raised by those actions.
+    name: as shown in error messages.
+    used_by: tests whether a server has it.
+    error: raised by those actions.
     """
 
     name: str

@@ -50,7 +50,8 @@ class GuestPasswordUnusable(Invalid):
 class GuestData:
     """A server's data as exposed to its guest by the metadata service.
 
-    random_seed: 512 random bytes, new for each request. shares: the shares that are mounted while the guest runs.
+    random_seed: 512 random bytes, new for each request.
+    shares: the shares that are mounted while the guest runs.
     """
 
     server: Server

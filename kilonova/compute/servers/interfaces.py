@@ -94,8 +94,8 @@ class InterfaceRequest:
 class AttachInterface(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `attach_interface`, which plugs a port into a running or stopped server.
 
-    key: identifies the port if the API request created it but died before recording it. vif: the interface as stored in
-    the server's row; empty until the port exists.
+    key: identifies the port if the API request created it but died before recording it.
+    vif: the interface as stored in the server's row; empty until the port exists.
     """
 
     key: str

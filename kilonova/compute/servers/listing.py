@@ -47,9 +47,10 @@ class DeletedForbidden(Forbidden):
 class ListRequest:
     """A request for a page of servers.
 
-    filters: values as sent, by name; only filters that the caller may use. all_tenants: already authorized by policy.
-    status_strict: an unknown status is an error, not an empty list. partial: include partial records for servers in
-    unreachable cells.
+    filters: values as sent, by name; only filters that the caller may use.
+    all_tenants: already authorized by policy.
+    status_strict: an unknown status is an error, not an empty list.
+    partial: include partial records for servers in unreachable cells.
     """
 
     filters: Mapping[str, list[str]]

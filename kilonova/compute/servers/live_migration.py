@@ -50,7 +50,8 @@ def start(
 ) -> str:
     """Start a live migration, and return its uuid. Raises LiveMigrationRefused and the errors of `start_action`.
 
-    forced: skip the scheduler's filters for `host`. block: whether local disks are copied; None: if necessary.
+    forced: skip the scheduler's filters for `host`.
+    block: whether local disks are copied; None: if necessary.
     """
     server, _ = require_cell(found)
     if forced and host is None:

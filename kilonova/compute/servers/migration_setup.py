@@ -35,13 +35,18 @@ class ResizeUnconfirmed(Conflict):
 class Move(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflows that migrate, resize, evacuate, shelve or unshelve a server.
 
-    migration: the UUID of the migration record; empty for shelving, which has none. to_host: the requested host.
-    forced: skip the scheduler's filters for that host. destination: the target host and resources, if no scheduling is
-    needed. stopped: leave the guest powered off. block: whether a live migration copies local disks; None lets the
-    hosts decide. flavor, pci_requests, auto_disk_config: the server's new values after a resize. same_host: a resize
-    may keep the server on its host. cross_cell: a resize may take the server to another cell. sealed_password: the
-    guest's new password after an evacuation, encrypted. root_image: for an unshelve, the image with the root disk's
-    content. zone: for an unshelve, the availability zone to pin the server to; empty to unpin it.
+    migration: the UUID of the migration record; empty for shelving, which has none.
+    to_host: the requested host.
+    forced: skip the scheduler's filters for that host.
+    destination: the target host and resources, if no scheduling is needed.
+    stopped: leave the guest powered off.
+    block: whether a live migration copies local disks; None lets the hosts decide.
+    flavor, pci_requests, auto_disk_config: the server's new values after a resize.
+    same_host: a resize may keep the server on its host.
+    cross_cell: a resize may take the server to another cell.
+    sealed_password: the guest's new password after an evacuation, encrypted.
+    root_image: for an unshelve, the image with the root disk's content.
+    zone: for an unshelve, the availability zone to pin the server to; empty to unpin it.
     """
 
     migration: str = ""

@@ -43,9 +43,12 @@ class Failure(Protocol):
 class NotificationContext:
     """The data from which a server notification is built.
 
-    phase: start, end or error; empty for notifications without phases. params: the workflow's parameters. extra, tags:
-    functions that load these from the database, for the few notifications that include them. guest: the server's name
-    on the hypervisor. period: start and end of the audit period. host: the publisher's host, if it is not the server's.
+    phase: start, end or error; empty for notifications without phases.
+    params: the workflow's parameters.
+    extra, tags: functions that load these from the database, for the few notifications that include them.
+    guest: the server's name on the hypervisor.
+    period: start and end of the audit period.
+    host: the publisher's host, if it is not the server's.
     """
 
     server: Server
@@ -130,13 +133,16 @@ def _build_audit_period_fields(source: NotificationContext) -> dict[str, Any]:
 class ServerNotification:
     """A type of server notification: `instance.<name>`, or `compute.instance.<name>` in the legacy format.
 
-    payload, version: the versioned payload's name and version. details: a function that builds the payload's fields
-    beyond the common server fields. source: the Nova service that publishes the notification. errors: whether a failure
-    is notified. If not, a failed action has a start and no end. unversioned: whether the legacy format is also sent.
-    "end" sends it only on success, without a phase in its name. old_name: the legacy name, if different. within:
-    another notification to send between this one's start and end, if the server is on a host. reports_usage: send
-    `exists` first, because the server's billable usage is about to change. part_of: the name under which failures are
-    notified, if this notification covers only a workflow's last steps. The first of those steps then sends the start.
+    payload, version: the versioned payload's name and version.
+    details: a function that builds the payload's fields beyond the common server fields.
+    source: the Nova service that publishes the notification.
+    errors: whether a failure is notified. If not, a failed action has a start and no end.
+    unversioned: whether the legacy format is also sent. "end" sends it only on success, without a phase in its name.
+    old_name: the legacy name, if different.
+    within: another notification to send between this one's start and end, if the server is on a host.
+    reports_usage: send `exists` first, because the server's billable usage is about to change.
+    part_of: the name under which failures are notified, if this notification covers only a workflow's last steps. The
+        first of those steps then sends the start.
     """
 
     name: str

@@ -56,8 +56,9 @@ class NumaChangeUnsupported(Invalid):
 class RebuildParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflows `rebuild` and `rebuild_volume`.
 
-    other_image: the image differs from the root disk's current image, so the host must be checked against it. stopped:
-    the server is stopped and stays stopped. sealed_password: the new administrator password, encrypted.
+    other_image: the image differs from the root disk's current image, so the host must be checked against it.
+    stopped: the server is stopped and stays stopped.
+    sealed_password: the new administrator password, encrypted.
     """
 
     image: ImageSpec
@@ -77,8 +78,9 @@ def rebuild(
 ) -> tuple[FoundServer, str | None]:
     """Start a rebuild; return the server with its updated attributes, and its new administrator password if any.
 
-    body: the request's fields. reimage_allowed: reimage a root volume, even if the image is unchanged. Raises image,
-    flavor, key pair, quota and name errors, and the errors of `start_action`.
+    body: the request's fields.
+    reimage_allowed: reimage a root volume, even if the image is unchanged.
+    Raises image, flavor, key pair, quota and name errors, and the errors of `start_action`.
     """
     server, _ = require_cell(found)
     actions.check(api, actions.ROWS["rebuild"], server, ctx)

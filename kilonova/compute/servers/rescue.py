@@ -31,7 +31,8 @@ class RescueInvalid(Invalid):
 class RescueParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `rescue`.
 
-    image: the id of the rescue image. device, bus: the image's hw_rescue_device and hw_rescue_bus, if set.
+    image: the id of the rescue image.
+    device, bus: the image's hw_rescue_device and hw_rescue_bus, if set.
     sealed_password: the rescue system's administrator password, encrypted.
     """
 

@@ -33,7 +33,8 @@ class VolumeBackupUnsupported(Invalid):
 class SnapshotParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `snapshot`.
 
-    owner: the image's project. rotation: how many backups of this type are kept; None for a snapshot.
+    owner: the image's project.
+    rotation: how many backups of this type are kept; None for a snapshot.
     """
 
     image: str

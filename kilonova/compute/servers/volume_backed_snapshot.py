@@ -43,7 +43,8 @@ class QuiesceFailed(Conflict):
 class VolumeImageParams(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `volume_image`.
 
-    quiesce: the guest is asked to freeze its file systems. error: why the request has failed; empty after a success.
+    quiesce: the guest is asked to freeze its file systems.
+    error: why the request has failed; empty after a success.
     """
 
     image: str

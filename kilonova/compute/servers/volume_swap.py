@@ -40,8 +40,9 @@ class SwapInvalid(Invalid):
 class SwapVolume(msgspec.Struct, frozen=True, omit_defaults=True):
     """Parameters of the workflow `swap_volume`.
 
-    device: the block device of the old volume. new: the new volume's id. attachment: the new volume's attachment id,
-    once it is reserved.
+    device: the block device of the old volume.
+    new: the new volume's id.
+    attachment: the new volume's attachment id, once it is reserved.
     """
 
     device: BlockDevice

@@ -24,12 +24,15 @@ REPORT_ONLY: Final = "report-only mode"
 class Finding:
     """An inconsistency or an overdue task that a reconciler has found, with its repair.
 
-    key: identifies the problem across reconciler runs, as long as its repair is the same. text: describes the problem
-    and the repair. repair: a function that checks again, repairs, and returns whether there was anything to do; None if
-    there is no repair. grace: seconds for which the problem must persist before it is repaired; 0 repairs it
-    immediately. routine: the task is normal housekeeping, and is not counted as a repair. unproven: the repair removes
-    a resource only because a record is missing, so an operator must approve it. affects: the running server that would
-    lose a resource, counted against `max_affected_servers`; None if the repair only completes a recorded operation.
+    key: identifies the problem across reconciler runs, as long as its repair is the same.
+    text: describes the problem and the repair.
+    repair: a function that checks again, repairs, and returns whether there was anything to do; None if there is no
+        repair.
+    grace: seconds for which the problem must persist before it is repaired; 0 repairs it immediately.
+    routine: the task is normal housekeeping, and is not counted as a repair.
+    unproven: the repair removes a resource only because a record is missing, so an operator must approve it.
+    affects: the running server that would lose a resource, counted against `max_affected_servers`; None if the repair
+        only completes a recorded operation.
     """
 
     key: str

@@ -39,7 +39,8 @@ def is_on(guest: Guest) -> bool:
 def find_differences(api: ApiContext, cell: Cell, response: Guests, stop: StopGuest) -> Iterator[Finding]:
     """Yield a problem to repair for each server whose recorded power state differs from its guest's.
 
-    response: an agent's list of guests. stop: a function that powers a guest off.
+    response: an agent's list of guests.
+    stop: a function that powers a guest off.
     """
     by_server = {(guest.server, guest.host): guest for guest in response.guests}
     with cell.database.read() as connection:

@@ -145,7 +145,8 @@ def _check_guest(
 ) -> Iterable[Finding]:
     """Yield the problem to repair, if any, for a guest whose server is deleted or recorded on another host.
 
-    key: identifies the problem. subject: the words that name the guest in its description.
+    key: identifies the problem.
+    subject: the words that name the guest in its description.
     """
     remove = partial(_remove, api, agent, guest)
     if not server.deleted:

@@ -15,7 +15,8 @@ MAX_DELAY_S: Final = 3600.0
 class RepairSchedule(NamedTuple):
     """The time at which an inconsistency that is still in its grace period may be repaired.
 
-    due: that time, on the monotonic clock. wait: the length of the current waiting period in seconds.
+    due: that time, on the monotonic clock.
+    wait: the length of the current waiting period in seconds.
     """
 
     due: float
@@ -27,8 +28,9 @@ class ReconcilerState:
     """The in-memory state that one reconciler retains between its runs.
 
     facts: values that the reconciler stores for itself. pause(seconds): sleeps, and returns True if the process is
-    stopping. suspects: the repair schedules of inconsistencies in their grace period, by key. reported: the keys of
-    inconsistencies that await an operator.
+        stopping.
+    suspects: the repair schedules of inconsistencies in their grace period, by key.
+    reported: the keys of inconsistencies that await an operator.
     """
 
     pause: Callable[[float], bool] = lambda _seconds: False

@@ -25,9 +25,10 @@ _STOP_TIMEOUT: Final = 5.0  # seconds
 class BackgroundQueue(Generic[T]):
     """A bounded queue that accepts items from any thread and processes them in batches in its own thread.
 
-    work: processes a batch of at most `batch_size` items and returns how many succeeded. max_queued: the capacity,
-    beyond which items are dropped. pause: seconds between batches, to limit the load. on_stop: a callback that the
-    thread runs before it exits.
+    work: processes a batch of at most `batch_size` items and returns how many succeeded.
+    max_queued: the capacity, beyond which items are dropped.
+    pause: seconds between batches, to limit the load.
+    on_stop: a callback that the thread runs before it exits.
 
     drop_warning: a log message with %d for the number of dropped or failed items, logged at most once a minute.
     dropped, done: item counts since the start.

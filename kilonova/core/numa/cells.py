@@ -19,7 +19,8 @@ class CellsInvalid(Invalid):
 class CellLayout:
     """The NUMA cells that a flavor or image requests for a guest.
 
-    cpus: the CPU bit mask of each cell. memory_mb: the memory of each cell. Both are empty for an even distribution.
+    cpus: the CPU bit mask of each cell.
+    memory_mb: the memory of each cell. Both are empty for an even distribution.
     """
 
     count: int

@@ -35,8 +35,8 @@ Accepts = Callable[[Sequence[HostCell]], bool]
 class Misfit:
     """The reason why a guest does not fit a host's NUMA topology.
 
-    reason: a format string with `{}` for each of `numbers`. stage: number of the check that failed; the higher it is,
-    the closer the guest was to fitting.
+    reason: a format string with `{}` for each of `numbers`.
+    stage: number of the check that failed; the higher it is, the closer the guest was to fitting.
     """
 
     reason: str
@@ -70,9 +70,10 @@ def fit(
 
     Returns the guest's topology with host cells, CPUs and page sizes filled in, or a Misfit with the reason.
 
-    limits: allocation ratios for memory and unpinned CPUs; with None, the usage of other guests is ignored. accepts: a
-    function that must also approve the chosen host cells. avoid: ids of host cells to try last, because they have
-    devices that the guest does not need. pack: prefer host cells that are in use to free ones.
+    limits: allocation ratios for memory and unpinned CPUs; with None, the usage of other guests is ignored.
+    accepts: a function that must also approve the chosen host cells.
+    avoid: ids of host cells to try last, because they have devices that the guest does not need.
+    pack: prefer host cells that are in use to free ones.
     """
     if len(host.cells) < len(guest.cells):
         return Misfit("the guest has {} NUMA cells, the host {}", (len(guest.cells), len(host.cells)))
@@ -139,8 +140,8 @@ def _sort_by_preference(
 def _assign(possible: Sequence[int], allowed: int) -> list[int] | None:
     """Return a different host NUMA cell for each guest cell, or None if that is impossible.
 
-    possible: for each guest cell, the bit mask of the host cells that it fits into. allowed: the bit mask of the host
-    cells that may be used.
+    possible: for each guest cell, the bit mask of the host cells that it fits into.
+    allowed: the bit mask of the host cells that may be used.
 
     Earlier guest cells choose first, and lower bits are preferred.
     """

@@ -20,8 +20,9 @@ from kilonova.core.numa.topology import HostCell, ThreadPolicy
 class CpuPinning:
     """The host CPUs chosen for a guest cell's pinned CPUs.
 
-    cpus: in the order of the guest's CPUs. emulator: mask of the CPUs for emulator threads. shared_cores: groups of
-    `cpus` that are threads of one core.
+    cpus: in the order of the guest's CPUs.
+    emulator: mask of the CPUs for emulator threads.
+    shared_cores: groups of `cpus` that are threads of one core.
     """
 
     cpus: tuple[int, ...]

@@ -33,11 +33,14 @@ class Pages(msgspec.Struct, frozen=True, gc=False):
 class HostCell(msgspec.Struct, frozen=True, gc=False):
     """One NUMA node of a host.
 
-    cpuset: host CPUs that unpinned guest CPUs share. pcpuset: dedicated host CPUs. pinned: the dedicated CPUs in use.
-    cpu_usage: number of unpinned guest CPUs. siblings: a mask of each core's threads; empty without SMT.
+    cpuset: host CPUs that unpinned guest CPUs share.
+    pcpuset: dedicated host CPUs.
+    pinned: the dedicated CPUs in use.
+    cpu_usage: number of unpinned guest CPUs.
+    siblings: a mask of each core's threads; empty without SMT.
 
-    physnets: physical networks whose NICs are attached to this node. tunneled: whether the NIC for tunneled networks is
-    attached to this node.
+    physnets: physical networks whose NICs are attached to this node.
+    tunneled: whether the NIC for tunneled networks is attached to this node.
     """
 
     id: int
@@ -78,8 +81,10 @@ class HostTopology(msgspec.Struct, frozen=True, gc=False):
 class GuestCell(msgspec.Struct, frozen=True, gc=False):
     """One NUMA node of a guest. cpuset: unpinned guest CPUs; pcpuset: pinned ones. page_size: KiB, SMALL, LARGE or ANY.
 
-    The other fields are set when the guest is fitted to a host. pinning: pairs of guest CPU and host CPU. emulator:
-    host CPUs of the emulator threads. siblings: for each core a mask of the guest CPUs on it.
+    The other fields are set when the guest is fitted to a host.
+    pinning: pairs of guest CPU and host CPU.
+    emulator: host CPUs of the emulator threads.
+    siblings: for each core a mask of the guest CPUs on it.
     """
 
     id: int

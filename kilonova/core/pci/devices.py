@@ -43,8 +43,8 @@ class PciDevice(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 class DeviceSpec:
     """One entry of `[pci] device_spec`: selects devices that may be assigned to guests, and tags them.
 
-    address: patterns for domain, bus, slot and function; empty for any address. regex: whether these are regular
-    expressions rather than shell patterns.
+    address: patterns for domain, bus, slot and function; empty for any address.
+    regex: whether these are regular expressions rather than shell patterns.
     """
 
     vendor_id: str = "*"

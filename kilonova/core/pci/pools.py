@@ -29,8 +29,8 @@ _CHECKED_BY_PLACEMENT: Final = frozenset({"resource_class", "traits"})
 class Pool(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """A count of identical free PCI devices on a host.
 
-    family: address of the physical function, if both it and its virtual functions are assignable. provider: PCI address
-    of the card that is the devices' resource provider, if PCI devices are tracked in Placement.
+    family: address of the physical function, if both it and its virtual functions are assignable.
+    provider: PCI address of the card that is the devices' resource provider, if PCI devices are tracked in Placement.
     """
 
     vendor_id: str
@@ -73,8 +73,8 @@ class NoDevice:
 def get_pool_key(offered: AssignableDevice, families: frozenset[str], *, providers: bool = False) -> Pool:
     """Return the key of the pool to which the PCI device `offered` belongs: a Pool with a count of 0.
 
-    families: addresses of the physical functions that are assignable along with their virtual functions. providers:
-    separate the pools by card, for PCI in Placement.
+    families: addresses of the physical functions that are assignable along with their virtual functions.
+    providers: separate the pools by card, for PCI in Placement.
     """
     device = offered.device
     card = device.parent or device.address
@@ -100,7 +100,8 @@ def find_families(devices: Iterable[AssignableDevice]) -> frozenset[str]:
 def build_pools(devices: Sequence[AssignableDevice], taken: Iterable[str] = (), *, providers: bool = False) -> Pools:
     """Group the free devices into pools, in a deterministic order.
 
-    taken: addresses of the devices in use. providers: separate the pools by card, for PCI in Placement.
+    taken: addresses of the devices in use.
+    providers: separate the pools by card, for PCI in Placement.
     """
     families = find_families(devices)
     count = Counter(get_pool_key(row, families, providers=providers) for row in list_free(devices, taken))
@@ -126,9 +127,9 @@ def allocate(
 ) -> tuple[Pools, list[list[tuple[Pool, int]]]] | NoDevice:
     """Allocate devices from the pools for all PCI requests; return NoDevice if a request cannot be satisfied.
 
-    Otherwise returns the remaining pools and, per request, the allocated (pool key, count) pairs. near: the guest's
-    NUMA cells; None for a guest without a topology. providers: maps a PCI request id to the providers from which its
-    devices must come, one per device.
+    Otherwise returns the remaining pools and, per request, the allocated (pool key, count) pairs.
+    near: the guest's NUMA cells; None for a guest without a topology.
+    providers: maps a PCI request id to the providers from which its devices must come, one per device.
     """
     allocated = []
     for request in requests:

@@ -8,7 +8,8 @@ import msgspec
 class HostGroupCapacity(msgspec.Struct, frozen=True):
     """How many more servers of the queried kind fit into one availability zone or aggregate.
 
-    hosts: number of hosts with room for at least one more server. fits: number of servers that still fit.
+    hosts: number of hosts with room for at least one more server.
+    fits: number of servers that still fit.
     runs_out_first: the resource class or scheduler filter that limits the most hosts.
     """
 
@@ -28,7 +29,8 @@ class LimitingFactor(msgspec.Struct, frozen=True):
 class Capacity(msgspec.Struct, frozen=True):
     """The number of servers of one kind that still fit on all hosts.
 
-    explanation: a short reason when no server fits. answer: a human-readable summary.
+    explanation: a short reason when no server fits.
+    answer: a human-readable summary.
     """
 
     fits: int

@@ -60,7 +60,8 @@ class HostRejection(msgspec.Struct, frozen=True):
 class FilterSummary(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of one scheduler filter.
 
-    before, after: numbers of hosts before and after the filter. first: the first few hosts that it rejected.
+    before, after: numbers of hosts before and after the filter.
+    first: the first few hosts that it rejected.
     """
 
     name: str
@@ -108,15 +109,22 @@ class QueryAddition(msgspec.Struct, frozen=True):
 class Decision(msgspec.Struct, frozen=True, omit_defaults=True):
     """The record of how the scheduler handled one request: filter results, scores, claims and chosen hosts.
 
-    Inputs. all_hosts: number of hosts in the cloud. candidates: number of Placement's allocation candidates.
-    known_hosts: number of hosts that entered the filters. hosts: their names, fewer if the record was truncated.
+    Inputs.
+    all_hosts: number of hosts in the cloud.
+    candidates: number of Placement's allocation candidates.
+    known_hosts: number of hosts that entered the filters.
+    hosts: their names, fewer if the record was truncated.
 
-    Results. rounds: filter results for the first server, and for the last one if it found no host. winners: the chosen
-    host of each server. milliseconds: the duration of each stage.
+    Results.
+    rounds: filter results for the first server, and for the last one if it found no host.
+    winners: the chosen host of each server.
+    milliseconds: the duration of each stage.
 
-    Failures. explanation: a short reason. shortage: the resources that hosts lack, if Placement had no candidates.
-    released: the first hosts that were chosen before the request failed as a whole. cause, owner_cause: why no host was
-    found (`scheduler.explain.failure_summary`).
+    Failures.
+    explanation: a short reason.
+    shortage: the resources that hosts lack, if Placement had no candidates.
+    released: the first hosts that were chosen before the request failed as a whole.
+    cause, owner_cause: why no host was found (`scheduler.explain.failure_summary`).
 
     If the host ranking of an earlier, equal request was reused, `listed_at` is when that ranking was computed, and
     `looked_at` is the number of changed hosts that were filtered and weighed again.

@@ -24,8 +24,10 @@ class FilterSwitch(msgspec.Struct, frozen=True):
 class Subject(msgspec.Struct, frozen=True):
     """A flavor, image or project for which the scheduler checks which hosts would accept it.
 
-    It becomes one row of the eligibility matrix. kind: flavor, image or project. spec: the scheduling request to
-    evaluate. refusal: why the API would reject that request; `spec` is then None.
+    It becomes one row of the eligibility matrix.
+    kind: flavor, image or project.
+    spec: the scheduling request to evaluate.
+    refusal: why the API would reject that request; `spec` is then None.
     """
 
     kind: str

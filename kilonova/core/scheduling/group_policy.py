@@ -24,7 +24,8 @@ class HostRefused(Conflict):
 def objection(policy: str, most: int, others: Sequence[str], host: str) -> str:
     """Return why a server group's policy forbids placing a member on a host; an empty string if it is allowed.
 
-    most: maximum number of members per host for anti-affinity. others: the host of each other member.
+    most: maximum number of members per host for anti-affinity.
+    others: the host of each other member.
     """
     if policy == ANTI_AFFINITY and others.count(host) >= most:
         return FULL.format(others.count(host), most)

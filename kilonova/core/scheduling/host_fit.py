@@ -25,7 +25,8 @@ NO_TOPOLOGY = Misfit("it reports no NUMA topology, and the guest has one of {} c
 class HardwareRequest:
     """The dedicated hardware that a guest needs: NUMA cells, PCI devices, and NUMA affinity to its networks.
 
-    physnets: names of physical networks. tunneled: whether it also has a port on a tunneled network.
+    physnets: names of physical networks.
+    tunneled: whether it also has a port on a tunneled network.
     """
 
     topology: GuestTopology | None = None
@@ -52,8 +53,9 @@ class FreeHardware:
 class Fitted:
     """The NUMA cells and PCI devices that a host assigns to a guest.
 
-    topology: the guest's NUMA topology with host cells and CPUs filled in. devices: for each PCI request, the pools
-    that supply its devices, with counts. left: the host's hardware that is still free afterwards.
+    topology: the guest's NUMA topology with host cells and CPUs filled in.
+    devices: for each PCI request, the pools that supply its devices, with counts.
+    left: the host's hardware that is still free afterwards.
     """
 
     topology: GuestTopology | None
@@ -83,8 +85,10 @@ def fit(
 ) -> Fitted | Misfit | NoDevice:
     """Assign NUMA cells and PCI devices to a guest, or return the reason why it does not fit the host.
 
-    room: the host's free hardware. limits: CPU and memory allocation ratios. providers: maps a PCI request id to the
-    resource providers that must supply its devices. pack: prefer NUMA cells that are already in use.
+    room: the host's free hardware.
+    limits: CPU and memory allocation ratios.
+    providers: maps a PCI request id to the resource providers that must supply its devices.
+    pack: prefer NUMA cells that are already in use.
     """
     if guest.topology is None:
         taken = pci.allocate(room.pools, guest.requests, None, providers)

@@ -19,8 +19,10 @@ MAX_PER_SERVER: Final = 50
 class ConsoleToken:
     """A stored console auth token.
 
-    token_hash: SHA-256 in hex; the token itself is not stored. host, port, tls_port, internal_access_path: the
-    console's address when the token was created. access_url_base: the URL of the proxy. expires: Unix time.
+    token_hash: SHA-256 in hex; the token itself is not stored.
+    host, port, tls_port, internal_access_path: the console's address when the token was created.
+    access_url_base: the URL of the proxy.
+    expires: Unix time.
     """
 
     token_hash: str

@@ -85,8 +85,12 @@ def _read_extra_specs(connection: Connection, ids: Sequence[int]) -> dict[int, d
 class FlavorFilter:
     """Conditions and order of a flavor list.
 
-    public: only public flavors (True), only private ones (False), or all (None). project: add the private flavors that
-    this project has access to. min_ram: MiB. min_disk: GiB. name: a regular expression. sort: a column.
+    public: only public flavors (True), only private ones (False), or all (None).
+    project: add the private flavors that this project has access to.
+    min_ram: MiB.
+    min_disk: GiB.
+    name: a regular expression.
+    sort: a column.
     """
 
     public: bool | None = True

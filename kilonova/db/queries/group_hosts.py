@@ -54,8 +54,8 @@ MemberHost = tuple[str, str]
 class GroupRow(NamedTuple):
     """A server group's id and policy.
 
-    most: the rule `max_server_per_host`. recorded: whether the API database has recorded the hosts of all the group's
-    members.
+    most: the rule `max_server_per_host`.
+    recorded: whether the API database has recorded the hosts of all the group's members.
     """
 
     id: int

@@ -40,7 +40,8 @@ class AgentSuperseded(Conflict):
 class HeartbeatResult:
     """The result of recording a compute agent's heartbeat.
 
-    known: the agent is registered. restarted: the heartbeat comes from a new process of the agent (it has a new epoch).
+    known: the agent is registered.
+    restarted: the heartbeat comes from a new process of the agent (it has a new epoch).
     """
 
     known: bool
@@ -51,8 +52,9 @@ class HeartbeatResult:
 class RegistrationResult:
     """The result of registering a compute agent's hosts, as lists of host names.
 
-    others: (host, agent) pairs for hosts that another live agent already serves. refused: the hosts that were not
-    registered: those in `others`, and those whose name or node uuid conflicts with an existing compute node.
+    others: (host, agent) pairs for hosts that another live agent already serves.
+    refused: the hosts that were not registered: those in `others`, and those whose name or node uuid conflicts with an
+        existing compute node.
     """
 
     new: tuple[str, ...]
@@ -239,9 +241,10 @@ def register(
 ) -> RegistrationResult:
     """Create or update a compute agent and up to 500 of its hosts in one transaction.
 
-    epoch: identifies the agent's process, and grows with each restart. nodes: for each host, the compute_nodes values
-    host, uuid and the columns in `_REPORTED`. enable: whether services of new hosts start enabled. down_time: seconds
-    without a heartbeat after which another agent's hosts can be taken over; None means at once.
+    epoch: identifies the agent's process, and grows with each restart.
+    nodes: for each host, the compute_nodes values host, uuid and the columns in `_REPORTED`.
+    enable: whether services of new hosts start enabled.
+    down_time: seconds without a heartbeat after which another agent's hosts can be taken over; None means at once.
 
     Raises AgentSuperseded if a newer process uses the same agent id.
     """
@@ -365,7 +368,8 @@ _AGENT_OF = (
 class HostAgent(NamedTuple):
     """The compute agent that serves a host: its message bus address, and its epoch, which grows with each restart.
 
-    alive: its last heartbeat is recent. up: it is alive, and the host is not forced down.
+    alive: its last heartbeat is recent.
+    up: it is alive, and the host is not forced down.
     """
 
     agent: str

@@ -42,8 +42,8 @@ CELL = JournalTables(cell_schema.workflows, cell_schema.workflow_events, cell_sc
 class Row(NamedTuple):
     """A workflow as stored in the `workflows` table.
 
-    wake_in: milliseconds until its deadline, negative if that has passed. eventful: whether events are waiting for the
-    workflow's subject (usually a server).
+    wake_in: milliseconds until its deadline, negative if that has passed.
+    eventful: whether events are waiting for the workflow's subject (usually a server).
     """
 
     id: str

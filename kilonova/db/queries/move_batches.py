@@ -19,9 +19,11 @@ UNFINISHED: Final = ("running", "paused", "cancelling")
 class Member(msgspec.Struct, frozen=True):
     """One server in a batch migration off a host, such as a drain.
 
-    status: "gone" if the server was deleted or moved outside the batch. way: live or cold migration. destination: the
-    target host, once known. reason: why the server is waiting or was not moved. busy_since: when the batch began to
-    wait for another action on the server to finish.
+    status: "gone" if the server was deleted or moved outside the batch.
+    way: live or cold migration.
+    destination: the target host, once known.
+    reason: why the server is waiting or was not moved.
+    busy_since: when the batch began to wait for another action on the server to finish.
     """
 
     server: str
@@ -37,7 +39,8 @@ class Member(msgspec.Struct, frozen=True):
 class Batch(msgspec.Struct, frozen=True):
     """An operation that migrates the servers of one host, such as a drain.
 
-    kind: a key of `compute.move_batches.KINDS`. parallel: the maximum number of concurrent migrations.
+    kind: a key of `compute.move_batches.KINDS`.
+    parallel: the maximum number of concurrent migrations.
     """
 
     uuid: str

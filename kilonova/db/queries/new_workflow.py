@@ -15,12 +15,13 @@ class NoParams(msgspec.Struct, frozen=True):
 class ActionRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     """The server action, such as a reboot, that a workflow carries out. It is stored with the workflow's parameters.
 
-    row: the action's name in the declarations of server actions. action, event: names of the instance action and its
-    event. host: the server's host when the action began.
+    row: the action's name in the declarations of server actions.
+    action, event: names of the instance action and its event.
+    host: the server's host when the action began.
 
-    overrides: ids of the workflows that this action cancelled; None if written by release 0.1.0. answered: False while
-    the API request still waits for an external service's response (`compute.crash_safe_call`). sealed_token: the user's
-    encrypted token (`workflows.steps.user_token`).
+    overrides: ids of the workflows that this action cancelled; None if written by release 0.1.0.
+    answered: False while the API request still waits for an external service's response (`compute.crash_safe_call`).
+    sealed_token: the user's encrypted token (`workflows.steps.user_token`).
     """
 
     row: str = ""
@@ -40,8 +41,10 @@ NO_ACTION = ActionRecord()
 class NewWorkflow:
     """A workflow to be inserted into the journal.
 
-    subject: the uuid of its server. params: the struct that the workflow declares. context: the result of
-    `Context.to_message`. order: the server action that it carries out, if any.
+    subject: the uuid of its server.
+    params: the struct that the workflow declares.
+    context: the result of `Context.to_message`.
+    order: the server action that it carries out, if any.
     """
 
     id: str

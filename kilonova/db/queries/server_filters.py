@@ -24,11 +24,12 @@ _I, _A = instances.c, instance_addresses.c
 class ServerFilter:
     """The filters of a server list. A filter that is None or empty does not apply.
 
-    exact: allowed values by column. regex: patterns by column. addresses: patterns by IP version; one of the server's
-    fixed addresses must match.
+    exact: allowed values by column.
+    regex: patterns by column.
+    addresses: patterns by IP version; one of the server's fixed addresses must match.
 
-    deleted: True for only deleted servers, False for only non-deleted ones, None for both. soft_deleted: also include
-    soft-deleted servers when `deleted` is True or False.
+    deleted: True for only deleted servers, False for only non-deleted ones, None for both.
+    soft_deleted: also include soft-deleted servers when `deleted` is True or False.
 
     tags, tags_any, not_tags, not_tags_any: the server must have all, at least one, not all, or none of these tags.
     """
@@ -50,7 +51,8 @@ class ServerFilter:
 class Term(NamedTuple):
     """One filter condition of a server list, without its values.
 
-    kind: the comparison. on: a column, an IP version, or a label that distinguishes terms of the same kind.
+    kind: the comparison.
+    on: a column, an IP version, or a label that distinguishes terms of the same kind.
     """
 
     kind: str

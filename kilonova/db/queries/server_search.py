@@ -52,8 +52,9 @@ class SearchTooWide(Invalid):
 class ScanPlan(NamedTuple):
     """The query plan for a server list: which index to scan.
 
-    term: the filter whose index is scanned; None to scan the index of the sort key. few: True to read all servers that
-    match the filter and sort them; False to read them by creation time until the page is full.
+    term: the filter whose index is scanned; None to scan the index of the sort key.
+    few: True to read all servers that match the filter and sort them; False to read them by creation time until the
+        page is full.
     """
 
     term: Term | None = None

@@ -168,8 +168,9 @@ def update(
     Returns False if the server is in another state, deleted or missing. Raises ChangingCell while the server moves to
     another cell.
 
-    The conditions, each skipped if None: tasks, states: allowed values of task_state and vm_state. not_tasks: forbidden
-    task states. version, host: the expected row version and host.
+    The conditions, each skipped if None: tasks, states: allowed values of task_state and vm_state.
+    not_tasks: forbidden task states.
+    version, host: the expected row version and host.
     """
     if tasks is None:
         not_tasks += (CHANGING_CELL,)

@@ -29,7 +29,8 @@ class ServiceNotFound(NotFound):
 class Service:
     """A service record, as in the os-services API.
 
-    last_seen_up: the last heartbeat (of its agent, if it has one). updated_at: the last heartbeat or change.
+    last_seen_up: the last heartbeat (of its agent, if it has one).
+    updated_at: the last heartbeat or change.
     """
 
     id: int

@@ -26,7 +26,8 @@ _OF_HOST = (_A.host == sa.bindparam("b_host"), *_OF_PERIOD)
 class UsageAudit(NamedTuple):
     """The record of one host's periodic instance usage audit.
 
-    instances: number of servers for which a usage notification was due. errors: number of notifications not sent.
+    instances: number of servers for which a usage notification was due.
+    errors: number of notifications not sent.
     """
 
     host: str

@@ -110,8 +110,9 @@ def declare(
 ) -> Resource:
     """Build the REST definition of an identity resource, deriving its JSON keys and URL paths from `name`.
 
-    rows: its database table. links: a function that builds the resource's `links`, needed if its URL is not
-    `/v3/<name>s/<id>`. Further keyword arguments are passed to `Resource`.
+    rows: its database table.
+    links: a function that builds the resource's `links`, needed if its URL is not `/v3/<name>s/<id>`. Further keyword
+        arguments are passed to `Resource`.
     """
 
     def build_links(row: Row, req: Request) -> Row:
@@ -136,7 +137,8 @@ def build_crud_ops(
     """Return the list, show, create, update and delete operations of an admin-managed identity resource.
 
     own: a function that tells whether the requested resource is the caller's own, and so visible without global read
-    access. given: a function that computes extra column values from the request.
+        access.
+    given: a function that computes extra column values from the request.
     """
     show = handlers.build_show_handler(resource)
 

@@ -76,10 +76,13 @@ def bootstrap(
 ) -> None:
     """Create any missing default accounts, roles and service catalogue entries.
 
-    admin_password: for a newly created admin. reset_admin: also set that password on an existing admin. demo_password,
-    alt_demo_password: for newly created demo users; by default the admin's password. service_password: always set, even
-    on existing service users. base_url: `scheme://host:port` of the deployment. urls: endpoint URL overrides by service
-    type. limits: registered limits by service type and resource.
+    admin_password: for a newly created admin.
+    reset_admin: also set that password on an existing admin.
+    demo_password, alt_demo_password: for newly created demo users; by default the admin's password.
+    service_password: always set, even on existing service users.
+    base_url: `scheme://host:port` of the deployment.
+    urls: endpoint URL overrides by service type.
+    limits: registered limits by service type and resource.
     """
     passwords = {
         "admin": admin_password,

@@ -41,7 +41,8 @@ class TooManyWrongPasswords(KilonovaError):
 class Account(NamedTuple):
     """The account that a login attempt targets.
 
-    key: identifies the account, whether the client gave its id or its name. known: whether the account exists.
+    key: identifies the account, whether the client gave its id or its name.
+    known: whether the account exists.
     """
 
     key: tuple[str, ...]

@@ -25,9 +25,10 @@ _CACHE_SIZE = 4096
 class IdentitySettings:
     """Token lifetimes and per-user limits of the identity service.
 
-    token_expiration: token lifetime in seconds. allow_expired_window: seconds after expiry during which a service may
-    still validate a token. tokens: maximum stored tokens per user. application_credentials: maximum per user, or -1 for
-    no limit.
+    token_expiration: token lifetime in seconds.
+    allow_expired_window: seconds after expiry during which a service may still validate a token.
+    tokens: maximum stored tokens per user.
+    application_credentials: maximum per user, or -1 for no limit.
     """
 
     token_expiration: float = 3600.0

@@ -62,8 +62,9 @@ Source = tuple[str, OwnerFilter]
 class Search:
     """The parameters of a query for one page of images.
 
-    sources: disjoint groups of images to read. member_statuses: the membership statuses for which shared images are
-    listed. marker: the last image of the previous page.
+    sources: disjoint groups of images to read.
+    member_statuses: the membership statuses for which shared images are listed.
+    marker: the last image of the previous page.
     """
 
     project: str | None

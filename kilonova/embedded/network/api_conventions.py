@@ -57,11 +57,11 @@ INTERNAL_ROLES = frozenset(("admin", "service"))
 class NetworkContext:
     """The network service's shared dependencies and settings, available to every handler.
 
-    emit: a function that queues events for compute without blocking. guaranteed: a callback for when a QoS guarantee or
-    a physical network is added.
+    emit: a function that queues events for compute without blocking.
+    guaranteed: a callback for when a QoS guarantee or a physical network is added.
 
-    wired: True if the guests are real VMs; the data plane then decides when a server's port is ACTIVE. changed: an
-    event that is set after each write request if `wired`, to wake the data plane.
+    wired: True if the guests are real VMs; the data plane then decides when a server's port is ACTIVE.
+    changed: an event that is set after each write request if `wired`, to wake the data plane.
     """
 
     database: Database

@@ -259,8 +259,9 @@ def make_app(
 ) -> NetworkApp:
     """Create the network service's tables, correct its quota usage, and return its WSGI application.
 
-    notifier: sends port events to compute, once the service is started. guaranteed: a callback for when a QoS guarantee
-    or a physical network is added. wired: True if the guests are real VMs, whose traffic a data plane carries.
+    notifier: sends port events to compute, once the service is started.
+    guaranteed: a callback for when a QoS guarantee or a physical network is added.
+    wired: True if the guests are real VMs, whose traffic a data plane carries.
     """
     open_tables(database, METADATA, "network")
     quotas.LIMITS.correct_usage(database)

@@ -36,8 +36,9 @@ string_formats.register("cidr", _is_cidr, "It is not an address range such as 10
 class List:
     """A list field type that treats null and the empty string as an empty list.
 
-    merge: drop duplicates instead of rejecting them. full: Neutron's specific error for more than `max` entries, if it
-    has one. null: preserve null.
+    merge: drop duplicates instead of rejecting them.
+    full: Neutron's specific error for more than `max` entries, if it has one.
+    null: preserve null.
     """
 
     item: Type

@@ -55,7 +55,8 @@ class Placement(Protocol):
 class HostBandwidth:
     """A background thread that creates the hosts' bandwidth resource providers in Placement.
 
-    bandwidth: kbit/s per host, physical network and direction. packet_rate: kilopackets per second.
+    bandwidth: kbit/s per host, physical network and direction.
+    packet_rate: kilopackets per second.
     """
 
     def __init__(self, database: Database, placement: Placement, *, bandwidth: int, packet_rate: int) -> None:

@@ -37,8 +37,9 @@ WRITERS: Final = frozenset(("member", "manager", "admin"))
 class Caller:
     """The identity of a request's caller, and the events to emit when its transaction commits.
 
-    api: the service's context object. roles: the token's roles in lower case. service: the request comes from a
-    service, on its own behalf or with a user's token.
+    api: the service's context object.
+    roles: the token's roles in lower case.
+    service: the request comes from a service, on its own behalf or with a user's token.
     """
 
     api: Any
@@ -85,15 +86,19 @@ def get_caller(req: AnyRequest) -> Caller:
 class Attribute:
     """The declaration of one API attribute of a REST resource.
 
-    Requests. type: the accepted field type; None for a read-only attribute. default: the value if a create request
-    omits it. set: the requests (create, update) that may set it. set_by: the policy rule for setting a non-default
-    value.
+    Requests.
+    type: the accepted field type; None for a read-only attribute.
+    default: the value if a create request omits it.
+    set: the requests (create, update) that may set it.
+    set_by: the policy rule for setting a non-default value.
 
     Storage. column: the column that stores it (default: its name), or "" if it is not stored.
 
-    Responses. seen_by: the policy rule for seeing it. get: computes the value to show, if that differs from the stored
-    value. since: the first microversion that shows it. at: the kinds of response that show it, with their versions (see
-    `http.views`); {} if it is never shown.
+    Responses.
+    seen_by: the policy rule for seeing it.
+    get: computes the value to show, if that differs from the stored value.
+    since: the first microversion that shows it.
+    at: the kinds of response that show it, with their versions (see `http.views`); {} if it is never shown.
     """
 
     name: str
@@ -131,9 +136,12 @@ def _do_nothing(*_: Any) -> None:
 class Search:
     """The filters, sort order and pagination of a list request.
 
-    everywhere: include all projects if the caller may see them. size: the page size; None for all rows. skip: the
-    offset. marker: the id of the previous page's last row. counted: also count all matches. fields: the attributes to
-    show; empty for all.
+    everywhere: include all projects if the caller may see them.
+    size: the page size; None for all rows.
+    skip: the offset.
+    marker: the id of the previous page's last row.
+    counted: also count all matches.
+    fields: the attributes to show; empty for all.
     """
 
     conditions: Conditions = EVERYTHING
@@ -159,11 +167,13 @@ class Page:
 class Conventions:
     """The functions that implement the API conventions shared by all resources of one embedded service.
 
-    accept: converts a request body to column values. search: parses a list request. document: builds a list response
-    from the rendered resources. new_id: generates a resource id.
+    accept: converts a request body to column values.
+    search: parses a list request.
+    document: builds a list response from the rendered resources.
+    new_id: generates a resource id.
 
-    may_change, may_delete: raise Forbidden if the caller may see a resource but not change or delete it. claim: raises
-    an error if a new resource would exceed the project's quota.
+    may_change, may_delete: raise Forbidden if the caller may see a resource but not change or delete it.
+    claim: raises an error if a new resource would exceed the project's quota.
     """
 
     accept: Callable[[Resource, Caller, Any, When], Row]
@@ -179,16 +189,21 @@ class Conventions:
 class Resource:
     """The declaration of a REST resource type, such as a port or a volume.
 
-    name, plural: the JSON keys for one resource and for a list. missing: builds the NotFound error for an id. filters:
-    conditions for query parameters that are not columns.
+    name, plural: the JSON keys for one resource and for a list.
+    missing: builds the NotFound error for an id.
+    filters: conditions for query parameters that are not columns.
 
-    Access. owned: each resource belongs to a project and is hidden from other projects. shared: columns that make a
-    resource visible to other projects, by being True or by being in a SELECT (in which `CALLER_PROJECT` is the caller's
-    project). services: the access that non-admin service users have to all projects' resources.
+    Access.
+    owned: each resource belongs to a project and is hidden from other projects.
+    shared: columns that make a resource visible to other projects, by being True or by being in a SELECT (in which
+        `CALLER_PROJECT` is the caller's project).
+    services: the access that non-admin service users have to all projects' resources.
 
-    Hooks, which run in the transaction and may raise. create: stores the row (default: a plain insert). update: may add
-    to the changes. delete: removes the row and its dependents. derive: adds computed attributes to rows before they are
-    shown.
+    Hooks, which run in the transaction and may raise.
+    create: stores the row (default: a plain insert).
+    update: may add to the changes.
+    delete: removes the row and its dependents.
+    derive: adds computed attributes to rows before they are shown.
     """
 
     name: str
@@ -261,7 +276,8 @@ class Resource:
     def members(self, when: When, *, open: bool = False, min: int | None = None) -> Obj:
         """Return the schema of the attributes that a create or update request (`when`) may set.
 
-        open: allow unknown attributes. min: the minimum number of attributes.
+        open: allow unknown attributes.
+        min: the minimum number of attributes.
         """
         members = (
             Field(a.name, a.type, required=when == "create" and a.default is REQUIRED)

@@ -41,8 +41,8 @@ def _select_fields(document: Row, fields: frozenset[str]) -> Row:
 def build_list_handler(resource: Resource, brief: View | None = None, shape: str = "show") -> Handler:
     """Return an API handler that lists one page of the resources visible to the caller.
 
-    brief: if given, the view that renders each resource; it may show only stored attributes. shape: otherwise, the
-    response variant (such as `show`) that selects the attributes.
+    brief: if given, the view that renders each resource; it may show only stored attributes.
+    shape: otherwise, the response variant (such as `show`) that selects the attributes.
     """
 
     def handler(req: AnyRequest) -> Row:

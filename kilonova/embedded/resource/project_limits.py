@@ -24,7 +24,8 @@ class ProjectLimits:
     """The stored quota limits of one service's projects.
 
     rows: a table with the columns `project_id` and `limits` (a map), and a row for each project whose quota has been
-    checked. classes: a table with the columns `name` and `limits`, for services with quota classes.
+        checked.
+    classes: a table with the columns `name` and `limits`, for services with quota classes.
     """
 
     rows: Rows

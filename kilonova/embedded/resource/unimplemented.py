@@ -20,9 +20,10 @@ from kilonova.http.operation import AnyOp, AnyRequest, Op
 class UnimplementedApi:
     """An OpenStack API path or action that an embedded service does not implement, with the reason.
 
-    key: if set, a GET returns an empty list under this JSON key instead of an error. below: subpaths that return the
-    same empty list, such as `/detail`. policy, target: the policy rule of that GET, and the rule's target. more:
-    additional keys of its response.
+    key: if set, a GET returns an empty list under this JSON key instead of an error.
+    below: subpaths that return the same empty list, such as `/detail`.
+    policy, target: the policy rule of that GET, and the rule's target.
+    more: additional keys of its response.
     """
 
     path: str

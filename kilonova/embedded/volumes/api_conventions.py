@@ -55,9 +55,10 @@ Images = Callable[[Context, str], Mapping[str, Any]]
 class VolumeContext:
     """The volume service's shared dependencies, available to every handler.
 
-    emit: queues events for the compute service without blocking. swap: asks the compute service to copy a server's
-    attached volume to a new volume. get_attachment_id: returns the id of the attachment that a server uses for a
-    volume. image_service: the target of volume uploads; None if volumes are simulated and have no data.
+    emit: queues events for the compute service without blocking.
+    swap: asks the compute service to copy a server's attached volume to a new volume.
+    get_attachment_id: returns the id of the attachment that a server uses for a volume.
+    image_service: the target of volume uploads; None if volumes are simulated and have no data.
     """
 
     database: Database

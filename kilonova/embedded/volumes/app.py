@@ -239,8 +239,9 @@ def make_app(
 ) -> AppWithEvents:
     """Set up the volume service's tables, default types and quota usage, and return its WSGI application.
 
-    images: looks up an image as the caller. compute: receives events once the application is started; None if no
-    servers can use the volumes. files: the backend that stores volume data; None for simulated volumes without data.
+    images: looks up an image as the caller.
+    compute: receives events once the application is started; None if no servers can use the volumes.
+    files: the backend that stores volume data; None for simulated volumes without data.
     """
     open_tables(database, METADATA, "volumes")
     quotas.LIMITS.correct_usage(database)

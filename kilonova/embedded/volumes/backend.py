@@ -38,7 +38,8 @@ class Backend(Protocol):
     def queue(self, c: Connection, kind: JobKind, subject: Row, source: str | None, target: str) -> None:
         """Queue a background job that copies or deletes the data of a volume or snapshot.
 
-        subject: the volume or snapshot. source, target: file names or image ids.
+        subject: the volume or snapshot.
+        source, target: file names or image ids.
         """
         ...
 

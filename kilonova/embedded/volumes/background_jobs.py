@@ -59,9 +59,10 @@ def _finish_snapshot(c: Connection, snapshot: Row, succeeded: bool) -> list[Even
 class _CopyJobType:
     """A type of background job that copies the data of a volume or snapshot.
 
-    subjects: the database table of the volumes or snapshots. work: a function that copies the data, given source,
-    target and size. ended: a function that sets the final status of the volume or snapshot, and returns the events to
-    send to the compute service.
+    subjects: the database table of the volumes or snapshots.
+    work: a function that copies the data, given source, target and size.
+    ended: a function that sets the final status of the volume or snapshot, and returns the events to send to the
+        compute service.
     """
 
     subjects: Rows

@@ -39,8 +39,10 @@ _MAX_HEAVY_KEYS = 1000
 class WsgiResponse:
     """The response of a WSGI application.
 
-    body: the first chunk. rest: the remaining chunks, if any. cpu: the CPU seconds that the request used. late: the
-    delay that the application requested before the response is sent.
+    body: the first chunk.
+    rest: the remaining chunks, if any.
+    cpu: the CPU seconds that the request used.
+    late: the delay that the application requested before the response is sent.
     """
 
     status: int
@@ -54,8 +56,9 @@ class WsgiResponse:
 class Gateway:
     """The ASGI application that dispatches requests to WSGI worker threads or to mounted ASGI applications.
 
-    streamed: the API operations that read their request body themselves, by full path. mounted: ASGI applications by
-    path prefix. waits: the registry of long-polling GET requests; None disables long polling.
+    streamed: the API operations that read their request body themselves, by full path.
+    mounted: ASGI applications by path prefix.
+    waits: the registry of long-polling GET requests; None disables long polling.
 
     waits_for_others: a predicate for the paths whose requests may block on an external service. Such requests run in a
     separate thread pool, so that they do not delay the rest.

@@ -28,7 +28,8 @@ class BodyIncomplete(Invalid):
 class RequestBody(io.RawIOBase):
     """An HTTP request body. The event loop reads it whole (`read_all`), or a thread streams it like a file.
 
-    more: whether part of the body is still to be received. received: the number of bytes received so far.
+    more: whether part of the body is still to be received.
+    received: the number of bytes received so far.
     """
 
     def __init__(self, connection: Connection, receive: Receive, environ: dict[str, Any]) -> None:

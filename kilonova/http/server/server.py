@@ -37,11 +37,12 @@ threads; with Python's default of 5 ms they wait too long while another request 
 class HttpServer:
     """An HTTP server for a WSGI application. `start` binds the address; `stop` shuts down gracefully.
 
-    sockets: already listening sockets to use instead of host and port. streamed: the API operations that read their
-    request body themselves, by full path. mounted: ASGI applications by path prefix.
+    sockets: already listening sockets to use instead of host and port.
+    streamed: the API operations that read their request body themselves, by full path.
+    mounted: ASGI applications by path prefix.
 
-    waits: the registry of long-polling GET requests; None disables long polling. waits_for_others: a predicate for the
-    paths whose requests may block on an external service (see `Gateway`).
+    waits: the registry of long-polling GET requests; None disables long polling.
+    waits_for_others: a predicate for the paths whose requests may block on an external service (see `Gateway`).
     """
 
     def __init__(

@@ -15,15 +15,18 @@ from kilonova.conf.settings import get_default, option, read_settings
 class ServerSettings:
     """The limits and timeouts of an HTTP server, in bytes and seconds.
 
-    max_body: the maximum request body size. connections, connections_per_address: the maximum open connections, in
-    total and per client address. tls: the TLS context, or None for plain HTTP.
+    max_body: the maximum request body size.
+    connections, connections_per_address: the maximum open connections, in total and per client address.
+    tls: the TLS context, or None for plain HTTP.
 
-    request_seconds: how long a client may take to send a request. transfer_seconds: how long an upload or download may
-    stall. idle_seconds: how long a connection stays open between requests.
+    request_seconds: how long a client may take to send a request.
+    transfer_seconds: how long an upload or download may stall.
+    idle_seconds: how long a connection stays open between requests.
 
-    workers: the maximum concurrent requests, not counting long-running ones. most_workers: the same, but counting
-    long-running ones. uploads: the maximum concurrent streamed uploads. waiting: the maximum concurrent requests that
-    block on external services.
+    workers: the maximum concurrent requests, not counting long-running ones.
+    most_workers: the same, but counting long-running ones.
+    uploads: the maximum concurrent streamed uploads.
+    waiting: the maximum concurrent requests that block on external services.
     """
 
     max_body: int = option("oslo_middleware.max_request_body_size")

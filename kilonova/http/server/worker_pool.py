@@ -37,9 +37,10 @@ class Client(Protocol):
 class WorkerPool:
     """A thread pool that runs a few jobs at a time, and adds threads while jobs are long-running.
 
-    concurrency: the number of concurrent jobs, not counting long-running ones. max_threads: the maximum number of
-    threads. long_after: seconds after which a job counts as long-running. Threads start on demand. All methods must be
-    called from one event loop.
+    concurrency: the number of concurrent jobs, not counting long-running ones.
+    max_threads: the maximum number of threads.
+    long_after: seconds after which a job counts as long-running. Threads start on demand. All methods must be called
+        from one event loop.
     """
 
     def __init__(self, name: str, concurrency: int, max_threads: int, long_after: float) -> None:

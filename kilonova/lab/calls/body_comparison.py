@@ -28,10 +28,12 @@ class Matcher:
 
     Generated ids and addresses differ between the runs, so it learns which ones correspond.
 
-    partners: maps each id or address of the old run to its counterpart in the new run. sure: the old ids with a final
-    pairing. taken: the new ids with a final pairing. lenient: a resource of the new run matches anything while in a
-    transitional state, such as BUILD. For the old run this always holds. request: the bodies are requests, so the
-    client chose their hosts and addresses.
+    partners: maps each id or address of the old run to its counterpart in the new run.
+    sure: the old ids with a final pairing.
+    taken: the new ids with a final pairing.
+    lenient: a resource of the new run matches anything while in a transitional state, such as BUILD. For the old run
+        this always holds.
+    request: the bodies are requests, so the client chose their hosts and addresses.
 
     Pairings of addresses are never final, because clouds reuse addresses. Neither are pairings of list items that look
     alike.

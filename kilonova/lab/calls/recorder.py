@@ -28,7 +28,8 @@ class RecordingNotFound(NotFound):
 class Recorder:
     """A thread-safe, in-memory recorder of one cloud's API calls.
 
-    active: whether it is recording. truncated: whether it stopped because the recording reached MAX_BYTES.
+    active: whether it is recording.
+    truncated: whether it stopped because the recording reached MAX_BYTES.
     """
 
     def __init__(self, api: ApiContext, base_url: str) -> None:

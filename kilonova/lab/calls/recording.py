@@ -28,8 +28,9 @@ class Caller(msgspec.Struct, frozen=True, omit_defaults=True):
 class Call(msgspec.Struct, frozen=True, omit_defaults=True):
     """A recorded API request and its response.
 
-    path: relative to the cloud's URL. body, response: JSON documents, or None. data_size: the size in bytes of a
-    request body that is not JSON, such as an image; its content is not recorded.
+    path: relative to the cloud's URL.
+    body, response: JSON documents, or None.
+    data_size: the size in bytes of a request body that is not JSON, such as an image; its content is not recorded.
     """
 
     method: Annotated[str, msgspec.Meta(pattern=r"^[A-Z_-]+\Z")]
@@ -45,8 +46,8 @@ class Call(msgspec.Struct, frozen=True, omit_defaults=True):
 class Recording(msgspec.Struct, frozen=True):
     """A sequence of recorded API calls, in order of completion.
 
-    names: the names of the resources that already existed when recording started, by resource type and id. truncated:
-    whether later calls are missing because the recording reached its maximum size.
+    names: the names of the resources that already existed when recording started, by resource type and id.
+    truncated: whether later calls are missing because the recording reached its maximum size.
     """
 
     format: Literal["kilonova-calls-1"]

@@ -37,8 +37,8 @@ class ReplayLoginFailed(Unauthenticated):
 class Replay:
     """A session that replays recorded API calls against a cloud.
 
-    passwords: the users' passwords, by user name. timeout: seconds for which a call is retried until its response
-    matches the recorded one.
+    passwords: the users' passwords, by user name.
+    timeout: seconds for which a call is retried until its response matches the recorded one.
 
     Secrets that were masked in the recording are all sent as one random password, so that the replay can log in as the
     users that it creates.

@@ -29,9 +29,9 @@ class FaultLimitExceeded(Conflict):
 class Fault:
     """An injected fault, such as a failing API call or a slow driver operation.
 
-    parameters: the fault's parameters, as shown to the user. selectors: the same parameters, normalized for matching
-    against API calls and driver operations. removed: True once the user has removed the fault; operations that it
-    delays then continue.
+    parameters: the fault's parameters, as shown to the user.
+    selectors: the same parameters, normalized for matching against API calls and driver operations.
+    removed: True once the user has removed the fault; operations that it delays then continue.
     """
 
     id: int

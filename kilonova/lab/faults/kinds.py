@@ -17,8 +17,8 @@ CALLS: Final = {name: name.removeprefix("guest_") for name in COMMANDS}
 class Parameter:
     """A parameter of a kind of injectable fault.
 
-    bounds: the allowed range of a number, or of a string's length. absent: the text that stands for the value in a
-    fault's description if the parameter is omitted.
+    bounds: the allowed range of a number, or of a string's length.
+    absent: the text that stands for the value in a fault's description if the parameter is omitted.
     """
 
     name: str

@@ -18,7 +18,8 @@ _USED_BY_AGENTS = ("placement", "glance")
 def run_checks(report: Report, conf: Any, placement: Any, boot: boot_test.BootOptions | None) -> None:
     """Run all checks that apply to the configuration of a controller or a compute host.
 
-    placement: Placement's configuration, if any. boot: the options of `--boot`; None creates no server.
+    placement: Placement's configuration, if any.
+    boot: the options of `--boot`; None creates no server.
     """
     controller = not _is_agent_config(conf)
     with ExitStack() as closing:

@@ -27,7 +27,8 @@ _EVENT_SECONDS: Final = 30.0  # Neutron sends events in batches, by default ever
 class BootOptions:
     """The options of `kilonova doctor --boot`.
 
-    image, flavor, network: names or ids; None selects a default. seconds: the timeout for each resource.
+    image, flavor, network: names or ids; None selects a default.
+    seconds: the timeout for each resource.
     """
 
     image: str | None

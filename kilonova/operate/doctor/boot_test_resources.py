@@ -30,7 +30,9 @@ _GIB: Final = 1 << 30
 class BootTestResources:
     """Creates and tracks the temporary cloud resources of `kilonova doctor --boot`.
 
-    clients: REST clients by service name. seconds: the timeout of each wait. created: (kind, id) pairs, oldest first.
+    clients: REST clients by service name.
+    seconds: the timeout of each wait.
+    created: (kind, id) pairs, oldest first.
     """
 
     clients: Mapping[str, RestClient]

@@ -23,7 +23,8 @@ _OPTION = "[DEFAULT] transport_url"
 def check(report: Report, closing: ExitStack, conf: Any, region: RegionInfo | None) -> None:
     """Check that the configured message broker and the brokers of other cells work, adding results to `report`.
 
-    closing: closes the opened connections later. region: the cells found by earlier checks; None on a compute host.
+    closing: closes the opened connections later.
+    region: the cells found by earlier checks; None on a compute host.
     """
     configured_url = conf.transport_url or ""
     brokers = {parse_location(configured_url): ("", configured_url, _OPTION)}

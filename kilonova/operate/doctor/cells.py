@@ -26,7 +26,9 @@ _MAX_NAMES = 10
 class RegionInfo:
     """The cells and hosts that the cell checks discovered, for use by later checks.
 
-    cells: rows of the cell registry. databases: the cells' databases. hosts: names of the hosts that are up.
+    cells: rows of the cell registry.
+    databases: the cells' databases.
+    hosts: names of the hosts that are up.
     """
 
     transport_url: str | None = None

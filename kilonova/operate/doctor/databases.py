@@ -23,8 +23,11 @@ def check(
 ) -> Database | None:
     """Run the health checks of one database, and return it opened; None if it is unusable.
 
-    report: collects the results. closing: closes the database later. setting: the option or command that sets its URL.
-    revisions: the package of its migrations. opener: a function that opens it.
+    report: collects the results.
+    closing: closes the database later.
+    setting: the option or command that sets its URL.
+    revisions: the package of its migrations.
+    opener: a function that opens it.
     """
     opened: list[Database] = []
 

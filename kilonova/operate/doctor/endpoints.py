@@ -26,11 +26,12 @@ _VERSION_IN_PATH: Final = re.compile(r"/v\d[\d.]*(/[^/]*)?/?$")
 class Service:
     """An OpenStack service whose endpoint `kilonova doctor` checks, with the API version that Kilonova needs.
 
-    name: the service's name, which is also its configuration group. least: the minimum API version. wanted: a
-    recommended later version, and the feature that needs it.
+    name: the service's name, which is also its configuration group.
+    least: the minimum API version.
+    wanted: a recommended later version, and the feature that needs it.
 
-    probe: a cheap API path that needs a token. if_absent: the check's result if the service is not in the catalog; None
-    reports nothing.
+    probe: a cheap API path that needs a token.
+    if_absent: the check's result if the service is not in the catalog; None reports nothing.
     """
 
     name: str
@@ -58,8 +59,9 @@ SERVICES: Final = (
 class _ServiceClient:
     """The client for one service, and the option groups that configure it.
 
-    group: the group with the TLS options. owner: the group with the credentials. address: the options that select the
-    URL.
+    group: the group with the TLS options.
+    owner: the group with the credentials.
+    address: the options that select the URL.
     """
 
     service: Service

@@ -42,7 +42,8 @@ class CheckWarning(CheckFailed):
 class Report:
     """Runs the checks of `kilonova doctor` and collects their findings.
 
-    seconds: the timeout of each check. on_finding: called with each finding as soon as it is recorded.
+    seconds: the timeout of each check.
+    on_finding: called with each finding as soon as it is recorded.
     """
 
     seconds: float

@@ -43,7 +43,8 @@ _DELETE: Final = {kind: sa.delete(TABLES[kind]).where(TABLES[kind].c.id == sa.bi
 class ImportTarget:
     """The local side of a Placement import: its transaction, and counts of the written rows.
 
-    ids: local ids by kind (class, trait, type) and name. done: number of rows by (table, action).
+    ids: local ids by kind (class, trait, type) and name.
+    done: number of rows by (table, action).
     """
 
     transaction: Transaction

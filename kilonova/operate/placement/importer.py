@@ -65,8 +65,10 @@ class LocalChangesExist(Conflict):
 class ImportOptions:
     """Options of a Placement import.
 
-    merge: keep providers that were created locally. overwrite: discard all local changes. dry_run: roll back at the
-    end. incomplete: the project and user for consumers that have no record.
+    merge: keep providers that were created locally.
+    overwrite: discard all local changes.
+    dry_run: roll back at the end.
+    incomplete: the project and user for consumers that have no record.
     """
 
     merge: bool = False
@@ -79,8 +81,10 @@ class ImportOptions:
 class ImportResult:
     """The result of a Placement import.
 
-    compared: counts and sums in both databases. done: number of rows by (table, action). notes: sentences about rows
-    that were skipped or altered. written: whether the import was committed.
+    compared: counts and sums in both databases.
+    done: number of rows by (table, action).
+    notes: sentences about rows that were skipped or altered.
+    written: whether the import was committed.
     """
 
     compared: list[Comparison]

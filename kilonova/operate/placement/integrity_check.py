@@ -27,8 +27,9 @@ from kilonova.sql.engine import Database
 class Finding:
     """An inconsistency in the Placement database.
 
-    check: the kind of problem. warning: it may be legitimate, and is only reported. key: id of the provider or consumer
-    to repair; 0 if it cannot be repaired automatically.
+    check: the kind of problem.
+    warning: it may be legitimate, and is only reported.
+    key: id of the provider or consumer to repair; 0 if it cannot be repaired automatically.
     """
 
     check: str

@@ -35,9 +35,9 @@ _DROP = sa.delete(_import_marks).where(
 class ImportRecord:
     """A record of the last Placement import: the objects that it created, and the database's state after it.
 
-    names: the imported objects by kind; names for `class` and `trait`, uuids for `provider`. transactions: Placement's
-    count of write transactions right after the import. A higher count now means that something else has changed the
-    database.
+    names: the imported objects by kind; names for `class` and `trait`, uuids for `provider`.
+    transactions: Placement's count of write transactions right after the import. A higher count now means that
+        something else has changed the database.
     """
 
     names: dict[str, set[str]]

@@ -161,7 +161,8 @@ def _compute_pattern(rows: Sequence[int]) -> tuple[Pattern, list[int]]:
 def _sum_by_provider(slots: Sequence[Slot], pattern: Pattern, names: NameTables) -> list[dict[str, int]]:
     """Return the amounts by resource class that an allocation candidate takes from each of its providers.
 
-    slots: the parts of the request. pattern: which provider serves each slot.
+    slots: the parts of the request.
+    pattern: which provider serves each slot.
     """
     amounts: list[dict[str, int]] = [{} for _ in set(pattern)]
     for number, slot in zip(pattern, slots, strict=True):
@@ -174,7 +175,8 @@ def _sum_by_provider(slots: Sequence[Slot], pattern: Pattern, names: NameTables)
 def _build_template(slots: Sequence[Slot], pattern: Pattern, names: NameTables) -> str:
     """Return an allocation candidate as JSON, with the placeholder `<n>` for the UUID of its n-th provider.
 
-    slots: the parts of the request. pattern: which provider serves each slot.
+    slots: the parts of the request.
+    pattern: which provider serves each slot.
     """
     allocations = {
         f"<{n}>": {"resources": resources}

@@ -48,8 +48,8 @@ def parse_required(
 ) -> Traits:
     """Parse the values of a `required` parameter.
 
-    allow_forbidden: accept `!TRAIT` (1.22). any_of: accept `in:A,B`, and use all values instead of only the last
-    (1.39).
+    allow_forbidden: accept `!TRAIT` (1.22).
+    any_of: accept `in:A,B`, and use all values instead of only the last (1.39).
     """
     sets: list[frozenset[int]] = []
     forbidden: set[int] = set()
@@ -113,7 +113,8 @@ def parse_member_of(
 ) -> Aggregates:
     """Parse the values of a `member_of` parameter.
 
-    allow_forbidden: accept `!UUID` (1.32). allow_repeated: accept more than one value (1.24).
+    allow_forbidden: accept `!UUID` (1.32).
+    allow_repeated: accept more than one value (1.24).
     """
     sets: list[frozenset[str]] = []
     forbidden: set[str] = set()

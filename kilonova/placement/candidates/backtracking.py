@@ -31,8 +31,8 @@ _ITEMS_PER_STEP = 16
 class Budget:
     """The remaining effort that the search for allocation candidates may spend on one request.
 
-    left: the number of steps left; trying one provider costs one step. memo: how many more dead ends the search may
-    remember.
+    left: the number of steps left; trying one provider costs one step.
+    memo: how many more dead ends the search may remember.
     """
 
     left: int

@@ -9,10 +9,11 @@ from dataclasses import dataclass, field
 class RequestGroup:
     """A request group: the resources, required, member_of and in_tree parameters that have the same suffix.
 
-    suffix: "" for the unsuffixed group. resources: (class id, amount) pairs, empty for a group without resources
-    (microversion 1.36). required: sets of trait ids; the provider needs at least one trait of each set. member_of: sets
-    of aggregate UUIDs, with the same meaning. in_tree: the UUID of a provider; only providers of its tree may serve the
-    group.
+    suffix: "" for the unsuffixed group.
+    resources: (class id, amount) pairs, empty for a group without resources (microversion 1.36).
+    required: sets of trait ids; the provider needs at least one trait of each set.
+    member_of: sets of aggregate UUIDs, with the same meaning.
+    in_tree: the UUID of a provider; only providers of its tree may serve the group.
     """
 
     suffix: str = ""
@@ -28,10 +29,11 @@ class RequestGroup:
 class Query:
     """A request for allocation candidates.
 
-    isolate: each suffixed request group needs a provider of its own. limit: the maximum number of candidates; None for
-    all. nested: if False, a candidate uses at most one provider of each tree (microversions below 1.29). breadth: with
-    a limit, take one candidate from each provider tree in turn, instead of exhausting one tree first. steps: the
-    maximum number of search steps, after which the candidates found so far are returned.
+    isolate: each suffixed request group needs a provider of its own.
+    limit: the maximum number of candidates; None for all.
+    nested: if False, a candidate uses at most one provider of each tree (microversions below 1.29).
+    breadth: with a limit, take one candidate from each provider tree in turn, instead of exhausting one tree first.
+    steps: the maximum number of search steps, after which the candidates found so far are returned.
     """
 
     groups: tuple[RequestGroup, ...]
@@ -49,7 +51,8 @@ class Query:
 class Slot:
     """A part of the request that a single provider must serve: a suffixed group, or one class of the unsuffixed group.
 
-    group: the group's index in the query. needs: (class id, amount) pairs.
+    group: the group's index in the query.
+    needs: (class id, amount) pairs.
     """
 
     group: int

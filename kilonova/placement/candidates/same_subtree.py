@@ -93,9 +93,9 @@ class SubtreeConditions:
 class _SubtreeCondition:
     """The search state of one `same_subtree` condition of an allocation candidates query.
 
-    last_depth: the search depth at which its last request group is assigned. possible_tops: by depth, the providers
-    with children that can still be chosen. ranges: a stack of the lowest and highest chosen provider row, with one
-    entry per assigned group.
+    last_depth: the search depth at which its last request group is assigned.
+    possible_tops: by depth, the providers with children that can still be chosen.
+    ranges: a stack of the lowest and highest chosen provider row, with one entry per assigned group.
     """
 
     __slots__ = ("last_depth", "possible_tops", "ranges")

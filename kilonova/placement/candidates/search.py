@@ -201,8 +201,9 @@ def _iter_rounds(problem: SearchSpace, small: Ints, budget: Budget, limit: int) 
 def _alternate(rounds: Iterator[Rows], searches: Iterator[CandidateStream]) -> Iterator[Assignment]:
     """Interleave allocation candidates: one from each small provider tree, then one from each large tree.
 
-    rounds: the small trees' candidates, by round. searches: the large trees' searches, which start when first needed. A
-    search that finds nothing for a while loses its turn.
+    rounds: the small trees' candidates, by round.
+    searches: the large trees' searches, which start when first needed. A search that finds nothing for a while loses
+        its turn.
     """
     ready: Rows | None = next(rounds, None)
     started: list[CandidateStream] = []

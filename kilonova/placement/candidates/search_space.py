@@ -39,8 +39,8 @@ class SearchSpace:
     the lesser of its free amount and max_unit.
 
     joint_traits: the unsuffixed group's sets of required traits, each as a list of (word, bit mask); the group's
-    providers together need one trait of each set. traits_met: a cache of the sets that each provider satisfies, as
-    bits.
+        providers together need one trait of each set.
+    traits_met: a cache of the sets that each provider satisfies, as bits.
     """
 
     snapshot: ProviderSnapshot

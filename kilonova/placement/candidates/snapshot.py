@@ -63,7 +63,8 @@ class ProviderInfo:
 class InventoryColumn:
     """All providers' inventories of one resource class, as parallel arrays.
 
-    rows: the providers' indexes in the snapshot, ascending. free: capacity minus used.
+    rows: the providers' indexes in the snapshot, ascending.
+    free: capacity minus used.
     """
 
     rows: Rows
@@ -86,8 +87,10 @@ class InventoryColumn:
 class ProviderSnapshot:
     """An immutable copy of all resource providers, as arrays with one element (row) per provider.
 
-    root and parent: the row of each provider's root and parent, -1 for no parent. trait_bits: a trait's position in
-    `trait_words`. flat: no provider has children. encoded_summaries: a cache of JSON provider summaries, by row.
+    root and parent: the row of each provider's root and parent, -1 for no parent.
+    trait_bits: a trait's position in `trait_words`.
+    flat: no provider has children.
+    encoded_summaries: a cache of JSON provider summaries, by row.
     """
 
     info: list[ProviderInfo | None]

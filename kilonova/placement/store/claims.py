@@ -106,8 +106,9 @@ class _ConsumerExists(Exception):
 class LockedConsumer:
     """A claim with its locked consumer and that consumer's current allocations.
 
-    consumer_id: None if the consumer does not exist yet. inserted: this transaction created the consumer. owner: the
-    project, user and type of an existing consumer.
+    consumer_id: None if the consumer does not exist yet.
+    inserted: this transaction created the consumer.
+    owner: the project, user and type of an existing consumer.
     """
 
     claim: Claim
@@ -176,8 +177,8 @@ def write(
 ) -> None:
     """Replace the allocations of several consumers in one transaction.
 
-    known: cached provider ids by uuid; like `names`, they may be stale. incomplete: the placeholder project and user
-    for consumers without them.
+    known: cached provider ids by uuid; like `names`, they may be stale.
+    incomplete: the placeholder project and user for consumers without them.
 
     Raises BadRequest for an unknown provider or class, ConsumerGenerationConflict for a stale generation, and
     StateConflict if an inventory is missing, too small, or does not allow the amount.
@@ -224,8 +225,9 @@ def apply(
 
     To keep the lock order, the transaction must do nothing else, or already hold all locks.
 
-    known: cached provider ids by uuid. assume_new: insert consumers that are expected to be new without looking them up
-    first; raises _ConsumerExists if such a consumer exists.
+    known: cached provider ids by uuid.
+    assume_new: insert consumers that are expected to be new without looking them up first; raises _ConsumerExists if
+        such a consumer exists.
     """
     ids = _Ids(
         _look_up_providers(transaction, claims, known), _look_up_classes(transaction, claims, names), names.type_ids

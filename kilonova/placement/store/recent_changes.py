@@ -18,8 +18,9 @@ class RecentChanges:
 
     A "position" in the history is the number of write transactions that Placement had logged by then.
 
-    since: the position from which the history is complete. steps: one entry per update of the in-memory provider cache,
-    with the position reached and the root UUIDs of the changed trees.
+    since: the position from which the history is complete.
+    steps: one entry per update of the in-memory provider cache, with the position reached and the root UUIDs of the
+        changed trees.
     """
 
     since: int
@@ -28,7 +29,8 @@ class RecentChanges:
     def with_step(self, position: int, roots: Iterable[str]) -> RecentChanges:
         """Return a copy of the history with one more update appended.
 
-        position: the change log position after the update. roots: the root UUIDs of the changed provider trees.
+        position: the change log position after the update.
+        roots: the root UUIDs of the changed provider trees.
         """
         steps = (*self.steps, (position, frozenset(roots)))
         if len(steps) <= MAX_STEPS:

@@ -58,9 +58,10 @@ class PlacementView:
 
     The view is kept current from the change log, a partitioned table that lists changed providers.
 
-    revisions: for each partition of the log, the last revision that the view includes. total: the sum of these
-    revisions. build: a counter that identifies the view's last full reload from the database. recent: the provider
-    trees that changed recently, after that reload.
+    revisions: for each partition of the log, the last revision that the view includes.
+    total: the sum of these revisions.
+    build: a counter that identifies the view's last full reload from the database.
+    recent: the provider trees that changed recently, after that reload.
     """
 
     names: NameTables
@@ -201,8 +202,8 @@ class SnapshotCache:
     ) -> PlacementView:
         """Return a new in-memory view of the resource providers, with the changed ones reloaded from the database.
 
-        touched: the changed providers. advanced: a copy of `view` with updated revision numbers but still the old
-        provider data.
+        touched: the changed providers.
+        advanced: a copy of `view` with updated revision numbers but still the old provider data.
         """
         providers = [id_ for id_, kind in touched.items() if kind is ChangeKind.PROVIDER]
         usage = [id_ for id_, kind in touched.items() if kind is ChangeKind.USAGE]

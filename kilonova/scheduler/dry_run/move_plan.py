@@ -48,8 +48,10 @@ def plan(
 ) -> PlannedMoves:
     """Choose a destination host for each server to be moved, in the given order. Nothing is claimed.
 
-    live: the scheduler's real pipeline. specs: the request specs by server. request_of: builds the scheduling request
-    for a spec. now: the hosts' current claims and liveness.
+    live: the scheduler's real pipeline.
+    specs: the request specs by server.
+    request_of: builds the scheduling request for a spec.
+    now: the hosts' current claims and liveness.
     """
     client, unreported = _PlannedPlacement(live.client), dict(now.unreported)
     dry = dataclasses.replace(live, client=client, take_group_hosts=ignore_group_hosts, lists=None)

@@ -100,7 +100,8 @@ def _build_attempts(attempts: Sequence[ClaimAttempt]) -> tuple[ClaimSummary, ...
 def explain_failure(trace: Trace, requested: int, placed: int) -> str:
     """Explain briefly why no host was found: the responsible stage or filter, its reasons and the closest host.
 
-    requested: number of servers in the request. placed: number of them that have a host.
+    requested: number of servers in the request.
+    placed: number of them that have a host.
     """
     prefix = f"{placed} of {requested} servers found a host. " if requested > 1 else ""
     if not trace.candidates:

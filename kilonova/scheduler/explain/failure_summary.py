@@ -54,7 +54,8 @@ class Cause(NamedTuple):
 def find_cause(trace: Trace, requested: int, placed: int) -> Cause:
     """Return the reason why a scheduling decision failed.
 
-    requested: number of servers in the request. placed: number of them that had found a host.
+    requested: number of servers in the request.
+    placed: number of them that had found a host.
     """
     cause = _find_server_cause(trace)
     if not placed:

@@ -26,11 +26,14 @@ class Skipped(Exception):
 class DriverHarness:
     """A hypervisor driver under test, and the fixtures that the conformance rules need.
 
-    guest: builds the spec of a new guest that boots within `patience` seconds. booted: waits until a started guest has
-    booted. shut_down: makes a guest shut down from inside. pinned: a guest spec with a NUMA topology or PCI devices.
+    guest: builds the spec of a new guest that boots within `patience` seconds.
+    booted: waits until a started guest has booted.
+    shut_down: makes a guest shut down from inside.
+    pinned: a guest spec with a NUMA topology or PCI devices.
 
-    disk, vif, share, rescue_image: existing resources that may be attached. moved_disk: the same volume as `disk` at
-    another location. empty_image: creates an image without data in the driver's image service, and returns its id.
+    disk, vif, share, rescue_image: existing resources that may be attached.
+    moved_disk: the same volume as `disk` at another location.
+    empty_image: creates an image without data in the driver's image service, and returns its id.
 
     peer: a second host and its driver.
 

@@ -23,7 +23,8 @@ _DEVICES = (
 def build_boot_log(guest: GuestSpec, boots: int, started_at: str, rescue: str | None = None) -> str:
     """Return the console log of the guest's latest boot, ending with the login prompt.
 
-    boots: how often the guest has booted. rescue: the id of its rescue image, if it is in rescue.
+    boots: how often the guest has booted.
+    rescue: the id of its rescue image, if it is in rescue.
     """
     lines = [f"[{0.000001 + 0.0413 * number:12.6f}] {text}" for number, text in enumerate(_format_kernel_lines(guest))]
     lines += ["", "Starting init system...", f"boot {boots} at {started_at} UTC", *_format_network_lines(guest)]

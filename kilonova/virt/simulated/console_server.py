@@ -50,7 +50,8 @@ KINDS: Final = frozenset(_SERVERS)
 class ConsoleServer:
     """A TCP server for the serial and VNC consoles of simulated guests.
 
-    address: the address to listen on. open_shell: returns a new session for a running guest, else None.
+    address: the address to listen on.
+    open_shell: returns a new session for a running guest, else None.
     """
 
     def __init__(self, address: str, open_shell: ShellFactory) -> None:

@@ -100,8 +100,8 @@ _TARGETS: Mapping[str, _TargetState] = {
 class SimulatedDriver:
     """The driver for all simulated hosts of one process.
 
-    path: the SQLite file of the guests, created if missing. sources: provides config drives and image uploads; without
-    it, guests have neither config drives nor snapshots.
+    path: the SQLite file of the guests, created if missing.
+    sources: provides config drives and image uploads; without it, guests have neither config drives nor snapshots.
     """
 
     name = "simulated"

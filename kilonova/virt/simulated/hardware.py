@@ -29,8 +29,10 @@ class HardwareInvalid(Invalid):
 class Hardware:
     """The configured hardware layout of a simulated host.
 
-    cells: the number of NUMA nodes; 0 reports no NUMA topology. threads: per core. pages: (size in KiB, count) per
-    node. devices: (preset, count).
+    cells: the number of NUMA nodes; 0 reports no NUMA topology.
+    threads: per core.
+    pages: (size in KiB, count) per node.
+    devices: (preset, count).
     """
 
     cells: int = 0

@@ -46,8 +46,10 @@ class _IncomingState(msgspec.Struct, frozen=True, tag="incoming"):
 class _OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
     """The source host's record of a simulated live migration.
 
-    begun: when the migration started. seconds: for how long the transfer has been simulated. amounts: the transfer
-    progress after that time. memory: the simulated guest's state when the migration started.
+    begun: when the migration started.
+    seconds: for how long the transfer has been simulated.
+    amounts: the transfer progress after that time.
+    memory: the simulated guest's state when the migration started.
     """
 
     migration: str

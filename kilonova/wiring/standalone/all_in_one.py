@@ -94,7 +94,8 @@ _READY_TIMEOUT = 30.0  # seconds that the start waits for the hosts to be regist
 class Assembly:
     """The assembled components of one all-in-one cloud.
 
-    cloud: starts and stops them. app: all its services as one WSGI application, for paths without the cloud's prefix.
+    cloud: starts and stops them.
+    app: all its services as one WSGI application, for paths without the cloud's prefix.
     """
 
     cloud: Cloud

@@ -29,8 +29,8 @@ class NamespaceMonitor:
 
     It checks the namespace every second.
 
-    serve: a function that creates an HTTP server for the cloud's APIs on a listening socket. renewed: a callback that
-    restarts the daemons in the namespace after the namespace was recreated.
+    serve: a function that creates an HTTP server for the cloud's APIs on a listening socket.
+    renewed: a callback that restarts the daemons in the namespace after the namespace was recreated.
     """
 
     def __init__(

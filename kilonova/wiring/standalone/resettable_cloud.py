@@ -66,8 +66,9 @@ class _Replacement:
 class ReplaceableCloud:
     """The WSGI application of one cloud, with reset and snapshots; implements `CloudState`.
 
-    options: overrides of the process's configuration for this cloud. checked: called after the files are checked,
-    before anything is created. Raises ConfigError or an error of `Databases.check`.
+    options: overrides of the process's configuration for this cloud.
+    checked: called after the files are checked, before anything is created. Raises ConfigError or an error of
+        `Databases.check`.
     """
 
     def __init__(

@@ -67,8 +67,8 @@ class DuplicateClaim(Unavailable):
 class BootState(msgspec.Struct, frozen=True, omit_defaults=True):
     """State of workflow `boot`.
 
-    selections: the selected hosts by server uuid, the claimed host first, then the alternates. fault: the reason why
-    scheduling failed.
+    selections: the selected hosts by server uuid, the claimed host first, then the alternates.
+    fault: the reason why scheduling failed.
     """
 
     selections: dict[str, tuple[Selection, ...]] = {}

@@ -18,13 +18,15 @@ from kilonova.workflows.engine.step import Run
 class Build(msgspec.Struct, frozen=True, omit_defaults=True):
     """The parameters of the workflow that builds a server.
 
-    selections: the hosts to try, in order; the scheduler has claimed the first. group: the uuid of the server group.
+    selections: the hosts to try, in order; the scheduler has claimed the first.
+    group: the uuid of the server group.
 
-    interfaces: the requested networks and ports. groups: the names of security groups. has_volumes: False if the server
-    has no volumes.
+    interfaces: the requested networks and ports.
+    groups: the names of security groups.
+    has_volumes: False if the server has no volumes.
 
-    sealed_password: the guest's administrator password, encrypted. password: the same in plain text, only in workflows
-    started by release 0.1.0.
+    sealed_password: the guest's administrator password, encrypted.
+    password: the same in plain text, only in workflows started by release 0.1.0.
 
     device_profile, project_id: set only for servers with accelerators.
     """
@@ -43,8 +45,10 @@ class Build(msgspec.Struct, frozen=True, omit_defaults=True):
 class BuildState(msgspec.Struct, frozen=True, omit_defaults=True):
     """State of workflow `build`.
 
-    vifs: the server's network interfaces. disks: its disks, in the form that the agent receives. attachments: ids of
-    its volume attachments. arqs: its bound accelerator requests.
+    vifs: the server's network interfaces.
+    disks: its disks, in the form that the agent receives.
+    attachments: ids of its volume attachments.
+    arqs: its bound accelerator requests.
     """
 
     vifs: tuple[dict[str, Any], ...] = ()

@@ -39,8 +39,8 @@ class OpenCommand:
     """A command to a compute agent whose result has not arrived yet.
 
     epoch: identifies the run of the agent's process to which the command was last sent, and changes when the agent
-    restarts; None while the command is queued. omissions: the number of consecutive agent heartbeats that did not list
-    the command.
+        restarts; None while the command is queued.
+    omissions: the number of consecutive agent heartbeats that did not list the command.
     """
 
     id: str
@@ -131,7 +131,8 @@ class CommandOutbox:
     def on_heartbeat(self, agent: str, epoch: int, in_hand: Collection[str]) -> int:
         """Process an agent's heartbeat, and resend the commands that it has lost. Returns how many were resent.
 
-        epoch: a value that changes when the agent restarts. in_hand: ids of the commands that the agent is working on.
+        epoch: a value that changes when the agent restarts.
+        in_hand: ids of the commands that the agent is working on.
         """
         in_progress = set(in_hand)
         lost = []

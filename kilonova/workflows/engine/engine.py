@@ -165,7 +165,8 @@ class Engine:
     def on_heartbeat(self, agent: str, epoch: int, in_hand: Sequence[str] = ()) -> None:
         """Process an agent's heartbeat, and resend the commands that the agent seems to have lost.
 
-        epoch: changes when the agent restarts. in_hand: ids of the commands that the agent is working on.
+        epoch: changes when the agent restarts.
+        in_hand: ids of the commands that the agent is working on.
         """
         self.outbox.on_heartbeat(agent, epoch, in_hand)
 

@@ -45,7 +45,8 @@ def commit(
 ) -> list[sql.WorkflowSummary]:
     """Store a workflow's progress (`checkpoint`), and run the SQL callbacks `writes` in the same transaction.
 
-    wake_ms: the timeout of a waiting workflow, in milliseconds from now. consume: ids of events to delete.
+    wake_ms: the timeout of a waiting workflow, in milliseconds from now.
+    consume: ids of events to delete.
 
     If this checkpoint ends the workflow, returns the other unfinished workflows on the same object (usually a server).
     Raises LostWorkflow, WriteFailed or a database error; `run` then keeps its previous checkpoint.

@@ -34,16 +34,25 @@ def now_ms() -> int:
 class Entry:
     """The engine's in-memory scheduling state for a workflow that this conductor runs, or is about to claim.
 
-    Ownership. epoch: the workflow's count of owners; None until it is claimed. lapses: how often the conductor's lease
-    had expired when it was claimed. dropped: this conductor no longer runs it.
+    Ownership.
+    epoch: the workflow's count of owners; None until it is claimed.
+    lapses: how often the conductor's lease had expired when it was claimed.
+    dropped: this conductor no longer runs it.
 
-    Execution. run: its loaded state, or None. busy: a thread is advancing it. signalled: it was woken while busy, so it
-    must run again. failures: the number of consecutive database or system errors.
+    Execution.
+    run: its loaded state, or None.
+    busy: a thread is advancing it.
+    signalled: it was woken while busy, so it must run again.
+    failures: the number of consecutive database or system errors.
 
-    Waiting. waits: the events that it waits for. expired: the wait has timed out. stale: the database may hold unread
-    events. inbox: results of agent commands, kept only in memory because agents repeat them.
+    Waiting.
+    waits: the events that it waits for.
+    expired: the wait has timed out.
+    stale: the database may hold unread events.
+    inbox: results of agent commands, kept only in memory because agents repeat them.
 
-    project: the project of the request that first woke it, if known. source: its seeded random number source, if any.
+    project: the project of the request that first woke it, if known.
+    source: its seeded random number source, if any.
     """
 
     database: str
@@ -91,8 +100,8 @@ class EngineCallbacks:
 class ActiveRun:
     """A running workflow as its step functions see it; the engine's implementation of `step.Run`.
 
-    looked_up: (name, key) of the events that the current step has asked for. inbox_seen: the number of agent command
-    results that had arrived when the step function was called.
+    looked_up: (name, key) of the events that the current step has asked for.
+    inbox_seen: the number of agent command results that had arrived when the step function was called.
     """
 
     __slots__ = (

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 class EngineSettings:
     """Limits and intervals (in seconds) of the workflow engine.
 
-    lease_s: how long a conductor owns its workflows without renewing its lease; several times renew_s. retain_s: how
-    long ended workflows stay in the database.
+    lease_s: how long a conductor owns its workflows without renewing its lease; several times renew_s.
+    retain_s: how long ended workflows stay in the database.
 
-    kept_runs: above this number of workflows, waiting workflows are unloaded from memory. unjournaled_s: how long a
-    step may wait before the wait is written to the database; most steps finish sooner.
+    kept_runs: above this number of workflows, waiting workflows are unloaded from memory.
+    unjournaled_s: how long a step may wait before the wait is written to the database; most steps finish sooner.
     """
 
     threads: int = 8

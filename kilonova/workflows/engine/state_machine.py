@@ -26,8 +26,8 @@ _IDLE = Activity()
 class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
     """The extent of a workflow's rollback in progress.
 
-    to: the index of the last step to undo. alternate: whether the steps may afterwards be retried with the next
-    candidate, such as an alternate host.
+    to: the index of the last step to undo.
+    alternate: whether the steps may afterwards be retried with the next candidate, such as an alternate host.
     """
 
     to: int
@@ -37,10 +37,12 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
 class Log(msgspec.Struct, frozen=True, omit_defaults=True):
     """The details of a workflow's progress, stored as JSON in its database row.
 
-    since: when the current step or undo began, in milliseconds since 1970; 0 before the first step. outputs: for each
-    finished step, the values that it stored in the workflow's state. back: the rollback in progress, if any. end: the
-    workflow's outcome; None until only its final failure handler is left to run. timeline: the timings of earlier tries
-    of steps. activity: the timings of the current try.
+    since: when the current step or undo began, in milliseconds since 1970; 0 before the first step.
+    outputs: for each finished step, the values that it stored in the workflow's state.
+    back: the rollback in progress, if any.
+    end: the workflow's outcome; None until only its final failure handler is left to run.
+    timeline: the timings of earlier tries of steps.
+    activity: the timings of the current try.
     """
 
     attempt: int = 1
@@ -93,8 +95,8 @@ class Plan:
     """A workflow as a flat list of steps.
 
     group: the indexes of the steps that are retried together on an alternate host (or other candidate); empty if there
-    are none. last_return: the index of the step that is the point of no return. A failure after that step undoes
-    nothing.
+        are none.
+    last_return: the index of the step that is the point of no return. A failure after that step undoes nothing.
     """
 
     workflow: Workflow[Any, Any]

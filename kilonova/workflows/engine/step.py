@@ -108,7 +108,9 @@ class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
     """A workflow step's exception, in the form that is stored in the database and survives a restart.
 
     code, status and text come from a KilonovaError; for other exceptions they are "internal", 500 and the exception's
-    message. retriable: another candidate, such as an alternate host, may be tried. details: the end of the traceback.
+    message.
+    retriable: another candidate, such as an alternate host, may be tried.
+    details: the end of the traceback.
     """
 
     step: str
@@ -246,7 +248,8 @@ class Run(Protocol[Params_co, State_co]):
     def open_command(self, row: Call[Any, Any], request: Any, ticket: CommandId) -> None:
         """Send a command to a host's agent, and resend it until the agent reports the result.
 
-        row: the RPC method. ticket: the command's id, which names the host. Used by `commands.command`.
+        row: the RPC method.
+        ticket: the command's id, which names the host. Used by `commands.command`.
         """
         ...
 
@@ -264,13 +267,14 @@ class Step(Generic[Params, State]):
 
     why: a sentence or two for the reference manual, on why the step exists and has this position.
 
-    task_state: the server's task_state from the start of the step; None leaves it unchanged. event: the instance action
-    event that begins with the step and ends the previous event. notifies: notifications sent when the step starts, such
-    as "resize.start".
+    task_state: the server's task_state from the start of the step; None leaves it unchanged.
+    event: the instance action event that begins with the step and ends the previous event.
+    notifies: notifications sent when the step starts, such as "resize.start".
 
-    tries: how often `do` is tried while another service is unavailable, with a back-off of 1 to 30 s. retries: reads
-    from the settings how often `do` is retried after any error. undo_tries: how often a failing undo is tried, with a
-    back-off of 1 to 60 s, before it is logged and recorded as abandoned.
+    tries: how often `do` is tried while another service is unavailable, with a back-off of 1 to 30 s.
+    retries: reads from the settings how often `do` is retried after any error.
+    undo_tries: how often a failing undo is tried, with a back-off of 1 to 60 s, before it is logged and recorded as
+        abandoned.
 
     at_once: an optional shortcut that returns the step's outcome if the step needs only the databases, else None. It
     saves a commit, because it shares the previous step's transaction. It cannot be combined with `event` or `notifies`.
@@ -314,8 +318,9 @@ class Workflow(Generic[Params, State]):
     """A named list of steps. The name is stored in the database, so it must never change.
 
     params, state: the struct types of its parameters and state, stored by field name. Every field of the state has a
-    default. last_return: the name of the step that is the point of no return; a later failure undoes nothing.
-    notifies(run): the notifications to send when the workflow has ended.
+        default.
+    last_return: the name of the step that is the point of no return; a later failure undoes nothing. notifies(run): the
+        notifications to send when the workflow has ended.
 
     Three hooks follow the rules of step functions, and return SQL for the final transaction:
 

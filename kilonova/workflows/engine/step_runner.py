@@ -43,8 +43,9 @@ class EngineServices:
     """The workflow engine's components and callbacks that `run_step` uses.
 
     on_parked(run, waits, seconds, expired): arranges to wake a waiting workflow after `seconds`; `expired` says whether
-    the wait has then timed out. on_ended: called after a workflow's last commit. unjournaled_s: how long a step may
-    wait before the wait is written to the database.
+    the wait has then timed out.
+    on_ended: called after a workflow's last commit.
+    unjournaled_s: how long a step may wait before the wait is written to the database.
     """
 
     api: Any

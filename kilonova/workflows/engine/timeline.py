@@ -24,7 +24,8 @@ _MAX_TEXT: Final = 300
 class Activity(msgspec.Struct, frozen=True, omit_defaults=True):
     """The details of one try of a workflow step, for the workflow's timeline.
 
-    host: the host that received a command. waits: names of the awaited events, each with the time when the wait began.
+    host: the host that received a command.
+    waits: names of the awaited events, each with the time when the wait began.
     phases: the phase timings that the host's agent reported.
     """
 

@@ -20,13 +20,17 @@ from kilonova.workflows.engine.step import Run, Step, Write
 class MoveState(msgspec.Struct, frozen=True, omit_defaults=True):
     """The data that the steps of a workflow that moves a server pass to later steps.
 
-    source, destination: the server's host, flavor and allocations before and after the move. selections: the hosts to
-    try, in order. group: the uuid of the server group. interfaces: the server's ports with their resource requests.
+    source, destination: the server's host, flavor and allocations before and after the move.
+    selections: the hosts to try, in order.
+    group: the uuid of the server group.
+    interfaces: the server's ports with their resource requests.
 
     source_disks, source_shares: the disks and shares as connected on the source.
 
-    For the destination: vifs, devices, shares: the server's interfaces, block devices and shares. mounts: the shares in
-    the hypervisor's form. arqs: the accelerator requests. numa_topology: the new guest's NUMA topology.
+    For the destination: vifs, devices, shares: the server's interfaces, block devices and shares.
+    mounts: the shares in the hypervisor's form.
+    arqs: the accelerator requests.
+    numa_topology: the new guest's NUMA topology.
 
     Data exchanged by the two hosts' drivers: `packed` in a cold migration; `description`, `offer` and `plan` in a live
     migration.

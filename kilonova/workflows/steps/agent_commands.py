@@ -92,7 +92,9 @@ def retry_while_unreachable(act: StepFunction[Any, Any], host: HostGetter) -> St
 def send_once(api: ApiContext, run: AnyRun, row: Call[Any, Any], build: RequestBuilder, host: str | None) -> None:
     """Send a host's agent a command that removes a guest, without waiting for the result.
 
-    If the command is lost, a periodic reconciler removes the guest. row: the RPC method. build: builds the request.
+    If the command is lost, a periodic reconciler removes the guest.
+    row: the RPC method.
+    build: builds the request.
     """
     agent = api.agent_of(host) if host else None
     if host and agent is not None and agent.alive:

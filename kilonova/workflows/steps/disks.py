@@ -83,8 +83,9 @@ def attach(
 ) -> dict[str, Any]:
     """Attach a volume to a server's host. Returns the attachment with its connection_info.
 
-    device: the name in the guest, like /dev/vdb. may_exist: the request or an earlier call may have created the
-    attachment. For a server without a host the volume is only reserved.
+    device: the name in the guest, like /dev/vdb.
+    may_exist: the request or an earlier call may have created the attachment. For a server without a host the volume is
+        only reserved.
     """
     existing = list_attachments(api, volume, server.uuid) if may_exist else []
     if not existing:

@@ -50,8 +50,10 @@ def ensure(
 ) -> list[Vif]:
     """Create the missing ports of a server and bind all to its host. Returns their vifs, one for each interface.
 
-    may_exist: an earlier call may have created some ports. made: gets the ids of the ports that this call creates.
-    ctx: the user's context, for publishing the ports' DNS names. Raises BindingFailed if a port cannot be bound.
+    may_exist: an earlier call may have created some ports.
+    made: gets the ids of the ports that this call creates.
+    ctx: the user's context, for publishing the ports' DNS names.
+    Raises BindingFailed if a port cannot be bound.
     """
     if not interfaces:
         return []
@@ -151,9 +153,10 @@ def release(
 ) -> None:
     """Delete the Neutron ports that were created for a server, and unbind the server's other ports.
 
-    given: ids of the ports that the user supplied. made: ids of the ports that the database records as created for the
-    server. These count as created even if their binding profile or device has changed since. building: the requested
-    interfaces, if the server's build has not finished.
+    given: ids of the ports that the user supplied.
+    made: ids of the ports that the database records as created for the server. These count as created even if their
+        binding profile or device has changed since.
+    building: the requested interfaces, if the server's build has not finished.
     """
     ports = {port["id"]: port for port in api.network.list_ports(device_id=server)}
     unlisted = [port for port in made if port not in ports]

@@ -47,10 +47,11 @@ def wait_for_cancelled(
 ) -> StepFunction[Any, Any]:
     """Return a step function that waits for the end of the workflows that this workflow has cancelled.
 
-    seconds: the timeout, after which the step raises PreemptionTimeout. all_before: wait for all older workflows of the
-    server if this workflow was started by release 0.1.0, which did not list the cancelled ones. starts: a function that
-    returns whether this workflow starts the guest from a new spec. If so, the step also waits up to DEVICE_WAIT_S
-    seconds for device attaches and detaches, so that the spec is accurate.
+    seconds: the timeout, after which the step raises PreemptionTimeout.
+    all_before: wait for all older workflows of the server if this workflow was started by release 0.1.0, which did not
+        list the cancelled ones.
+    starts: a function that returns whether this workflow starts the guest from a new spec. If so, the step also waits
+        up to DEVICE_WAIT_S seconds for device attaches and detaches, so that the spec is accurate.
     """
 
     def do(api: Any, run: AnyRun) -> Outcome[Any]:

@@ -34,7 +34,9 @@ def assign_marks(macs: Iterable[str]) -> dict[str, int]:
 def build_commands(version: int, desired: Mapping[str, int], rules: Iterable[IpRecord]) -> list[str]:
     """Return the `ip` commands that set up a routing table and a policy rule for each firewall mark.
 
-    version: the IP version. desired: the firewall mark of each MAC address. rules: the existing policy routing rules.
+    version: the IP version.
+    desired: the firewall mark of each MAC address.
+    rules: the existing policy routing rules.
     """
     existing = {int(rule["fwmark"], 16) for rule in rules if "fwmark" in rule}
     device, hops = f"dev {SERVICE_DEVICE}", NEIGHBOURS[version]

@@ -46,9 +46,10 @@ class Link:
 class Namespace:
     """The desired state of a named Linux network namespace.
 
-    cables: the veth links in the parent namespace whose peers are in this namespace. sysctls: values by path under
-    /proc/sys/net. tables: nftables tables by family and name. marks: the firewall marks that need policy routes, by IP
-    version.
+    cables: the veth links in the parent namespace whose peers are in this namespace.
+    sysctls: values by path under /proc/sys/net.
+    tables: nftables tables by family and name.
+    marks: the firewall marks that need policy routes, by IP version.
     """
 
     name: str

@@ -59,7 +59,8 @@ class _Request:
 class MetadataProxy:
     """The metadata proxy for all networks.
 
-    app: the metadata service's WSGI application. sign: returns the signature of a server id for that service.
+    app: the metadata service's WSGI application.
+    sign: returns the signature of a server id for that service.
     """
 
     def __init__(

@@ -29,8 +29,9 @@ class Route:
 class Rule:
     """A rule of a security group.
 
-    low, high: ports, or ICMP's type and code. remote: None means any address. remote_group: the id of the group whose
-    members `remote` lists.
+    low, high: ports, or ICMP's type and code.
+    remote: None means any address.
+    remote_group: the id of the group whose members `remote` lists.
     """
 
     ingress: bool
@@ -55,7 +56,8 @@ class Group:
 class Subnet:
     """The desired state of a subnet.
 
-    mode: the IPv6 address mode. gateway_mac: None while no port has the gateway address.
+    mode: the IPv6 address mode.
+    gateway_mac: None while no port has the gateway address.
     """
 
     prefix: Prefix
@@ -71,9 +73,11 @@ class Subnet:
 class Port:
     """The desired state of a server's port that is bound to a host.
 
-    project: passed to the metadata service only. addresses: the fixed IPs. sources: the allowed (MAC address, source
-    prefix) pairs. secured: port security is enabled. dhcp_options: tenant-supplied names and values, which `dhcp`
-    validates.
+    project: passed to the metadata service only.
+    addresses: the fixed IPs.
+    sources: the allowed (MAC address, source prefix) pairs.
+    secured: port security is enabled.
+    dhcp_options: tenant-supplied names and values, which `dhcp` validates.
     """
 
     id: str
@@ -98,8 +102,8 @@ class Port:
 class RouterInterface:
     """An interface that connects a router, or the external gateway, to a network's bridge.
 
-    link: the name of its port on the bridge. foreign: True if the interface belongs to a different project than the
-    network and is not a subnet's gateway.
+    link: the name of its port on the bridge.
+    foreign: True if the interface belongs to a different project than the network and is not a subnet's gateway.
     """
 
     link: str
@@ -114,7 +118,8 @@ class RouterInterface:
 class Network:
     """The desired state of a network.
 
-    legs: its router interfaces. edge: the external gateway's interface, if the network is external.
+    legs: its router interfaces.
+    edge: the external gateway's interface, if the network is external.
     """
 
     id: str
@@ -144,7 +149,8 @@ class FloatingIP:
 class Router:
     """The desired state of a router that is administratively up.
 
-    legs: its interfaces. gateway: its interface on an external network, if any.
+    legs: its interfaces.
+    gateway: its interface on an external network, if any.
     """
 
     id: str

@@ -35,8 +35,10 @@ _SET_SYSCTLS: Final = (
 class ReconcileResult:
     """The outcome of one reconciliation pass.
 
-    taps: the working tap devices by port id. cables: for each network with a working namespace, its veth's ifindex,
-    which changes when the namespace is recreated. failures: error messages by network id, router id or component name.
+    taps: the working tap devices by port id.
+    cables: for each network with a working namespace, its veth's ifindex, which changes when the namespace is
+        recreated.
+    failures: error messages by network id, router id or component name.
     """
 
     taps: dict[str, list[str]] = field(default_factory=dict)

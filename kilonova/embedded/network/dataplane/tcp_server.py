@@ -23,8 +23,9 @@ _PAUSE: Final = 0.1  # seconds after a connection could not be accepted
 class Listeners(Generic[K]):
     """A set of listening sockets, identified by key and served by one accept thread.
 
-    serve: handles a connection, given the key, the socket and the peer's address. client: identifies the client at a
-    peer address; None rejects the connection. most: maximum concurrent connections per client.
+    serve: handles a connection, given the key, the socket and the peer's address.
+    client: identifies the client at a peer address; None rejects the connection.
+    most: maximum concurrent connections per client.
     """
 
     def __init__(

@@ -83,8 +83,8 @@ def _add_cell(domain: ET.Element, cell: GuestCell) -> None:
 def _add_pinning(domain: ET.Element, claimed: GuestTopology, floating: Mapping[int, int], shared: int) -> None:
     """Add the pinning of vCPUs and emulator threads to the domain XML.
 
-    claimed: the guest's claimed NUMA topology. floating: for each host NUMA cell, the mask of CPUs that unpinned vCPUs
-    may use.
+    claimed: the guest's claimed NUMA topology.
+    floating: for each host NUMA cell, the mask of CPUs that unpinned vCPUs may use.
     """
     used = isolated = 0
     for cell in claimed.cells:

@@ -34,8 +34,9 @@ def build_domain_xml(
 ) -> str:
     """Build the complete domain XML of a guest.
 
-    serial_port: the TCP port of its serial console. cells: the host's NUMA nodes. mounts: the host's mount points of
-    the guest's shares, by tag.
+    serial_port: the TCP port of its serial console.
+    cells: the host's NUMA nodes.
+    mounts: the host's mount points of the guest's shares, by tag.
     """
     spec = record.spec
     domain = ET.Element("domain", type=host.settings.virt_type)

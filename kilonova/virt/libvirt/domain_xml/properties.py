@@ -21,8 +21,8 @@ from kilonova.virt.libvirt.domain_xml.property_values import Values, flag, match
 class Property:
     """A guest hardware setting that comes from flavor extra specs or image properties.
 
-    names: space-separated extra specs (with a colon) and image properties; the first that is set wins. becomes: the
-    XPath in the domain XML that receives the value.
+    names: space-separated extra specs (with a colon) and image properties; the first that is set wins.
+    becomes: the XPath in the domain XML that receives the value.
     """
 
     names: str

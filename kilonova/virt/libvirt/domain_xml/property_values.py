@@ -27,7 +27,8 @@ class Values:
 def one_of(*same: str, **renamed: Any) -> Values:
     """Return a value type for an extra spec or image property that accepts a fixed set of values.
 
-    same: the values that libvirt gets unchanged. renamed: maps the remaining values to libvirt's names.
+    same: the values that libvirt gets unchanged.
+    renamed: maps the remaining values to libvirt's names.
     """
     choices = {word: word for word in same} | renamed
     return Values(", ".join(choices), lambda text: choices[text.lower()], choices)

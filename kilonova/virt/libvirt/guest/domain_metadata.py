@@ -26,7 +26,8 @@ ET.register_namespace(PREFIX, NAMESPACE)
 class Record(msgspec.Struct, frozen=True, omit_defaults=True):
     """The data that the driver stores in a domain's metadata.
 
-    spec: the guest's spec with its current devices. rescue_image: the rescue image's id while the guest is in rescue.
+    spec: the guest's spec with its current devices.
+    rescue_image: the rescue image's id while the guest is in rescue.
     """
 
     spec: GuestSpec

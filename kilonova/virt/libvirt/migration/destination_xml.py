@@ -18,7 +18,8 @@ from kilonova.virt.live_migration import CannotMigrate
 class _Device:
     """A device type whose XML has host-specific parts.
 
-    key: the child element or attribute that identifies a device. of_host: the tags of its host-specific children.
+    key: the child element or attribute that identifies a device.
+    of_host: the tags of its host-specific children.
     """
 
     path: str

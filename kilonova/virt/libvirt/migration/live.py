@@ -93,7 +93,8 @@ def offer(host: Hypervisor, migration: str, guest: GuestSpec, description: Drive
 def check(host: Hypervisor, server: str, migration: str, offer: DriverData, block: bool | None) -> Plan:
     """Check on the source host that the prepared destination suits the guest; return the live migration plan.
 
-    offer: the destination's description of what it has prepared. block: whether to copy local disks.
+    offer: the destination's description of what it has prepared.
+    block: whether to copy local disks.
 
     To detect shared storage, the source looks for a file that the destination has written for this migration. Raises
     CannotMigrate if the destination is unsuitable.

@@ -26,7 +26,9 @@ _PAUSED_AFTER_ARRIVAL: Final = ("USER", "IOERROR", "WATCHDOG", "POSTCOPY_FAILED"
 class LocalDisk(msgspec.Struct, frozen=True):
     """A writable disk in a guest's directory.
 
-    target: its device name, such as vda. size: in bytes. image: the id of its backing image.
+    target: its device name, such as vda.
+    size: in bytes.
+    image: the id of its backing image.
     """
 
     name: str
@@ -51,9 +53,10 @@ class Description(msgspec.Struct, frozen=True):
 class Destination(msgspec.Struct, frozen=True):
     """The data that the destination host of a live migration sends to the source, such as its address.
 
-    kernel: the destination's kernel boot id, which shows whether both hosts are on one machine. shared: whether the
-    destination can see the source's disks. copied: the disks that must be copied. domain: the guest's domain XML with
-    the destination's tap devices, volumes, consoles and CPUs.
+    kernel: the destination's kernel boot id, which shows whether both hosts are on one machine.
+    shared: whether the destination can see the source's disks.
+    copied: the disks that must be copied.
+    domain: the guest's domain XML with the destination's tap devices, volumes, consoles and CPUs.
     """
 
     host: str
@@ -76,9 +79,9 @@ class IncomingState(msgspec.Struct, frozen=True, tag="incoming"):
 class OutgoingState(msgspec.Struct, frozen=True, tag="outgoing"):
     """The state of a live migration on its source host.
 
-    ran: whether the guest was running, not paused, at the start. shared_with: the destination host, if it takes over
-    the guest's directory on shared storage. trouble_since: when it became unclear which host has the guest, or when
-    post-copy was interrupted.
+    ran: whether the guest was running, not paused, at the start.
+    shared_with: the destination host, if it takes over the guest's directory on shared storage.
+    trouble_since: when it became unclear which host has the guest, or when post-copy was interrupted.
     """
 
     migration: str

@@ -14,9 +14,10 @@ Role = Literal["root", "ephemeral", "swap", "config", "volume", "rescue", "kerne
 class Drive:
     """A disk that is ready on the host, with the location where QEMU finds its data.
 
-    source: a path, or the name of a network disk. format: always explicit, never probed. disk: its entry in the guest's
-    spec, with device name, bus, boot index and volume id. protocol, hosts (name, port) and auth (user, secret type,
-    libvirt secret UUID): for network disks.
+    source: a path, or the name of a network disk.
+    format: always explicit, never probed.
+    disk: its entry in the guest's spec, with device name, bus, boot index and volume id. protocol, hosts (name, port)
+        and auth (user, secret type, libvirt secret UUID): for network disks.
     """
 
     role: Role

@@ -31,8 +31,8 @@ class ConnectionReference:
 
         The use is not recorded until `acquire` is called.
 
-        address: any text that identifies the connection, equal for all its users. device: the id of the guest's volume
-        or share.
+        address: any text that identifies the connection, equal for all its users.
+        device: the id of the guest's volume or share.
         """
         return cls(_get_directory(host) / _hash_address(address) / f"{server}.{device}")
 
