@@ -119,7 +119,10 @@ _REMEDIES: Final = {
 
 
 def find_obstacle(api: ApiContext, ctx: Context, kind: BatchKind, server: Server) -> str | None:
-    """Return why a host drain or restore cannot move a server, or None if it can once the server is idle."""
+    """Return why a server cannot be moved off a drained host or back to it, or None if it can.
+
+    A task in progress is no obstacle, because the move waits for it.
+    """
     if server.vm_state not in kind.ways:
         return f"Its vm_state is {server.vm_state}: {_REMEDIES.get(server.vm_state, 'change that')} first."
     try:

@@ -90,7 +90,7 @@ def map_server(api: ApiContext, run: CellRun) -> None:
 
 
 def finish(api: ApiContext, run: CellRun, _failure: Failure | None = None) -> Write:
-    """Delete the server's rows from the cell that its instance mapping does not name.
+    """Delete the server's unused rows: in the source cell after a success, else in the target cell.
 
     If the user asked to delete the server during the change of cells, that deletion starts now.
     """

@@ -107,7 +107,10 @@ def is_overridden(api: Any, run: AnyRun, connection: Connection) -> bool:
 
 
 def change_unless_overridden(api: Any, run: AnyRun, values: Mapping[str, Any], more: Write | None = None) -> Write:
-    """Return the SQL callback that updates the server and runs `more`, unless a later action overrode this workflow."""
+    """Return a callback that updates the server with `values` in the workflow's next transaction.
+
+    The callback does nothing if a later action on the server has cancelled this workflow. more: runs after the update.
+    """
 
     def write(connection: Connection) -> None:
         if not is_overridden(api, run, connection):
