@@ -95,9 +95,8 @@ def create_conductor_service(conf: Any, instance: int = 1) -> Cloud:
     parts.append(Part(lambda: engine.start(shared.bus, handlers), engine.close))
     if API in journals:
         parts.append(reconcilers)
-    return _create_process(
-        conf, instance, [Part(shared.bus.connect, shared.disconnect), *parts], shared, process_meters
-    )
+    parts.insert(0, Part(shared.bus.connect, shared.disconnect))
+    return _create_process(conf, instance, parts, shared, process_meters)
 
 
 def _create_process(
