@@ -90,7 +90,7 @@ def test_calls_are_recorded_downloaded_compared_and_replayed(page: Page, cloud: 
 
     page.get_by_label("Saved recording").set_input_files(__file__)
     button(page, "Replay").click()
-    expect(page.get_by_role("alert")).to_contain_text("test_laboratory.py cannot be used: it is not valid JSON.")
+    expect(page.get_by_role("alert")).to_contain_text("test_lab.py cannot be used: it is not valid JSON.")
 
 
 def test_another_cloud_is_created_and_deleted(page: Page, cloud: Cloud) -> None:
