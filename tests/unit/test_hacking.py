@@ -235,13 +235,21 @@ def test_9_every_dependency_has_a_reason_in_the_documents() -> None:
     assert explained - declared().keys() == set(), "lines without a dependency"
 
 
+def link_exists(page: Path, link: str, anchor: str) -> bool:
+    target = page.parent / link if link else page
+    if not anchor or not target.is_file() or target.suffix != ".md":
+        return target.exists()
+    headings = re.findall(r"^#+ (.*)", target.read_text(encoding="utf-8"), re.MULTILINE)
+    return anchor in {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
 def test_11_links_between_documents_lead_somewhere() -> None:
     broken = [
-        f"{name}: {link}"
+        f"{name}: {link}#{anchor}"
         for name, text in text_files()
         if name.endswith(".md")
-        for link in re.findall(r"\]\(([^)#:]+)(?:#[^)]*)?\)", text)
-        if not (ROOT / name).parent.joinpath(link).exists()
+        for link, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", text)
+        if not link_exists(ROOT / name, link, anchor)
     ]
     assert broken == []
 
