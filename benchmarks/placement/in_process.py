@@ -56,11 +56,11 @@ def _measure_start(database: Database) -> Figures:
         read, facts = _time_call(lambda: snapshot_queries.read_all_providers(connection))
     built, snapshot = _time_call(partial(snapshot_update.build, facts))
     del facts
-    count = max(1, snapshot.live)
+    count = max(1, snapshot.provider_count)
     return {
         "read": read,
         "arrange": built,
-        "providers": snapshot.live,
+        "providers": snapshot.provider_count,
         "bytes_of_numpy_per_provider": round(compute_memory_size(snapshot) / count),
         "bytes_resident_per_provider": round((_read_rss() - before) / count),
     }
@@ -115,7 +115,7 @@ def _parse_query(path: str, view: PlacementView) -> Query:
     for name, value in parse_qsl(path.partition("?")[2]):
         values.setdefault(name, []).append(value)
     request: PlacementRequest = Request(_StubApp(), {}, None)  # type: ignore[arg-type]
-    request.version, request.compiled = VERSIONS.maximum, compile_op(OPS[0], VERSIONS.maximum)
+    request.op, request.version, request.compiled = OPS[0], VERSIONS.maximum, compile_op(OPS[0], VERSIONS.maximum)
     assert request.compiled.query is not None
     request.query = request.compiled.query.read(values)
     return candidate_query.parse(request, view.names)

@@ -1,8 +1,8 @@
 """Starts the two Placement services of the benchmark: Kilonova's, and OpenStack's as the peer.
 
-Kilonova's is `kilonova placement` (one process with eight threads) or a number of gunicorn workers, and validates
-tokens with the embedded identity service. It keeps connections alive, writes an access log, and has one database
-connection per thread. The peer runs behind gunicorn with two synchronous workers and `noauth2`, so it validates no
+Kilonova's is `kilonova placement` (one process) or a number of gunicorn workers, and validates tokens
+with the embedded identity service. It keeps connections alive, writes an access log, and has a pool of eight database
+connections. The peer runs behind gunicorn with two synchronous workers and `noauth2`, so it validates no
 tokens. It closes each connection after the response, and writes no access log.
 """
 
@@ -140,7 +140,7 @@ def run_kilonova(directory: Path, database: str, workers: int) -> Iterator[Servi
         url = f"http://127.0.0.1:{second}"
         yield Service("kilonova", url, token, (placement.pid,), find_database_pids(database), (embedded.pid,))
     finally:
-        end([embedded, placement])
+        _stop([embedded, placement])
 
 
 @contextmanager
@@ -186,7 +186,15 @@ def run_peer(environment: Path, directory: Path, database: str, fill: Callable[[
         fill()
         yield service
     finally:
-        end([served])
+        _stop([served])
+
+
+def _stop(processes: list[Process]) -> None:
+    """Stop the processes, and print the end of the output of each that failed."""
+    codes = end(processes)
+    for process in processes:
+        if codes.get(process.name):
+            print(f"{process.name} exited with {codes[process.name]}:\n{process.output[-2000:]}", file=sys.stderr)
 
 
 def find_database_pids(url: str) -> tuple[int, ...]:

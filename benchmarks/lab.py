@@ -1,4 +1,4 @@
-"""Measures the start of `kilonova up`, reset, snapshots and lab clouds: `python -m benchmarks.laboratory`."""
+"""Measures the start of `kilonova up`, reset, snapshots and lab clouds: `python -m benchmarks.lab`."""
 
 from __future__ import annotations
 
