@@ -75,7 +75,7 @@ first-minute: $(VENV)/.dev  ## Follow the README with the newest and with the ol
 browser: $(VENV)/.dev $(PEERS)/.done  ## Test the web page in Chromium
 	$(PYTEST) tests/browser $(ARGS)
 
-guests: $(VENV)/.dev  ## Test with real guests, as an ordinary user
+guests: $(VENV)/.dev  ## Test with QEMU guests, as an ordinary user
 	tests/guests/run $(PYTEST) --tier integration -m "not root" tests/guests $(ARGS)
 
 chaos-fixed: $(VENV)/.dev  ## Kill processes while users work, with fixed seeds
@@ -90,7 +90,7 @@ openstack-contract: $(VENV)/.volumes  ## Run the contract tests of Kilonova's cl
 openstack-guest: $(VENV)/.volumes  ## Boot one guest with a new volume and user data, and delete it
 	$(CLOUD) run $(PYTEST) tests/openstack/test_one_guest.py $(ARGS)
 
-openstack-servers: $(VENV)/.volumes  ## Run each operation on servers with real guests, and look for leftovers
+openstack-servers: $(VENV)/.volumes  ## Run each operation on servers with QEMU guests, and look for leftovers
 	$(CLOUD) run $(PYTEST) --tier full tests/openstack --ignore=tests/openstack/test_kills.py $(ARGS)
 
 openstack-kills: $(VENV)/.volumes  ## Kill Kilonova's processes 20 times while users work, and look for leftovers
@@ -130,7 +130,7 @@ attacks: $(VENV)/.dev  ## Attack and break a cloud for minutes
 growth: $(VENV)/.dev  ## Compare what each request costs in a small and a larger cloud (ARGS="--sizes 1000 100000")
 	$(VENV)/bin/python -m benchmarks.growth $(or $(ARGS),--sizes 100 3000 --hosts 20 --rounds 1 --ceiling 3)
 
-guests-long: $(VENV)/.dev $(CLIENT)/.done $(SUITES)/.done  ## Run the tests with real guests that take too long for every change
+guests-long: $(VENV)/.dev $(CLIENT)/.done $(SUITES)/.done  ## Run the tests with QEMU guests that take too long for every change
 	tests/guests/run $(PYTEST) --tier full -m "not root" tests/guests $(ARGS)
 
 guests-system: $(VENV)/.volumes  ## Test the libvirt driver as on an operator's hosts (needs root)
@@ -148,7 +148,7 @@ tempest-short: $(VENV)/.dev $(SUITES)/.done  ## Run some of OpenStack's tests of
 tempest: $(VENV)/.dev $(SUITES)/.done  ## Run OpenStack's tests of the Compute API (some with a part of their names in ARGS)
 	$(VENV)/bin/python -m tests.suites.tempest $(ARGS)
 
-tempest-guests: $(VENV)/.dev $(SUITES)/.done  ## Run tempest with logins to real guests (ARGS=--resume, or a part of a module's name)
+tempest-guests: $(VENV)/.dev $(SUITES)/.done  ## Run tempest with logins to QEMU guests (ARGS=--resume, or a part of a module's name)
 	tests/guests/run $(VENV)/bin/python -m tests.guests.tempest $(ARGS)
 
 interop: $(VENV)/.dev $(CLIENT)/.done $(INTEROP)/.done  ## Use a cloud with some hundred openstack commands, Ansible, novaclient and libcloud

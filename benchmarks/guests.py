@@ -1,4 +1,4 @@
-"""Measures a cloud with real guests: `tests/guests/run .venv/bin/python -m benchmarks.guests`."""
+"""Measures a cloud with QEMU guests: `tests/guests/run .venv/bin/python -m benchmarks.guests`."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def _migrate(cloud: GuestCloud, guest: Guest, arrivals: list[float]) -> None:
 
 
 def main() -> None:
-    """Run the benchmarks with real guests and print the results."""
+    """Run the benchmarks with QEMU guests and print the results."""
     with tempfile.TemporaryDirectory() as place:
         baseline = measure_simulated_cloud(Path(place, "simulated"))
         with running(Path(place, "one")) as cloud:

@@ -38,8 +38,8 @@ GROUPS = (
         "backup": "copy the cloud to a directory, even while it runs",
         "restore": "create a cloud from a backup",
     }),
-    CommandGroup("guests", "Real guests (kilonova up --guests qemu)", {
-        "image": "add an image that real guests can boot",
+    CommandGroup("guests", "QEMU guests (kilonova up --guests qemu)", {
+        "image": "add an image that QEMU guests can boot",
         "ssh": "log in to a server by its name",
         "inside": "run a program inside the cloud's networks",
     }),

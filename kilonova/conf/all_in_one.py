@@ -21,7 +21,7 @@ DEFAULT_PUBLIC_CIDR = "172.24.4.0/24"
 SIMULATED, QEMU = "simulated", "qemu"
 """The kinds of guests. The constants below apply to QEMU guests only."""
 LOOPBACK_PUBLIC_CIDR = "127.101.0.0/16"  # any user may listen on these addresses
-MAX_REAL_HOSTS = 64  # each has a range of ports for migrations
+MAX_QEMU_HOSTS = 64  # each has a range of ports for migrations
 KEY_PAIR = "kilonova"
 NAMESPACE_DIR, HOSTS_DIR, VOLUMES_DIR, SSH_KEY = "yard", "hosts", "volumes", "ssh/id_ed25519"  # in the state directory
 
@@ -60,7 +60,7 @@ class AllInOneSettings:
 
     state_dir: an existing directory that this process has locked.
     hosts: the number of hypervisors.
-    real_guests: run guests with QEMU.
+    use_qemu: run guests with QEMU.
     private_cidr, public_cidr: the ranges of the networks that the first start creates.
 
     secrets: passwords for users that do not exist yet; with `reset_admin`, the existing user admin gets the new
@@ -86,7 +86,7 @@ class AllInOneSettings:
     seed: int | None = None
     prefix: str = ""
     temporary: bool = False
-    real_guests: bool = False
+    use_qemu: bool = False
 
     @property
     def database_dir(self) -> Path:

@@ -36,7 +36,7 @@ OPS: tuple[Op[LabContext, Any], ...] = (
 
 
 class LabForbidden(Forbidden):
-    code, message = "lab_forbidden", "Only administrators may use the laboratory."
+    code, message = "lab_forbidden", "Only administrators may use the lab API."
 
 
 def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], WsgiApp]) -> WsgiApp:
@@ -54,7 +54,7 @@ def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], Wsgi
 def build_openapi_document() -> bytes:
     """Return the OpenAPI 3.1 document of the lab API's newest version, as JSON."""
     return json.dumps(
-        openapi.build_document("Kilonova Laboratory", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
+        openapi.build_document("Kilonova lab API", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
     )
 
 

@@ -1,6 +1,6 @@
 """A cloud's state on disk: saving snapshots, and replacing the state for a reset or restore.
 
-The state consists of `databases/`, `images/`, `guests.db`, `agent.db` and `starts.json`. With real guests, `hosts/` and
+The state consists of `databases/`, `images/`, `guests.db`, `agent.db` and `starts.json`. With QEMU guests, `hosts/` and
 `volumes/` hold their disks, definitions and memory. A snapshot is a directory `snapshots/NAME/` with the same files and
 `snapshot.json`.
 
@@ -138,7 +138,7 @@ class StateFiles:
             raise SnapshotExists(name=name)
 
     def save(self, name: str, *, replace: bool) -> CloudSnapshot:
-        """Save a consistent snapshot while the cloud runs. Real guests must not be running.
+        """Save a consistent snapshot while the cloud runs. QEMU guests must not be running.
 
         Raises SnapshotNameInvalid, SnapshotExists, StateWriteFailed or an error of `sql.sqlite_backup`.
         """

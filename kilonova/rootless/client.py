@@ -155,7 +155,7 @@ class RootlessNamespace:
                 response = json.loads(first + rest.read())
         except (OSError, ValueError) as error:
             raise SupervisorUnreachable(
-                f"The keeper of the guests' namespace did not finish the request {operation}."
+                f"The supervisor of the guests' namespace did not finish the request {operation}."
             ) from error
         if "error" in response:
             failure = NamespaceError(response["error"])

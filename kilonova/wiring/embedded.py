@@ -77,8 +77,8 @@ class EmbeddedSettings:
     direct: bool = False
     starter_images: bool = True
     cheap_hashes: bool = False
-    wired: bool = False
-    """Whether a data plane implements the networks for real guests (see `NetworkContext`)."""
+    has_dataplane: bool = False
+    """Whether a data plane implements the networks for QEMU guests (see `NetworkContext`)."""
     volume_dir: Path | None = None
     """The directory of volume files; None if volumes hold no data."""
 
@@ -272,7 +272,7 @@ class EmbeddedServices:
             notifier=self._create_compute_client(compute_url, "neutron"),
             auth_uri=self._identity.url,
             guaranteed=bandwidth.request_sync,
-            wired=self.settings.wired,
+            has_dataplane=self.settings.has_dataplane,
         )
         self.network = net.api
         bootstrap_network(

@@ -27,7 +27,7 @@ def server_names(cloud: Cloud) -> list[str]:
 
 
 def test_a_broken_host_and_a_slow_image_show_in_the_timeline(page: Page, cloud: Cloud, screenshot: Screenshot) -> None:
-    follow(page, "Laboratory")
+    follow(page, "Lab")
     page.get_by_role("button", name="driver-error").click()
     submit_dialog(page, times="1")
     page.get_by_role("button", name="slow-image").click()
@@ -42,7 +42,7 @@ def test_a_broken_host_and_a_slow_image_show_in_the_timeline(page: Page, cloud: 
     assert_accessible(page)
     screenshot(page, "page-story")
 
-    follow(page, "Laboratory")
+    follow(page, "Lab")
     button(page, "Remove").click()
     expect(page.get_by_text("No fault is active.")).to_be_visible()
 
@@ -54,7 +54,7 @@ def test_a_snapshot_brings_back_what_a_reset_removes(page: Page, cloud: Cloud) -
         expect(panel).to_contain_text(message)
 
     cloud.create_server("saved")
-    follow(page, "Laboratory")
+    follow(page, "Lab")
     panel = page.get_by_role("region", name="Snapshots")
     fill(panel, name="before")
     button(panel, "Save snapshot").click()
@@ -69,7 +69,7 @@ def test_a_snapshot_brings_back_what_a_reset_removes(page: Page, cloud: Cloud) -
 
 def test_calls_are_recorded_downloaded_compared_and_replayed(page: Page, cloud: Cloud) -> None:
     aggregate = cloud.call("POST", "compute/v2.1/os-aggregates", {"aggregate": {"name": "fast"}})["aggregate"]
-    follow(page, "Laboratory")
+    follow(page, "Lab")
     button(page, "Start new recording").click()
     expect(button(page, "Stop recording")).to_be_visible()
     cloud.call("DELETE", f"compute/v2.1/os-aggregates/{aggregate['id']}")
@@ -94,7 +94,7 @@ def test_calls_are_recorded_downloaded_compared_and_replayed(page: Page, cloud: 
 
 
 def test_another_cloud_is_created_and_deleted(page: Page, cloud: Cloud) -> None:
-    follow(page, "Laboratory")
+    follow(page, "Lab")
     panel = page.get_by_role("region", name="More clouds")
     fill(panel, hosts="2", seed="0")
     button(panel, "Create cloud").click()

@@ -76,7 +76,7 @@ def test_what_if_moves_the_funnel_and_creates_nothing(page: Page, cloud: Cloud, 
 
 
 def test_eligibility_is_recomputed_when_a_filter_is_switched(page: Page, screenshot: Screenshot) -> None:
-    page.get_by_role("link", name="Who may land where").click()
+    page.get_by_role("link", name="Host eligibility").click()
     cells = page.get_by_role("row", name="g1.gpu").get_by_role("cell")
     expect(cells.last).to_contain_text("allowed")
     page.get_by_label("AggregateInstanceExtraSpecsFilter").check()
@@ -88,7 +88,7 @@ def test_eligibility_is_recomputed_when_a_filter_is_switched(page: Page, screens
 def test_a_user_sees_the_project_and_no_name_of_a_host(user_page: Page, screenshot: Screenshot) -> None:
     user_page.get_by_role("button", name="spare-1").click()
     expect(user_page.locator(".answer")).to_contain_text("group")
-    expect(user_page.get_by_role("link", name="Who may land where")).to_have_count(0)
+    expect(user_page.get_by_role("link", name="Host eligibility")).to_have_count(0)
     expect(user_page.locator(".fit")).to_contain_text("quota of servers")
     assert "sim-0" not in user_page.content()
     screenshot(user_page, "project")

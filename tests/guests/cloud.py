@@ -1,4 +1,4 @@
-"""A cloud with real guests, started and used as a user would, and its guests."""
+"""A cloud with QEMU guests, started and used as a user would, and its guests."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _SSH_OPTIONS = ("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile
 
 
 wait_long = partial(wait_until, seconds=PATIENCE, backoff=1)
-"""`wait_until` with a timeout and polling intervals that suit real guests."""
+"""`wait_until` with a timeout and polling intervals that suit QEMU guests."""
 
 
 def output(command: Sequence[str | Path]) -> str:

@@ -1,4 +1,4 @@
-"""Tests with real guests, libvirt or namespaces. `make guests` runs them through the script `run`."""
+"""Tests with QEMU guests, libvirt or namespaces. `make guests` runs them through the script `run`."""
 
 from __future__ import annotations
 

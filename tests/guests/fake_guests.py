@@ -105,7 +105,7 @@ class NetworkHarness:
         self.rootless, self.events, self.outer = rootless, RecordingNotifier(), FakeGuest(rootless, None, {})
         database = Database(f"sqlite:///{rootless.directory.parent}/network.db")
         topology.bootstrap(database, admin_project="p", demo_project="p", public_cidr="127.102.0.0/16")
-        self.app = make_app(database, notifier=self.events, wired=True)
+        self.app = make_app(database, notifier=self.events, has_dataplane=True)
         self.api = NetworkClient(self.app, "p", ("admin", "service"))
         self.api.put("quota", "p", security_group=-1, security_group_rule=-1, router=-1)
         self.public, self.private = (self.api.get(f"/networks?name={n}")["networks"][0] for n in ("public", "private"))

@@ -1,4 +1,4 @@
-"""The consoles of a real guest in a browser."""
+"""The consoles of a QEMU guest in a browser."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands around a cloud with real guests, in a directory with an awkward path. The guest is a boot sector."""
+"""The commands around a cloud with QEMU guests, in a directory with an awkward path. The guest is a boot sector."""
 
 from __future__ import annotations
 

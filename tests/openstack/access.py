@@ -19,7 +19,7 @@ PATIENCE = float(os.environ.get("KILONOVA_TEST_PATIENCE", "300"))
 
 
 wait_long = partial(wait_until, seconds=PATIENCE, interval=0.3, backoff=2)
-"""`wait_until` with a timeout and polling intervals that suit real guests."""
+"""`wait_until` with a timeout and polling intervals that suit QEMU guests."""
 
 
 def output(*command):

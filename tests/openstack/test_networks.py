@@ -1,4 +1,4 @@
-"""Ports of real guests with Neutron and OVN."""
+"""Ports of QEMU guests with Neutron and OVN."""
 
 import pytest
 

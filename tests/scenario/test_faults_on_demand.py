@@ -122,7 +122,7 @@ def test_a_failed_spawn_is_tried_on_another_host_unless_the_driver_aborts(cloud:
     boot(cloud.demo)
     assert hits(cloud) == []
     add_fault(cloud, "driver-error", times=1, outcome="aborted")
-    assert "laboratory" in str(wait_for_status(cloud.admin, create(cloud.demo), "ERROR")["fault"])
+    assert "injected through the lab API" in str(wait_for_status(cloud.admin, create(cloud.demo), "ERROR")["fault"])
 
 
 def test_a_driver_fails_only_on_its_host(cloud: RunningCloud) -> None:

@@ -45,7 +45,7 @@ class DatabasesOnServer(errors.Conflict):
 class GuestsNotCopied(errors.Conflict):
     code = "guests_not_copied"
     message = (
-        "The cloud in {path} has real guests, whose disks a backup would lack. Use `kilonova snapshot save`, or end"
+        "The cloud in {path} has QEMU guests, whose disks a backup would lack. Use `kilonova snapshot save`, or end"
         " them with `kilonova down --guests` and copy the directory with `cp -a`; the copy works at this path only."
     )
 

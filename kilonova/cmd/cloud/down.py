@@ -24,7 +24,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add the command-line options of `kilonova down` to its argument parser."""
     state_dir.configure(parser)
     parser.add_argument(
-        "--guests", action="store_true", help="also shut real guests down, which otherwise keep running"
+        "--guests", action="store_true", help="also shut QEMU guests down, which otherwise keep running"
     )
     parser.add_argument(
         "--timeout",

@@ -1,6 +1,6 @@
 """`kilonova up`: runs a whole cloud in this process.
 
-The options, the port, the prerequisites of real guests and the state directory are checked before anything is created.
+The options, the port, the prerequisites of QEMU guests and the state directory are checked before anything is created.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from kilonova.conf.all_in_one import (
     DEFAULT_PRIVATE_CIDR,
     DEFAULT_PUBLIC_CIDR,
     LOOPBACK_PUBLIC_CIDR,
-    MAX_REAL_HOSTS,
+    MAX_QEMU_HOSTS,
     MAX_SEED,
     QEMU,
     SIMULATED,
@@ -69,8 +69,8 @@ class OverlappingNetworks(errors.Invalid):
     code, message = "overlapping_networks", "--private-cidr {private} and --public-cidr {public} overlap."
 
 
-class RealGuestOptionInvalid(errors.Invalid):
-    code, message = "unfit_for_real_guests", "With real guests, {reason}."
+class QemuOptionInvalid(errors.Invalid):
+    code, message = "unfit_for_real_guests", "With QEMU guests, {reason}."
 
 
 class ConfigFileUnreadable(errors.Invalid):
@@ -104,9 +104,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     state_dir.configure(parser)
     text = "kind of guests: qemu runs real virtual machines, without root; first start only (default simulated)"
     add("--guests", choices=(SIMULATED, QEMU), help=text)
-    text = f"number of hypervisors (default: as last time, or {DEFAULT_HOSTS}; with real guests 1)"
+    text = f"number of hypervisors (default: as last time, or {DEFAULT_HOSTS}; with QEMU guests 1)"
     add("--hosts", type=_parse_host_count, metavar="N", help=text)
-    public = f"{DEFAULT_PUBLIC_CIDR}; with real guests {LOOPBACK_PUBLIC_CIDR}"
+    public = f"{DEFAULT_PUBLIC_CIDR}; with QEMU guests {LOOPBACK_PUBLIC_CIDR}"
     for name, default in (("private", DEFAULT_PRIVATE_CIDR), ("public", public)):
         text = f"address range of the {name} network; first start only (default {default})"
         add(f"--{name}-cidr", type=_parse_network, metavar="CIDR", help=text)
@@ -160,7 +160,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
     """Check that --guests matches the cloud's first start and, for QEMU guests, that they can run as configured.
 
-    Raises ImmutableOptionChanged, RealGuestOptionInvalid or MachineNotReady.
+    Raises ImmutableOptionChanged, QemuOptionInvalid or MachineNotReady.
     """
     stored = {} if arguments.fresh else state_dir.read_stored_state(path)
     guests = stored.get("guests", SIMULATED) if "hosts" in stored else arguments.guests
@@ -171,18 +171,16 @@ def _check_guests(arguments: argparse.Namespace, path: Path) -> None:
     from kilonova.cmd.support import qemu_prerequisites
     from kilonova.rootless import uplink
 
-    if (arguments.hosts or 1) > MAX_REAL_HOSTS:
-        raise RealGuestOptionInvalid(reason=f"--hosts can be at most {MAX_REAL_HOSTS}")
+    if (arguments.hosts or 1) > MAX_QEMU_HOSTS:
+        raise QemuOptionInvalid(reason=f"--hosts can be at most {MAX_QEMU_HOSTS}")
     for name, loopback in (("private", "127.0.0.0/8"), ("public", "127.0.0.0/24")):
         for reserved in (loopback, "169.254.0.0/16", uplink.NETWORK):
             if (requested := getattr(arguments, f"{name}_cidr")) and ip_network(requested).overlaps(
                 ip_network(reserved)
             ):
-                raise RealGuestOptionInvalid(reason=f"--{name}-cidr must lie outside {reserved}")
+                raise QemuOptionInvalid(reason=f"--{name}-cidr must lie outside {reserved}")
     if stored.get("path") not in (None, str(path.resolve())):  # disks and domains contain absolute paths
-        raise RealGuestOptionInvalid(
-            reason=f"the state directory cannot be moved or copied: it belongs in {stored['path']}"
-        )
+        raise QemuOptionInvalid(reason=f"the state directory cannot be moved or copied: it belongs in {stored['path']}")
     qemu_prerequisites.require(path)
 
 
@@ -282,18 +280,20 @@ def _build_settings(
         requested = getattr(arguments, name)
         if requested is not None and stored.get(name, requested) != requested:
             raise ImmutableOptionChanged(path=str(directory.path), option=option, known=stored[name])
-    real = stored.get("guests", arguments.guests) == QEMU
+    use_qemu = stored.get("guests", arguments.guests) == QEMU
     private = arguments.private_cidr or stored.get("private_cidr", DEFAULT_PRIVATE_CIDR)
-    public = arguments.public_cidr or stored.get("public_cidr", LOOPBACK_PUBLIC_CIDR if real else DEFAULT_PUBLIC_CIDR)
+    public = arguments.public_cidr or stored.get(
+        "public_cidr", LOOPBACK_PUBLIC_CIDR if use_qemu else DEFAULT_PUBLIC_CIDR
+    )
     try:
         overlap = ip_network(private).overlaps(ip_network(public))
     except ValueError as error:
         raise state_dir.StateDirDamaged(path=str(directory.path / "state.json"), reason=error) from error
     if overlap:
         raise OverlappingNetworks(private=private, public=public)
-    hosts = int(arguments.hosts or stored.get("hosts", 1 if real else DEFAULT_HOSTS))
+    hosts = int(arguments.hosts or stored.get("hosts", 1 if use_qemu else DEFAULT_HOSTS))
     state = stored | {"private_cidr": private, "public_cidr": public, "hosts": hosts}
-    if real:
+    if use_qemu:
         state |= {"guests": QEMU, "path": str(directory.path.resolve())}
     secrets = state_dir.build_secrets(
         directory, admin_password=arguments.admin_password, cloud_exists="hosts" in stored
@@ -316,7 +316,7 @@ def _build_settings(
         reset_admin=arguments.admin_password is not None,
         checked=save_state,
         seed=arguments.seed,
-        real_guests=real,
+        use_qemu=use_qemu,
     )
 
 

@@ -1,4 +1,4 @@
-"""`kilonova ssh`: logs in to a real guest by its server's name.
+"""`kilonova ssh`: logs in to a QEMU guest by its server's name.
 
 The connection starts at the gateway of the server's network. So it needs no floating IP, and security groups do not
 block it.

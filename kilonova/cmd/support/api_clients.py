@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
     from kilonova.cmd.support.credentials import Login
 
-_TIMEOUTS = {"lab": 3600}  # seconds; a snapshot copies the disks of real guests
+_TIMEOUTS = {"lab": 3600}  # seconds; a snapshot copies the disks of QEMU guests
 
 
 class ServerSpecMissing(Invalid):

@@ -26,8 +26,8 @@ def build_banner(settings: AllInOneSettings, base_url: str, seconds: float, *, d
     """
     program, option = _find_program(same_terminal=detached), format_option(settings.state_dir)
     stop = f"`{program} down{option}`" if detached else "Ctrl-C"
-    hosts = format_count(settings.hosts, "QEMU hypervisor" if settings.real_guests else "simulated hypervisor")
-    running = qemu_guests.count_running(settings.state_dir) if settings.real_guests else 0
+    hosts = format_count(settings.hosts, "QEMU hypervisor" if settings.use_qemu else "simulated hypervisor")
+    running = qemu_guests.count_running(settings.state_dir) if settings.use_qemu else 0
     if running:
         task, commands = "log in to a server", ["openstack server list", f"{program} ssh SERVER"]
     else:
@@ -52,7 +52,7 @@ def build_banner(settings: AllInOneSettings, base_url: str, seconds: float, *, d
 
 def _describe_guests(settings: AllInOneSettings) -> list[str]:
     """Return the banner lines that say whether guests are simulated, emulated or run with KVM."""
-    if not settings.real_guests:
+    if not settings.use_qemu:
         return ["Its servers have states, addresses and consoles, but run no operating system."]
     from kilonova.rootless import machine_probe
 
@@ -72,7 +72,7 @@ def _describe_guests(settings: AllInOneSettings) -> list[str]:
 
 def _build_first_server_commands(settings: AllInOneSettings, program: str) -> list[str]:
     flavor, image, network = FIRST_SERVER
-    if not settings.real_guests:
+    if not settings.use_qemu:
         return [f"openstack server create --flavor {flavor} --image {image} --network {network} --wait first"]
     return [
         f"{program} image tiny",

@@ -55,7 +55,7 @@ _USERNS_SYSCTLS: Final = (  # name, the value that forbids user namespaces, one 
 
 class MachineNotReady(Unavailable):
     code = "machine_not_ready"
-    message = "Real guests cannot run on this machine yet.\n\n{problems}\n\nNothing was created or changed."
+    message = "QEMU guests cannot run on this machine yet.\n\n{problems}\n\nNothing was created or changed."
 
 
 def require(state_dir: Path) -> None:

@@ -101,7 +101,7 @@ class StateDir:
         (self.path / name).unlink(missing_ok=True)
 
     def clear(self) -> None:
-        """Destroy the cloud's real guests and delete all its files."""
+        """Destroy the cloud's QEMU guests and delete all its files."""
         if (self.path / NAMESPACE_DIR).exists():
             from kilonova.rootless.client import RootlessNamespace
 

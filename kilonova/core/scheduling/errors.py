@@ -52,4 +52,4 @@ class EligibilityBusy(TryAgain):
     It computes one at a time, so that these dry runs cannot crowd out real requests.
     """
 
-    code, message = "board_busy", "The scheduler is computing another board; try again in a moment."
+    code, message = "board_busy", "The scheduler is computing another eligibility matrix; try again in a moment."

@@ -33,7 +33,10 @@ _INSERT_MAPPING = host_mappings.insert()
 
 
 class AgentSuperseded(Conflict):
-    code, message = "agent_superseded", "Another process beats as agent {agent}, with the newer epoch {epoch}."
+    code, message = (
+        "agent_superseded",
+        "Another process sends heartbeats as agent {agent}, with the newer epoch {epoch}.",
+    )
 
 
 @dataclass(frozen=True, slots=True)

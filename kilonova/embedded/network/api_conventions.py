@@ -60,15 +60,15 @@ class NetworkContext:
     emit: a function that queues events for compute without blocking.
     guaranteed: a callback for when a QoS guarantee or a physical network is added.
 
-    wired: True if the guests are real VMs; the data plane then decides when a server's port is ACTIVE.
-    changed: an event that is set after each write request if `wired`, to wake the data plane.
+    has_dataplane: True if the guests are real VMs; the data plane then decides when a server's port is ACTIVE.
+    changed: an event that is set after each write request if `has_dataplane`, to wake the data plane.
     """
 
     database: Database
     emit: Callable[[Sequence[Event]], None]
     auto_cidr: str
     guaranteed: Callable[[], None] = lambda: None
-    wired: bool = False
+    has_dataplane: bool = False
     changed: threading.Event = field(default_factory=threading.Event)
 
 

@@ -243,7 +243,7 @@ class NetworkApp(AppWithEvents):
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         response = self.app(environ, start_response)
-        if self.api.wired and environ["REQUEST_METHOD"] != "GET":
+        if self.api.has_dataplane and environ["REQUEST_METHOD"] != "GET":
             self.api.changed.set()
         return response
 
@@ -255,17 +255,17 @@ def make_app(
     auto_cidr: str = topology.AUTO_CIDR,
     auth_uri: str = "",
     guaranteed: Callable[[], None] = lambda: None,
-    wired: bool = False,
+    has_dataplane: bool = False,
 ) -> NetworkApp:
     """Create the network service's tables, correct its quota usage, and return its WSGI application.
 
     notifier: sends port events to compute, once the service is started.
     guaranteed: a callback for when a QoS guarantee or a physical network is added.
-    wired: True if the guests are real VMs, whose traffic a data plane carries.
+    has_dataplane: True if the guests are real VMs, whose traffic a data plane carries.
     """
     open_tables(database, METADATA, "network")
     quotas.LIMITS.correct_usage(database)
     outbox = Outbox(notifier)
-    api = NetworkContext(database, outbox.put, auto_cidr, guaranteed, wired)
+    api = NetworkContext(database, outbox.put, auto_cidr, guaranteed, has_dataplane)
     service = HttpService("network", (*OPS, *REFUSED), api, error_formats.NETWORK, policy=POLICY, auth_uri=auth_uri)
     return NetworkApp(App(service), outbox, partial(list_recent_plug_events, database), api)

@@ -59,7 +59,7 @@ VNIC_TYPES = ("normal", "direct", "macvtap", "baremetal", "direct-physical", "vi
 
 
 def get_bridge_name(network_id: str) -> str:
-    """Return the name of a network's Linux bridge, in a cloud with real guests."""
+    """Return the name of a network's Linux bridge, in a cloud with QEMU guests."""
     return f"brq{network_id[:11]}"
 
 
@@ -75,7 +75,7 @@ def get_vif(api: NetworkContext, port: Row) -> Row:
     """Return the `vif_type` and `vif_details` of a bound port, which are the same on every host."""
     if not can_bind(port["binding_vnic_type"]):
         return _FAILED
-    if not api.wired:
+    if not api.has_dataplane:
         return _SIMULATED
     details = {name: _VIF_DETAILS[name] for name in ("port_filter", "connectivity", "bound_drivers")}
     return {"vif_type": "bridge", "vif_details": details | {"bridge_name": get_bridge_name(port["network_id"])}}
@@ -107,10 +107,10 @@ def _is_bound(port: Row) -> bool:
     return bool(port["binding_host_id"]) and can_bind(port["binding_vnic_type"])
 
 
-def _compute_status(port: Row, has_wire: bool) -> str:
+def _compute_status(port: Row, link_is_up: bool) -> str:
     if port["device_owner"].startswith(NETWORK_OWNED):
         return "ACTIVE" if port["admin_state_up"] and port["device_owner"] != FLOATING else "DOWN"
-    return "ACTIVE" if is_plugged(port) and has_wire else "DOWN"
+    return "ACTIVE" if is_plugged(port) and link_is_up else "DOWN"
 
 
 def _has_moved(old: Row, new: Row) -> bool:
@@ -151,12 +151,12 @@ def _create(c: Connection, caller: Caller, row: Row) -> None:
         _check_new_addresses(row)
     _resolve_security(c, caller, network, row, owns_network)
     qos.check_usable(c, caller, row)
-    add(c, network, row, has_wire=not caller.api.wired)
+    add(c, network, row, link_is_up=not caller.api.has_dataplane)
     if belongs_to_server(row) and row["status"] == "ACTIVE":
         caller.events.append(build_event("network-vif-plugged", row))
 
 
-def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6), *, has_wire: bool = True) -> None:
+def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6), *, link_is_up: bool = True) -> None:
     """Insert a port with its IP allocations and security groups, choosing its MAC and IPs if they are None.
 
     versions: the IP versions for which to choose addresses. Raises MacAddressInUse, any error of `addresses.choose`, or
@@ -169,7 +169,7 @@ def add(c: Connection, network: Row, row: Row, versions: tuple[int, ...] = (4, 6
         raise errors.MacAddressInUse(mac=row["mac_address"], network=network["id"])
     row["ip_allocation"] = "none" if row["fixed_ips"] == [] else "immediate"
     row["fixed_ips"] = addresses.choose(c, network["id"], row["mac_address"], row["fixed_ips"], (), versions)
-    row |= {"status": _compute_status(row, has_wire), "qos_network_policy_id": network["qos_policy_id"]}
+    row |= {"status": _compute_status(row, link_is_up), "qos_network_policy_id": network["qos_policy_id"]}
     PORT.insert(c, row)
     addresses.assign(c, row["id"], row["fixed_ips"])
     _join_groups(c, row["id"], row["security_groups"])
@@ -280,8 +280,8 @@ def _update(c: Connection, caller: Caller, row: Row, changes: Row) -> None:
 def apply_binding_status(caller: Caller, row: Row, changes: Row) -> None:
     """Add the port's resulting status to `changes`, and queue the matching plug or unplug event."""
     new = row | changes
-    has_wire = not caller.api.wired or (row["status"] == "ACTIVE" and not _has_moved(row, new))
-    changes["status"] = new["status"] = _compute_status(new, has_wire)
+    link_is_up = not caller.api.has_dataplane or (row["status"] == "ACTIVE" and not _has_moved(row, new))
+    changes["status"] = new["status"] = _compute_status(new, link_is_up)
     _add_events(caller, row, new)
 
 

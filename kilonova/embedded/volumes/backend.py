@@ -1,6 +1,6 @@
 """The volume backend interface, and the simulated backend, which stores no data.
 
-Real guests use `file_backend`. Slow work is queued as a job, in the transaction that changes the volume, so a crash
+QEMU guests use `file_backend`. Slow work is queued as a job, in the transaction that changes the volume, so a crash
 loses no work.
 """
 

@@ -1,4 +1,4 @@
-"""The volume backend for real guests: one sparse raw file per volume and per snapshot.
+"""The volume backend for QEMU guests: one sparse raw file per volume and per snapshot.
 
 No file depends on another, and a file's format is never probed.
 """

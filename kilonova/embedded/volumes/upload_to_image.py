@@ -19,7 +19,7 @@ _DEFAULTS = {"disk_format": "raw", "container_format": "bare", "visibility": "pr
 
 
 def _upload(req: Request) -> Row:
-    """Copy a volume into a new image. Only volumes of real guests have data."""
+    """Copy a volume into a new image. Only volumes of QEMU guests have data."""
     with req.api.database.read() as c:
         volume = _load_volume(c, req)
     if req.api.image_service is None:

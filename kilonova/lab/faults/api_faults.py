@@ -82,7 +82,7 @@ def _build_error_response(faults: ActiveFaults, request: AnyRequest) -> ErrorRes
     if fault is None:
         return None
     request.add_log_fields(fault=fault.id)
-    text = f"This error was ordered in the laboratory (fault {fault.id})."
+    text = f"This error was injected through the lab API (fault {fault.id})."
     status, headers, body = service.error_format.format_fault(fault.parameters["status"], text, environ, None)
     if status in (429, 503):
         headers += (("Retry-After", str(fault.parameters["retry_after"])),)

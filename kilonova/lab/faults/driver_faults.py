@@ -62,7 +62,7 @@ class CommandFaults:
             if fault.kind is SLOW_IMAGE:
                 phases.add(phases.IMAGE_DOWNLOAD, min(fault.parameters["seconds"], clock.monotonic() - hits.at))
         if hits.error is not None and not hits.error.removed:
-            reason = f"the failure of {CALLS[command]} was ordered in the laboratory (fault {hits.error.id})"
+            reason = f"the failure of {CALLS[command]} was injected through the lab API (fault {hits.error.id})"
             raise _ERRORS[hits.error.parameters["outcome"]](reason=reason)
         return 0.0
 

@@ -6,10 +6,10 @@
  */
 export const VIEWS = [
   { path: "scheduler", title: "Scheduler", load: () => import("./scheduler/view.js") },
-  { path: "board", title: "Who may land where", load: () => import("./board/view.js"), shown: ({ admin }) => admin },
+  { path: "board", title: "Host eligibility", load: () => import("./board/view.js"), shown: ({ admin }) => admin },
   { path: "servers", title: "Servers", load: () => import("./servers/view.js") },
   { path: "requests", title: "Requests", load: () => import("./requests/view.js") },
-  { path: "laboratory", title: "Laboratory", load: () => import("./laboratory/view.js"),
+  { path: "laboratory", title: "Lab", load: () => import("./laboratory/view.js"),
     shown: ({ admin, services }) => admin && services.includes("lab") },
   { path: "docs", title: "API", load: () => import("./docs/view.js"), open: true },
 ];

@@ -104,7 +104,7 @@ class Assembly:
     api: ApiContext
     embedded: EmbeddedServices
     databases: Databases
-    real_hosts: QemuHosts | None
+    qemu_hosts: QemuHosts | None
 
 
 def assemble(
@@ -136,10 +136,10 @@ def assemble(
     )
     apps["scheduler"] = _create_scheduler_app(shared.scheduler_policy, api, embedded)
     apps["metadata"] = _create_metadata_app(conf, api, _get_metadata_secret(conf, settings), process_meters)
-    real_hosts = _create_real_hosts(conf, settings, api, embedded) if settings.real_guests else None
-    if real_hosts:
-        embedded_parts += real_hosts.create_parts(embedded, apps["metadata"], _get_metadata_secret(conf, settings))
-    agent, hypervisors = _create_agent(conf, settings, api, real_hosts)
+    qemu_hosts = _create_qemu_hosts(conf, settings, api, embedded) if settings.use_qemu else None
+    if qemu_hosts:
+        embedded_parts += qemu_hosts.create_parts(embedded, apps["metadata"], _get_metadata_secret(conf, settings))
+    agent, hypervisors = _create_agent(conf, settings, api, qemu_hosts)
     lab = create_lab(settings, api, agent, directory, controls)
     apps |= create_lab_apps(lab, embedded)
     consoles = create_console_proxy(conf, api)
@@ -155,7 +155,7 @@ def assemble(
     cloud = Cloud(settings.base_url, parts, dbs.opened, None)
     root.app = mount_apps(apps, lambda: cloud.ready, meters=process_meters, base_url=settings.base_url)
     root.app = add_web_ui(instrument_apis(root.app, lab), apps, conf, settings)
-    return Assembly(cloud, root.app, consoles, api, embedded, dbs, real_hosts)
+    return Assembly(cloud, root.app, consoles, api, embedded, dbs, qemu_hosts)
 
 
 def _create_conductor(conf: Any, api: ApiContext, settings: AllInOneSettings, in_order: Pool | None) -> Conductor:
@@ -175,7 +175,7 @@ def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process
     return EmbeddedSettings(
         base_url=settings.base_url,
         image_dir=settings.image_dir,
-        volume_dir=settings.state_dir / VOLUMES_DIR if settings.real_guests else None,
+        volume_dir=settings.state_dir / VOLUMES_DIR if settings.use_qemu else None,
         private_cidr=settings.private_cidr,
         public_cidr=settings.public_cidr,
         secrets=settings.secrets,
@@ -183,8 +183,8 @@ def _build_embedded_settings(settings: AllInOneSettings, dbs: Databases, process
         reset_admin=settings.reset_admin,
         meters=process_meters,
         direct=True,
-        wired=settings.real_guests,
-        starter_images=not settings.real_guests,
+        has_dataplane=settings.use_qemu,
+        starter_images=not settings.use_qemu,
         cheap_hashes=settings.temporary,
     )
 
@@ -294,7 +294,7 @@ def _create_control_plane(
     ]
 
 
-def _create_real_hosts(conf: Any, settings: AllInOneSettings, api: ApiContext, embedded: EmbeddedServices) -> QemuHosts:
+def _create_qemu_hosts(conf: Any, settings: AllInOneSettings, api: ApiContext, embedded: EmbeddedServices) -> QemuHosts:
     from kilonova.wiring.standalone import ssh_key
     from kilonova.wiring.standalone.qemu_guests import QemuHosts
 
@@ -302,10 +302,12 @@ def _create_real_hosts(conf: Any, settings: AllInOneSettings, api: ApiContext, e
     return QemuHosts(settings, conf, AgentSources(api.bus, api.images))
 
 
-def _create_agent(conf: Any, settings: AllInOneSettings, api: ApiContext, real: QemuHosts | None) -> tuple[Agent, Part]:
+def _create_agent(
+    conf: Any, settings: AllInOneSettings, api: ApiContext, qemu_hosts: QemuHosts | None
+) -> tuple[Agent, Part]:
     """Create the agent of all hypervisors, and the component that starts and stops it."""
-    directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary or real is not None
-    driver = real.driver if real else open_driver(conf, directory, AgentSources(api.bus, api.images))
+    directory, all_hosts = settings.state_dir, settings.seed is not None or settings.temporary or qemu_hosts is not None
+    driver = qemu_hosts.driver if qemu_hosts else open_driver(conf, directory, AgentSources(api.bus, api.images))
     if settings.temporary and isinstance(driver, SimulatedDriver):
         driver.look_each = _LAB_INCIDENT_POLL_INTERVAL
     identity = load_agent_id(directory, "all-in-one", conf.sqlite_synchronous)

@@ -167,7 +167,7 @@ class LabClouds:
             hosts=hosts,
             seed=seed,
             temporary=True,
-            real_guests=False,
+            use_qemu=False,
         )
 
     def _start_cloud(self, settings: AllInOneSettings) -> ReplaceableCloud:

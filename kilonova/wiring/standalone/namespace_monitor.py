@@ -49,7 +49,7 @@ class NamespaceMonitor:
     def start(self) -> None:
         """Repair the namespace once and start the monitoring thread. Raises an OSError if the repair fails."""
         self._repair()
-        self._thread = threads.start("yard-watch", self._watch)
+        self._thread = threads.start("namespace-monitor", self._watch)
 
     def stop(self) -> None:
         """Stop monitoring and stop the HTTP server. The namespace and its guests keep running."""

@@ -1,6 +1,6 @@
 """The hypervisors of `kilonova up --guests qemu`: the libvirt driver, with one libvirtd per host.
 
-The daemons and guests run in the rootless namespace (`kilonova.rootless`). Only clouds with real guests import this
+The daemons and guests run in the rootless namespace (`kilonova.rootless`). Only clouds with QEMU guests import this
 module.
 """
 
@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from kilonova.conf.all_in_one import HOSTS_DIR, MAX_REAL_HOSTS, NAMESPACE_DIR, AllInOneSettings
+from kilonova.conf.all_in_one import HOSTS_DIR, MAX_QEMU_HOSTS, NAMESPACE_DIR, AllInOneSettings
 from kilonova.conf.load import ConfigError
 from kilonova.embedded.network.dataplane.metadata_proxy import MetadataProxy
 from kilonova.embedded.network.dataplane.service import DataPlane
@@ -118,10 +118,10 @@ class QemuHosts:
 
 
 def check_config(settings: AllInOneSettings, conf: Any) -> None:
-    """Raise ConfigError if the driver does not suit real guests, or --hosts would drop a host with servers."""
+    """Raise ConfigError if the driver does not suit QEMU guests, or --hosts would drop a host with servers."""
     if conf.compute_driver not in (None, "", "simulated", "libvirt.LibvirtDriver"):
         raise ConfigError(f"[DEFAULT] compute_driver = {conf.compute_driver} cannot be used with --guests qemu.")
-    for number in range(MAX_REAL_HOSTS, settings.hosts, -1):
+    for number in range(MAX_QEMU_HOSTS, settings.hosts, -1):
         home = _get_host_dir(settings.state_dir, number)
         if any(home.glob("libvirt/qemu/*.xml")):
             raise ConfigError(

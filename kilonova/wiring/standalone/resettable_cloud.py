@@ -1,7 +1,7 @@
 """A cloud whose state can be replaced (reset or snapshot restore) while it keeps its URL.
 
 A reset or restore stops all components, swaps the files and assembles the components again. So no cache, queue or timer
-can remember the old state, and no component needs to know about resets. Requests wait meanwhile. With real guests,
+can remember the old state, and no component needs to know about resets. Requests wait meanwhile. With QEMU guests,
 saving a snapshot also stops and reassembles the components, so that nothing writes to a disk while it is copied.
 """
 
@@ -106,10 +106,10 @@ class ReplaceableCloud:
                 self._discard()
 
     def restart_hosts(self) -> None:
-        """Start the libvirt daemons of real guests again, after their namespace was lost."""
+        """Start the libvirt daemons of QEMU guests again, after their namespace was lost."""
         with self._lock:
-            if self.current.real_hosts:
-                self.current.real_hosts.start_daemons()
+            if self.current.qemu_hosts:
+                self.current.qemu_hosts.start_daemons()
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         self._gate.enter()
@@ -149,8 +149,8 @@ class ReplaceableCloud:
         with self._lock_for_change():
             self._require_own_state()
             with self._gate.closed(_DRAIN_TIMEOUT):
-                if self.current.real_hosts:
-                    return self._save_with_guests(self.current.real_hosts, name, replace)
+                if self.current.qemu_hosts:
+                    return self._save_with_guests(self.current.qemu_hosts, name, replace)
                 return self._files.save(name, replace=replace)
 
     def delete_snapshot(self, name: str) -> None:
@@ -200,7 +200,7 @@ class ReplaceableCloud:
             self._finish(self._unfinished)
 
     def _exchange_files(self) -> None:
-        if self._settings.real_guests and self._files.prepared:
+        if self._settings.use_qemu and self._files.prepared:
             from kilonova.wiring.standalone import qemu_guests
 
             qemu_guests.destroy_guests(self._settings.state_dir)
@@ -211,7 +211,7 @@ class ReplaceableCloud:
             raise CloudNotRunning(reason="it is still starting")
 
     def _require_own_state(self) -> None:
-        if (driver := self._conf.compute_driver or "simulated") != "simulated" and not self._settings.real_guests:
+        if (driver := self._conf.compute_driver or "simulated") != "simulated" and not self._settings.use_qemu:
             raise SnapshotUnsupported(reason=f"its guests belong to the driver {driver}")
         for address in self.current.databases.list_external():
             raise SnapshotUnsupported(reason=f"the database {address} is not an SQLite file there")

@@ -67,7 +67,7 @@ def all_in_one(settings: AllInOneSettings) -> Cloud:
         waits_for_others=openstack.calls_vendor_services,
     )
     parts: list[Any] = [lab_clouds, main]
-    if settings.real_guests:
+    if settings.use_qemu:
         from kilonova.wiring.standalone.namespace_monitor import NamespaceMonitor
 
         parts.append(NamespaceMonitor(settings, lambda inside: server(sockets=[inside]), main.restart_hosts))
@@ -110,7 +110,7 @@ def _load_conf(settings: AllInOneSettings) -> Any:
     for key, value in (_DEFAULTS | build_console_url_options(settings.base_url)).items():
         group, _, name = key.rpartition(".")
         conf.set_default(name, value, group or None)
-    if settings.real_guests:
+    if settings.use_qemu:
         from kilonova.wiring.standalone import qemu_guests
 
         qemu_guests.check_config(settings, conf)

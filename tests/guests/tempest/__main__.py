@@ -1,4 +1,4 @@
-"""Runs tempest with logins against a new cloud with real guests.
+"""Runs tempest with logins against a new cloud with QEMU guests.
 
 It compares the results with docs/compatibility/tempest-guests.md.
 

@@ -1,4 +1,4 @@
-"""Configures tempest for a cloud with real guests, and runs it by `kilonova inside`."""
+"""Configures tempest for a cloud with QEMU guests, and runs it by `kilonova inside`."""
 
 from __future__ import annotations
 

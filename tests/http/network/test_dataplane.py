@@ -1,4 +1,4 @@
-"""Network API behaviour and validation that the data plane of real guests depends on.
+"""Network API behaviour and validation that the data plane of QEMU guests depends on.
 
 tests/guests/test_dataplane.py tests with real packets.
 
@@ -30,7 +30,7 @@ from tests.http.network.conftest import NetworkClient, RecordingNotifier
 def test_a_port_is_not_reported_active_for_a_host_that_it_has_left(
     database: Database, notifier: RecordingNotifier
 ) -> None:
-    app = make_app(database, notifier=notifier, wired=True)
+    app = make_app(database, notifier=notifier, has_dataplane=True)
     client = NetworkClient(app, "p", ("admin", "service"))
     network = client.make("network")["id"]
     key = client.make("port", network_id=network, device_id=str(uuid.uuid4()), binding__host_id="one")["id"]

@@ -11,14 +11,14 @@ from kilonova.embedded.network.api_conventions import NetworkContext
 from kilonova.embedded.network.ports import belongs_to_server, build_event
 
 
-def report(api: NetworkContext, ports: Iterable[Row], wired: Collection[str]) -> None:
+def report(api: NetworkContext, ports: Iterable[Row], plugged: Collection[str]) -> None:
     """Set the status of servers' ports from the state of their tap devices, and notify compute.
 
-    wired: ids of the ports with a working tap device, which become ACTIVE; the rest of `ports` become DOWN. A port that
-    has changed since its row was read is left for the next reconciliation pass.
+    plugged: ids of the ports with a working tap device, which become ACTIVE; the rest of `ports` become DOWN. A port
+    that has changed since its row was read is left for the next reconciliation pass.
     """
     for port in filter(belongs_to_server, ports):
-        status, name = ("ACTIVE", "network-vif-plugged") if port["id"] in wired else ("DOWN", "network-vif-unplugged")
+        status, name = ("ACTIVE", "network-vif-plugged") if port["id"] in plugged else ("DOWN", "network-vif-unplugged")
         if port["status"] == status:
             continue
         unchanged = {"id": port["id"], "revision_number": port["revision_number"]}

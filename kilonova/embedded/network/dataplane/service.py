@@ -92,13 +92,13 @@ class DataPlane:
         with result.attempt("the host's loopback"):
             self._loopback.update(loopback_forwarding.list_desired_forwards(topology))
         known = [port for port in rows.ports if port["network_id"] not in result.failures]
-        wired = {
+        plugged = {
             port["id"]
             for port in known
             if (prefix := self._tap_prefixes.get(port["binding_host_id"]))
             if any(tap.startswith(prefix) for tap in result.taps.get(port["id"], ()))
         }
-        port_status.report(self._api, known, wired)
+        port_status.report(self._api, known, plugged)
         return result
 
     def _run(self) -> None:

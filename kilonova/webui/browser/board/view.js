@@ -1,4 +1,4 @@
-/** The board "who may land where": flavors, images and projects against aggregates, answered by the scheduler. */
+/** The eligibility matrix: flavors, images and projects against aggregates, answered by the scheduler. */
 import { api } from "../api.js";
 import { count, number } from "../format.js";
 import { loadStyle, usePoll } from "../hooks.js";
@@ -26,7 +26,7 @@ export default function Board() {
     <div class="board">
       <section class="panel stack" aria-busy=${busy}>
         <div class="row spread">
-          <h2>Who may land where</h2>
+          <h2>Host eligibility</h2>
           <button onClick=${reload}>${busy ? "Asking…" : "Ask again"}</button>
         </div>
         <${Problem} error=${error} />
@@ -38,7 +38,7 @@ export default function Board() {
     </div>`;
 }
 
-/** The scheduler computes one board at a time, so each request waits for the answer to the one before. */
+/** The scheduler computes one matrix at a time, so each request waits for the answer to the one before. */
 function useBoard(request) {
   const key = JSON.stringify(request);
   const last = useRef();
@@ -85,7 +85,7 @@ function Table({ board: { columns, rows } }) {
   const group = ([kind, ofKind]) => html`
     <tbody><tr><th scope="rowgroup" colspan=${columns.length + 1}>${KINDS[kind]}</th></tr>${ofKind.map(line)}</tbody>`;
   return html`
-    <div class="scroll" role="region" aria-label="Board" tabindex="0">
+    <div class="scroll" role="region" aria-label="Eligibility matrix" tabindex="0">
       <table>
         <thead><tr><td />${columns.map(heading)}</tr></thead>
         ${[...Map.groupBy(rows, (row) => row.kind)].map(group)}
@@ -121,7 +121,7 @@ function Switches({ filters, switches, setSwitches }) {
         <h2>Try filters</h2>
         <button disabled=${!Object.keys(switches).length} onClick=${() => setSwitches({})}>As configured</button>
       </div>
-      <p class="muted">A switch changes only this board.</p>
+      <p class="muted">A switch changes only this matrix.</p>
       ${groups.map(([name, rows]) => html`<fieldset><legend>${name}</legend>${rows.map(item)}</fieldset>`)}
     </section>`;
 }

@@ -1,4 +1,4 @@
-/** What the panels of the laboratory share: a resource below /lab, and the frame around it. */
+/** What the panels of the lab view share: a resource below /lab, and the frame around it. */
 import { api } from "../api.js";
 import { TaskResult, useTask } from "../forms.js";
 import { usePoll } from "../hooks.js";

@@ -1,4 +1,4 @@
-/** The view Laboratory: faults, snapshots and reset, recordings, and further clouds. */
+/** The lab view: faults, snapshots and reset, recordings, and further clouds. */
 import { loadStyle } from "../hooks.js";
 import { html } from "../ui.js";
 import { Clouds } from "./clouds.js";
@@ -8,7 +8,7 @@ import { Snapshots } from "./snapshots.js";
 
 await loadStyle(new URL("view.css", import.meta.url));
 
-export default function Laboratory() {
+export default function Lab() {
   return html`
     <div class="laboratory">
       <${Faults} />

@@ -42,7 +42,7 @@ const FirstSteps = () => html`
     <ol>
       <li>Press <b>Create</b> above. Each new server appears as a square on its host.</li>
       <li>Click its decision and press <b>Play</b>, to see stage by stage why that host won.</li>
-      <li>Ask <b>What if?</b> for 1,000 servers, or break a host in the <a href="#/laboratory">laboratory</a>.</li>
+      <li>Ask <b>What if?</b> for 1,000 servers, or break a host in the <a href="#/laboratory">lab</a>.</li>
     </ol>
     <p class="muted">For a larger cloud, start it with <code>kilonova up --hosts 24</code>.</p>
   </div>`;

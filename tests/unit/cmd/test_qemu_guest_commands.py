@@ -23,7 +23,7 @@ REFUSALS = {
     "hosts": (REAL, "up --port 0 --hosts 65", "--hosts can be at most 64"),
     "range": (REAL, "up --port 0 --fresh --guests qemu --private-cidr 127.5.0.0/24", "outside 127.0.0.0/8"),
     "moved": (REAL | {"path": "/elsewhere"}, "up --port 0", "it belongs in /elsewhere"),
-    "backup": (REAL, "backup copy", "has real guests"),
+    "backup": (REAL, "backup copy", "has QEMU guests"),
     "simulated": (SIMULATED, "ssh first", "are simulated"),
     "server": (REAL, "ssh first", "first: it does not exist"),
     "program": (REAL, "inside no-such-program", "There is no program"),
@@ -94,7 +94,7 @@ def test_the_user_follows_from_the_image(image: dict[str, str], user: str) -> No
     assert ssh.get_login_user(image) == user
 
 
-def test_a_simulated_cloud_imports_nothing_for_real_guests() -> None:
+def test_a_simulated_cloud_imports_nothing_for_qemu_guests() -> None:
     code = "import sys, kilonova.cmd.cloud.up, kilonova.wiring.standalone.up_process; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert [name for name in loaded if name.startswith(("kilonova.rootless", "kilonova.virt.libvirt"))] == []
