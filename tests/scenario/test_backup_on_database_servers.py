@@ -57,6 +57,8 @@ def follow(kind: str, url: Callable[[str], str], tmp_path: Path) -> Callable[[st
         "PYTHONPATH": str(PAGE.parents[2]),
         "HOME": str(tmp_path),
         "PREFIX": str(server.database).removesuffix("api"),
+        "NAMES": re.findall(r"^\| \[`kilonova up`\].* \| `(.+)` \|$", PAGE.read_text(), re.MULTILINE)[0],
+        "OWNER": server.username or "",
         "BACKUP": str(tmp_path / "backup"),
         "STATE": str(tmp_path / "state"),
         "PGHOST": server.host or "",
