@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Kilonova as docs/deploy/distributed.md and libvirt.md set it up. It runs from the checkout that $STATE/checkout links to.
+# Kilonova as docs/deploy/distributed.md and libvirt-hosts.md set it up. It runs from the checkout that $STATE/checkout links to.
 
 KILONOVA=(env "PYTHONPATH=$STATE/checkout" "$ROOT/.venv/bin/kilonova")
 KILONOVA_PROCESSES=(kn-{placement,api,metadata,consoleproxy,conductor,scheduler,agent1,agent2})
