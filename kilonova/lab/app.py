@@ -53,9 +53,7 @@ def make_app(lab: LabContext, *, auth_uri: str, behind: Callable[[WsgiApp], Wsgi
 @cache
 def build_openapi_document() -> bytes:
     """Return the OpenAPI 3.1 document of the lab API's newest version, as JSON."""
-    return json.dumps(
-        openapi.build_document("Kilonova lab API", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT)
-    )
+    return json.dumps(openapi.build_document("Kilonova Lab", ".", OPS, VERSIONS, VERSIONS.maximum, fault=COMPUTE_FAULT))
 
 
 def _require_administrator(request: AnyRequest) -> None:
