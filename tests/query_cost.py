@@ -13,11 +13,14 @@ from kilonova.sql.engine import Database
 
 
 def analyse(database: Database, *tables: str) -> None:
-    """Update the query planner's statistics for these tables."""
-    word = "ANALYZE TABLE" if database.dialect in ("mysql", "mariadb") else "ANALYZE"
+    """Update the query planner's statistics for these tables.
+
+    On PostgreSQL, also remove the index entries of rows that earlier tests have deleted: bitmap scans count them.
+    """
+    words = {"sqlite": "ANALYZE", "postgresql": "VACUUM (ANALYZE, INDEX_CLEANUP ON)"}
     with database.read() as connection:
         for table in tables:
-            connection.execute(sa.text(f"{word} {table}"))
+            connection.execute(sa.text(f"{words.get(database.dialect, 'ANALYZE TABLE')} {table}"))
 
 
 def _steps(connection: sa.Connection, run: Callable[[], Any]) -> int:

@@ -8,6 +8,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 
 from kilonova.core import ids
+from kilonova.core.server import Server
 from kilonova.db.api_schema import instance_mappings
 from kilonova.db.cell_schema import instances
 from kilonova.db.queries import quota_usage, reconciliation
@@ -20,16 +21,23 @@ START: Final = datetime(2026, 1, 1)
 DELETED: Final = 3000
 
 
+def insert(cell: Database, servers: list[Server]) -> None:
+    columns = [name for name in FIELDS if name != "id"]
+    with cell.write() as connection:
+        connection.execute(sa.insert(instances), [{name: getattr(row, name) for name in columns} for row in servers])
+
+
 def test_a_look_at_all_servers_reads_no_deleted_ones(cell: Database) -> None:
+    insert(cell, [server(f"archived-{number}") for number in range(DELETED // 10)])
+    with cell.write() as connection:  # rows that are gone must not count, also those of earlier tests
+        connection.execute(sa.delete(instances))
     made = [
         server(
             f"s{number}", created_at=START + timedelta(seconds=number // 2), deleted=number < DELETED, task_state=None
         )
         for number in range(DELETED + 9)
     ]
-    columns = [name for name in FIELDS if name != "id"]
-    with cell.write() as connection:
-        connection.execute(sa.insert(instances), [{name: getattr(row, name) for name in columns} for row in made])
+    insert(cell, made)
     analyse(cell, "instances")
     engine = sa.create_engine(cell.url, isolation_level="AUTOCOMMIT")
     with engine.connect() as connection:
