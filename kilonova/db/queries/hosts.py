@@ -408,22 +408,21 @@ class AgentDirectory:
 
     def find_agent(self, host: str) -> HostAgent | None:
         """Return the agent of a host; None if it never had one."""
-        now = clock.monotonic()
-        cached = self._cache.get(host)
+        now, cache = clock.monotonic(), self._cache
+        cached = cache.get(host)
         if cached is not None and cached[1] > now:
             return cached[0]
         host_agent = self._look_up(host)
         if host_agent is not None:
             with self._lock:
-                if len(self._cache) >= _CACHED_HOSTS:
-                    self._cache.clear()
-                self._cache[host] = (host_agent, now + _CACHE_SECONDS)
+                if len(cache) >= _CACHED_HOSTS:
+                    cache.clear()
+                cache[host] = (host_agent, now + _CACHE_SECONDS)
         return host_agent
 
     def clear_cache(self) -> None:
         """Clear the cache, because an agent has restarted or a message could not be delivered."""
-        with self._lock:
-            self._cache.clear()
+        self._cache = {}  # a lookup that is under way stores its outdated result in the old one
 
     def _look_up(self, host: str) -> HostAgent | None:
         cell_error: Exception | None = None

@@ -169,6 +169,20 @@ def test_the_directory_answers_from_its_cache_for_some_seconds(cell: Database, t
     assert directory.find_agent("h1") == hosts.HostAgent("a3", 1, True, alive=True)
 
 
+def test_a_lookup_that_overlaps_a_restart_of_the_agent_is_not_cached(cell: Database) -> None:
+    def restart_after_lookup(host: str) -> hosts.HostAgent | None:
+        del directory._look_up
+        found = directory._look_up(host)
+        hosts.record_heartbeat(cell, "a1", 2)
+        directory.clear_cache()
+        return found
+
+    hosts.register(cell, "a1", 1, 74, nodes("h1"))
+    directory = hosts.AgentDirectory(lambda: (cell,), 60)
+    directory._look_up = restart_after_lookup
+    assert [directory.find_agent("h1").epoch for _ in range(2)] == [1, 2]
+
+
 def test_the_directory_finds_agents_while_another_cell_is_down(cell: Database) -> None:
     down = Database("postgresql://nobody@127.0.0.1:1/none")
     directory = hosts.AgentDirectory(lambda: (down, cell), 60)
