@@ -32,7 +32,7 @@ from kilonova.core.scheduling.eligibility import EligibilityMatrix, OmittedCount
 from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.request_spec import RequestSpec
-from kilonova.scheduler import pipeline, pipeline_components
+from kilonova.scheduler import host_state, pipeline, pipeline_components
 from kilonova.scheduler.claim import release
 from kilonova.scheduler.decision_trace import RecentTraces, Trace, TraceSink, record_failure
 from kilonova.scheduler.dry_run import capacity, eligibility, filter_overrides, move_plan, simulation
@@ -41,7 +41,7 @@ from kilonova.scheduler.filters.other_servers_filter import DIFFERENT_HOST_HINT,
 from kilonova.scheduler.group_locks import GroupLocks
 from kilonova.scheduler.host_cache import HostCache
 from kilonova.scheduler.host_selector import Selections
-from kilonova.scheduler.host_state import HostActivity
+from kilonova.scheduler.host_state import HostActivity, HostSnapshot
 from kilonova.scheduler.in_flight_claims import InFlightClaims
 from kilonova.scheduler.notifications import DecisionNotifications
 from kilonova.scheduler.plugin_data_loading import ContextLoader, ExternalServices
@@ -150,19 +150,24 @@ class Scheduler:
         with self._in_flight.track_decision() as in_flight:
             with trace.timed("request"):
                 request = self._build_request(ctx, message.spec)
+            activity = self._get_activity()
             if message.operation == "rebuild":
-                return pipeline.check_rebuild(self._pipeline, request, message.servers[0], self._get_activity(), trace)
-            selections = pipeline.select_destinations(
-                self._pipeline,
-                request,
-                message.servers,
-                self._get_activity(),
-                trace,
-                in_flight=in_flight,
-                alternates=message.alternates,
-                moving=message.operation == "move",
-                renew=renew,
-            )
+                return pipeline.check_rebuild(self._pipeline, request, message.servers[0], activity, trace)
+            try:
+                selections = pipeline.select_destinations(
+                    self._pipeline,
+                    request,
+                    message.servers,
+                    activity,
+                    trace,
+                    in_flight=in_flight,
+                    alternates=message.alternates,
+                    moving=message.operation == "move",
+                    renew=renew,
+                )
+            except NoValidHost as error:
+                error.details["heartbeats_missing"] = _has_missing_heartbeats(request.snapshot, activity)
+                raise
             providers = [row[0].provider_uuid for row in selections]
             self._hosts.add_claims(providers, message.spec.flavor, requested_hardware(message.spec))
             return selections
@@ -254,6 +259,12 @@ class Scheduler:
             if spec.group is None
             else group_of(spec, group_hosts.list_member_hosts(self._databases, spec.group.uuid))
         )
+
+
+def _has_missing_heartbeats(snapshot: HostSnapshot, activity: HostActivity) -> bool:
+    """Return whether an enabled host is down only because it has no recent heartbeat."""
+    is_alive = host_state.liveness(snapshot, activity)
+    return not all(row.service_disabled or row.forced_down or is_alive(row) for row in snapshot.hosts.values())
 
 
 def _list_hinted_servers(spec: RequestSpec) -> list[str]:

@@ -6,6 +6,8 @@ import pytest
 
 from tests.deploy.load import Load
 from tests.deploy.users_and_invariants import DeploymentUsers, clear, wait_until_consistent
+from tests.scenario.running_cloud import create, wait_for_status
+from tests.support.waiting import wait_until
 
 BUILDS = 50
 
@@ -48,4 +50,25 @@ def test_successive_kills_leave_no_server_in_a_transient_state(people: Deploymen
     wait_until_consistent(people)
     for kind in KINDS:
         people.made.first(kind).says("ready: ")
+    clear(people)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("people", ["postgresql"], indirect=True)
+def test_servers_that_were_accepted_without_any_conductor_are_built(people: DeploymentUsers) -> None:
+    def host_states() -> set[str]:
+        return {row["state"] for row in people.admin.get("/os-services?binary=nova-compute")["services"]}
+
+    conductors = [people.made.processes[f"conductor-{number}"] for number in (1, 2)]
+    agents = [people.made.processes[f"agent-{number}"] for number in (1, 2)]
+    for process in (*conductors, *agents):
+        process.kill()
+    servers = [create(people.demo) for _ in range(3)]
+    wait_until(lambda: host_states() == {"down"}, 90)
+    for process in (*conductors, *agents):  # one by one, so the workflows resume before the first heartbeat
+        process.start()
+        process.says("ready: ")
+    for server in servers:
+        wait_for_status(people.demo, server, "ACTIVE", 60)
+    wait_until_consistent(people)
     clear(people)

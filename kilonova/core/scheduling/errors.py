@@ -10,7 +10,7 @@ class NoValidHost(Invalid):
 
     reason: text for the server's owner. explanation (optional): text for administrators, which names the stage or
     filter that removed the last host. cause, owner_cause (optional): why no host was found, copied from the recorded
-    scheduling `Decision`.
+    scheduling `Decision`. heartbeats_missing (optional): an enabled host is down, but was not forced down.
     """
 
     code, message = "no_valid_host", "No valid host was found. {reason}"

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -59,6 +60,7 @@ class Row(NamedTuple):
     error: str | None
     wake_in: int | None
     eventful: bool
+    created_at: datetime
 
 
 class StoredEvent(NamedTuple):

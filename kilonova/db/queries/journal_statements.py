@@ -80,19 +80,10 @@ def _build_workflow_statements(dialect: str, tables: JournalTables, now: Any) ->
     live = w.c.state.in_(LIVE)
     dead = sa.select(c.c.id).where(c.c.lease_until < now)
     columns = (
-        w.c.id,
-        w.c.name,
-        w.c.subject,
-        w.c.params,
-        w.c.context,
-        w.c.state,
-        w.c.step,
-        w.c.log,
-        w.c.owner,
-        w.c.epoch,
-        w.c.error,
+        *w.c["id", "name", "subject", "params", "context", "state", "step", "log", "owner", "epoch", "error"],
         (w.c.wake_at - now).label("wake_in"),
         sa.exists().where(e.c.subject == w.c.subject).label("eventful"),
+        w.c.created_at,
     )
     held = sa.and_(w.c.id == _bind("b_id"), w.c.state == HELD)
     owned = sa.and_(w.c.id == _bind("b_id"), w.c.owner == _bind("me"), w.c.epoch == _bind("b_epoch"))

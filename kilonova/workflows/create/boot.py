@@ -46,7 +46,8 @@ from kilonova.db.queries import build_requests as request_queries
 from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
 from kilonova.sql.connection import Connection
 from kilonova.workflows.create.build_parameters import Build
-from kilonova.workflows.engine.step import NOTHING, Done, Run, Step, Workflow, declare
+from kilonova.workflows.engine.step import NOTHING, Done, Outcome, Run, Step, Workflow, declare
+from kilonova.workflows.steps import late_heartbeats
 from kilonova.workflows.steps.request_guard import RequestLost
 
 LOG = logging.getLogger(__name__)
@@ -105,7 +106,7 @@ def boot() -> Workflow[BootParams, BootState]:
     )
 
 
-def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
+def schedule(api: ApiContext, run: BootRun) -> Outcome[BootState]:
     """Have the scheduler select and claim hosts for all servers or for none.
 
     A request that already failed, with `fault` in the parameters or while it reserved volumes, is not scheduled.
@@ -134,6 +135,8 @@ def schedule(api: ApiContext, run: BootRun) -> Done[BootState]:
     try:
         response = api.bus.call(select_destinations, request, ctx=run.ctx)
     except NoValidHost as error:
+        if (wait := late_heartbeats.wait_for_hosts(run, error)) is not None:
+            return wait
         LOG.error("Failed to schedule instances %s: %s", ", ".join(unplaced), error.text)
         details = str(error.details.get("explanation", ""))
         return Done(BootState(placed, fault={"code": 500, "text": error.text, "details": details}))

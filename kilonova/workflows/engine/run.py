@@ -106,6 +106,7 @@ class ActiveRun:
 
     __slots__ = (
         "_callbacks",
+        "_created_at",
         "_document",
         "_order",
         "_params",
@@ -127,7 +128,7 @@ class ActiveRun:
         self, entry: Entry, row: sql.Row, plan: Plan, checkpoint: Checkpoint, callbacks: EngineCallbacks
     ) -> None:
         self.entry, self.plan, self.checkpoint = entry, plan, checkpoint
-        self.name, self.subject = row.name, row.subject
+        self.name, self.subject, self._created_at = row.name, row.subject, row.created_at
         self._document: dict[str, Any] = json.loads(row.params)
         self._params: Any = None
         self._state: tuple[Any, Any] = (None, None)
@@ -196,6 +197,10 @@ class ActiveRun:
         """Seconds since the step began. Jumps of the system clock do not count."""
         since = datetime.fromtimestamp(self.checkpoint.log.since / 1000, UTC).replace(tzinfo=None)
         return max(0.0, clock.age(since))
+
+    @property
+    def age(self) -> float:
+        return clock.age(self._created_at)
 
     @property
     def undoing(self) -> bool:

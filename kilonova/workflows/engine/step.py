@@ -174,7 +174,7 @@ class Run(Protocol[Params_co, State_co]):
     step that never waits is being called for the first time.
 
     expired: the step's last wait has timed out. elapsed: seconds since the step or its undo began; reset by a retry or
-    a change of owner.
+    a change of owner. age: seconds since the workflow was inserted into the journal.
     """
 
     @property
@@ -207,6 +207,8 @@ class Run(Protocol[Params_co, State_co]):
     def expired(self) -> bool: ...
     @property
     def elapsed(self) -> float: ...
+    @property
+    def age(self) -> float: ...
     @property
     def undoing(self) -> bool: ...
     @property

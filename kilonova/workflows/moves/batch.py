@@ -45,6 +45,7 @@ from kilonova.workflows.engine.step import (
     Write,
     declare,
 )
+from kilonova.workflows.steps import late_heartbeats
 
 BatchRun = Run[NoParams, NoState]
 
@@ -141,6 +142,10 @@ def _check_member(api: ApiContext, run: BatchRun, batch: Batch, member: Member, 
         return replace(member, status="gone", reason=None)
     if server.task_state is not None:
         return _mark_busy(member, f"Its task_state is {server.task_state}.")
+    if late_heartbeats.is_in_grace_period(run):
+        agent = hosts.get_agent_uncached(api, server.host)
+        if agent is not None and not agent.alive:
+            return _mark_busy(member, "Its host has not sent a heartbeat yet.")
     reason = find_obstacle(api, run.ctx, kind, server)
     with api.cells.database(run.database).read() as connection:
         if reason is None and migrations.find_unconfirmed(connection, server.uuid) is not None:

@@ -32,12 +32,13 @@ from kilonova.workflows.moves.state import (
     get_source_host,
     update_migration,
 )
-from kilonova.workflows.steps import agent_commands
+from kilonova.workflows.steps import agent_commands, late_heartbeats
 
 # Keys of notes. Notes are used because undo functions also set them, and cannot change the workflow's state.
 _MOVED_NOTE: Final = "left"  # the source's last Progress
 _POWER_STATE_NOTE: Final = "landed"  # the guest's power state on the destination
 _SOURCE_UNREACHABLE_NOTE: Final = "source_silent"  # the source has not reported how the migration ended
+_ONE_HOST_DOWN_NOTE: Final = "one_host_down"  # `run.epoch` and `run.elapsed` when exactly one host was found down
 
 CONTROL_EVENTS: Final[tuple[Steering, ...]] = ("abort", "force_complete")
 """Control events from the API, in order of precedence. Like `live.POST_COPY`, each is stored as a note."""
@@ -171,19 +172,34 @@ def _monitor(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
         with suppress(Unavailable):
             order = live.ControlLiveMigration(get_source_host(run) or "", run.params.migration, control)
             api.bus.cast(live.steer_migration, order, to=agent.agent, ctx=run.ctx)
-    return Parked((*outcome.waits, *events), _CONTROL_INTERVAL_S if control else outcome.seconds)
+    soon = control is not None or _ONE_HOST_DOWN_NOTE in run.notes
+    return Parked((*outcome.waits, *events), _CONTROL_INTERVAL_S if soon else outcome.seconds)
 
 
 def _get_control_request(api: ApiContext, run: MoveRun) -> Steering | None:
-    """Return the control request (abort or force_complete) to send to the source, or None.
-
-    The migration is aborted if exactly one of the hosts is down. If both seem down, the control plane itself may have
-    been unreachable.
-    """
-    source, destination = (api.agent_of(host or "") for host in (get_source_host(run), get_destination_host(run)))
-    if run.undoing or bool(source and source.up) != bool(destination and destination.up):
+    """Return the control request (abort or force_complete) to send to the source, or None."""
+    if run.undoing or _check_for_failed_host(api, run):
         return "abort"
     return next((control for control in CONTROL_EVENTS if control in run.notes), None)
+
+
+def _check_for_failed_host(api: ApiContext, run: MoveRun) -> bool:
+    """Return whether exactly one of the two hosts has failed, and note since when it has been down.
+
+    If both are down, or one only briefly, the cause may be an outage of the control plane (see `late_heartbeats`).
+    """
+    agents = [api.agent_of(host or "") for host in (get_source_host(run), get_destination_host(run))]
+    down = [agent for agent in agents if agent is None or not agent.up]
+    if len(down) != 1:
+        if _ONE_HOST_DOWN_NOTE in run.notes:
+            run.note(_ONE_HOST_DOWN_NOTE, None)
+        return False
+    if down[0] is None or down[0].alive:  # deleted or forced down
+        return True
+    epoch, since = run.notes.get(_ONE_HOST_DOWN_NOTE, (0, 0.0))
+    if epoch != run.epoch:  # the time without a conductor does not count
+        run.note(_ONE_HOST_DOWN_NOTE, [run.epoch, since := run.elapsed])
+    return bool(run.elapsed - since >= late_heartbeats.GRACE_S)
 
 
 def _build_migrate_request(api: ApiContext, run: MoveRun, ticket: CommandId) -> live.Migrate:

@@ -14,6 +14,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import migration_setup
 from kilonova.core import json
 from kilonova.core.pci.requests import to_json
+from kilonova.core.scheduling.errors import NoValidHost
 from kilonova.core.scheduling.group_policy import HostRefused
 from kilonova.core.scheduling.port_resources import get_allocated, with_allocation
 from kilonova.core.scheduling.request_spec import FlavorSpec
@@ -27,7 +28,7 @@ from kilonova.workflows.engine.step import NOTHING, TRIES, Alternates, Done, Out
 from kilonova.workflows.moves import allocations
 from kilonova.workflows.moves.state import MoveRun, MoveState, MoveStep, get_selection, get_source, update_migration
 from kilonova.workflows.moves.sync_services import set_group_hosts, sync_if_fenced
-from kilonova.workflows.steps import guest_spec
+from kilonova.workflows.steps import guest_spec, late_heartbeats
 from kilonova.workflows.steps.guest_spec import get_server
 from kilonova.workflows.steps.preempt import wait_for_all_others
 from kilonova.workflows.steps.request_guard import require_response
@@ -61,7 +62,7 @@ def settle(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     return Done(MoveState(source, guest_spec.get_stored_disks(api, run), attached, group))
 
 
-def schedule(api: ApiContext, run: MoveRun) -> Done[MoveState]:
+def schedule(api: ApiContext, run: MoveRun) -> Outcome[MoveState]:
     """Transfer the server's allocations to the migration, and claim a destination host. Raises NoValidHost."""
     server, source = get_server(api, run), get_source(run)
     spec = migration_setup.build_request_spec(api, server, run.database, run.params)
@@ -71,6 +72,10 @@ def schedule(api: ApiContext, run: MoveRun) -> Done[MoveState]:
         set_group_hosts(api, run.state.group, server.uuid, source.host)
     try:
         response = api.bus.call(select_destinations, SelectDestinations(spec, (server.uuid,)), ctx=run.ctx)
+    except NoValidHost as error:
+        if (wait := late_heartbeats.wait_for_hosts(run, error)) is None:
+            raise
+        return wait
     except ConsumerConflict as error:
         raise DuplicateClaim(reason=error.text) from error
     return Done(MoveState(selections=response.selections[0], interfaces=spec.requested_networks))

@@ -1,0 +1,145 @@
+"""Workflows wait for the first heartbeats after an outage of the control plane."""
+
+from __future__ import annotations
+
+import pytest
+
+from kilonova.compute import move_batches, services
+from kilonova.core import clock, states
+from kilonova.core.context import Context
+from kilonova.db import cell_schema
+from kilonova.db.queries.hosts import COMPUTE, assign_to_offline_agent
+from kilonova.virt.simulated.settings import MigrationLink
+from tests.workflows.cloud import Cloud
+from tests.workflows.invariants import assert_stable, get_live_servers
+from tests.workflows.live_migration_scenarios import HOST, migrate_live, on_host, set_enabled
+from tests.workflows.live_migration_settings import ENDLESS, OTHER, status
+from tests.workflows.move_requests import migrate
+from tests.workflows.scenarios import boot, request_action
+
+OUTAGE = 3600
+ADMIN = Context(user_id="admin", project_id="admin", is_admin=True, overwrite=False)
+
+
+def run_for(cloud: Cloud, seconds: int) -> None:
+    """Run the cloud in steps of one second."""
+    for _ in range(seconds):
+        cloud.work()
+        cloud.clock.sleep(1)
+        cloud.process.conductor.engine.renew()
+        cloud.process.timers.fire()
+
+
+def silence(cloud: Cloud, *hosts: str) -> None:
+    """Give hosts another agent, whose last heartbeat was before the outage."""
+    assign_to_offline_agent(cloud.files["cell1"], "silent", hosts, clock.after(-OUTAGE))
+    cloud.process.directory.clear_cache()
+
+
+def end_silence(cloud: Cloud) -> None:
+    with cloud.files["cell1"].write() as connection:
+        connection.execute(cell_schema.services.update().values(agent="agent-1"))
+    cloud.process.directory.clear_cache()
+
+
+def restart_without_agent(cloud: Cloud) -> None:
+    cloud.stop_agent()
+    cloud.kill(whole=True)
+    cloud.clock.sleep(OUTAGE)
+
+
+def start_migration(cloud: Cloud) -> str:
+    (server,) = on_host(cloud)
+    cloud.driver._migrations._link = ENDLESS
+    migrate_live(cloud, server, OTHER)
+    cloud.run(until=lambda: status(cloud, server) == "running")
+    return server
+
+
+@pytest.mark.parametrize("late", [HOST, OTHER])
+def test_a_live_migration_continues_if_one_heartbeat_arrives_after_the_other(cloud: Cloud, late: str) -> None:
+    server = start_migration(cloud)
+    for _ in range(4):  # the workflow checks the hosts every 30 seconds, and must not add the periods up
+        silence(cloud, late)
+        run_for(cloud, 20)
+        end_silence(cloud)
+        run_for(cloud, 20)
+        assert status(cloud, server) == "running"
+    cloud.driver._migrations._link = MigrationLink()
+    cloud.run()
+    assert (status(cloud, server), assert_stable(cloud)[server].host) == ("completed", OTHER)
+
+
+def test_the_time_in_which_both_hosts_were_down_does_not_count(cloud: Cloud) -> None:
+    server = start_migration(cloud)
+    silence(cloud, HOST, OTHER)
+    run_for(cloud, 65)
+    end_silence(cloud)
+    silence(cloud, OTHER)
+    run_for(cloud, 28)
+    end_silence(cloud)
+    run_for(cloud, 40)
+    assert status(cloud, server) == "running"
+
+
+def test_a_live_migration_is_aborted_if_the_destination_stays_down(cloud: Cloud) -> None:
+    server = start_migration(cloud)
+    silence(cloud, OTHER)
+    cloud.run()
+    found = get_live_servers(cloud)[server][1]
+    assert (status(cloud, server), found.host, found.vm_state) == ("cancelled", HOST, states.ACTIVE)
+
+
+def test_a_server_that_was_accepted_before_an_outage_is_built(cloud: Cloud) -> None:
+    (server,) = boot(cloud)
+    restart_without_agent(cloud)
+    run_for(cloud, 10)
+    cloud.start_agent()
+    cloud.run()
+    assert assert_stable(cloud)[server].vm_state == states.ACTIVE
+
+
+def test_a_migration_that_was_accepted_before_an_outage_finds_a_host(cloud: Cloud) -> None:
+    (server,) = on_host(cloud)
+    migrate(cloud, server)
+    restart_without_agent(cloud)
+    run_for(cloud, 10)
+    cloud.start_agent()
+    cloud.run()
+    assert assert_stable(cloud)[server].vm_state == states.RESIZED
+
+
+def test_a_drain_that_was_accepted_before_an_outage_moves_running_and_stopped_servers(cloud: Cloud) -> None:
+    _, stopped = on_host(cloud, 2, networks="none")
+    request_action(cloud, stopped, "os-stop")
+    cloud.run()
+    set_enabled(cloud, enabled=False)
+    move_batches.start(cloud.api, ADMIN, HOST, "drain", parallel=2)
+    restart_without_agent(cloud)
+    run_for(cloud, 10)
+    cloud.start_agent()
+    cloud.run()
+    assert [member.status for member in move_batches.get_latest(cloud.api, HOST).servers] == ["moved", "moved"]
+
+
+def test_a_delayed_server_fails_if_the_hosts_stay_down(cloud: Cloud) -> None:
+    (server,) = boot(cloud)
+    restart_without_agent(cloud)
+    run_for(cloud, 35)
+    assert get_live_servers(cloud)[server][1].vm_state == states.ERROR
+
+
+def test_a_new_server_fails_at_once_if_the_hosts_are_down(cloud: Cloud) -> None:
+    restart_without_agent(cloud)
+    (server,) = boot(cloud)
+    cloud.work()
+    assert get_live_servers(cloud)[server][1].vm_state == states.ERROR
+
+
+def test_a_delayed_server_does_not_wait_for_hosts_that_are_forced_down(cloud: Cloud) -> None:
+    for host in cloud.process.agent.hosts:
+        services.set_forced_down(cloud.api, *services.get_by_host(cloud.api, host, COMPUTE), forced_down=True)
+    (server,) = boot(cloud)
+    restart_without_agent(cloud)
+    cloud.work()
+    assert get_live_servers(cloud)[server][1].vm_state == states.ERROR
