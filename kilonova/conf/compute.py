@@ -22,4 +22,15 @@ OPTS = (
         default=False,
         help="Pack guests onto host NUMA cells that are already in use before using free cells.",
     ),
+    cfg.StrOpt(
+        "provider_config_location",
+        default="/etc/nova/provider_config/",
+        help="Directory of YAML files that add custom traits and inventories to this host's resource providers.",
+    ),
+    cfg.IntOpt(
+        "max_disk_devices_to_attach",
+        default=-1,
+        min=-1,
+        help="Maximum number of disks per server, local disks and volumes together; -1 is unlimited, 0 is invalid.",
+    ),
 )

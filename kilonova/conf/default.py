@@ -86,6 +86,18 @@ OPTS = (
         help="Whether a resize may choose the server's current host, which then needs room for both flavors. The API"
         " reads it.",
     ),
+    cfg.BoolOpt(
+        "force_config_drive",
+        default=False,
+        help="Give every new server a config drive, even if neither its request nor its image asks for one.",
+    ),
+    cfg.IntOpt(
+        "shutdown_timeout",
+        default=60,
+        min=0,
+        help="Seconds that a guest has to shut down before it is powered off; 0 powers it off at once. The image"
+        " property os_shutdown_timeout takes precedence.",
+    ),
     cfg.IntOpt(
         "reclaim_instance_interval",
         default=0,
@@ -145,6 +157,11 @@ OPTS = (
         "reserved_huge_pages",
         item_type=types.Dict(),
         help="Huge pages reserved for the host, as node:number,size:KiB,count:pages.",
+    ),
+    cfg.StrOpt(
+        "vcpu_pin_set",
+        help="Host CPUs for both pinned and unpinned guests, such as 4-12,^8. Deprecated: use [compute] cpu_shared_set"
+        " and cpu_dedicated_set. It cannot be combined with the latter.",
     ),
     cfg.IntOpt("reserved_host_cpus", default=0, min=0, help="Number of CPUs reserved for the host."),
     cfg.FloatOpt(
