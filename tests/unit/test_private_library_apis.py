@@ -35,6 +35,7 @@ PARTS = {
     "oslo_context.context": ("_request_store",),
     "uvicorn.protocols.http.httptools_impl": ("HttpToolsProtocol", "RequestResponseCycle"),
     "uvicorn.protocols.websockets.websockets_sansio_impl": ("WebSocketsSansIOProtocol",),
+    "re._parser": ("parse", "MAXREPEAT"),
     "sys": ("_current_frames",),
 }
 USERS = {
@@ -42,6 +43,7 @@ USERS = {
     "oslo_context.context": "kilonova/core/context.py and kilonova/http/middleware.py",
     "uvicorn.protocols.http.httptools_impl": "kilonova/http/server/connections.py",
     "uvicorn.protocols.websockets.websockets_sansio_impl": "kilonova/http/server/server.py",
+    "re._parser": "kilonova/core/regex.py",
     "sys": "kilonova/core/stack_dump.py",
 }
 BOUNDED = ("keystonemiddleware", "oslo.context", "oslo.messaging", "oslo.policy", "PyMySQL", "SQLAlchemy", "uvicorn")

@@ -18,10 +18,10 @@ from kilonova.compute.servers.tags import MAX_TAGS
 from kilonova.core import clock, states
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
-from kilonova.core.regex import is_regex, sql_regexp
+from kilonova.core.regex import compile_matcher
 from kilonova.core.server import Server
 from kilonova.db.queries import build_requests, flavors, server_lists, servers
-from kilonova.db.queries.server_filters import ServerFilter
+from kilonova.db.queries.server_filters import ServerFilter, matches_value
 from kilonova.db.queries.server_lists import Order
 
 
@@ -195,7 +195,7 @@ def _list_build_requests(
 def _matches(server: Server, tags: Sequence[str], server_filter: ServerFilter) -> bool:
     if any(getattr(server, name) not in values for name, values in server_filter.exact.items()):
         return False
-    if any(not sql_regexp(text, str(getattr(server, name) or "")) for name, text in server_filter.regex.items()):
+    if any(not matches_value(text, name, getattr(server, name)) for name, text in server_filter.regex.items()):
         return False
     if server_filter.deleted or server_filter.locked:
         return False
@@ -231,8 +231,7 @@ def _parse_order(ctx: Context, query: ListRequest) -> Order:
 def _validate_regex(name: str, text: str) -> str:
     if not text:
         raise FilterInvalid(name=name, why="it is empty.")
-    if not is_regex(text):
-        raise FilterInvalid(name=name, why=f"{text!r} is no regular expression.")
+    compile_matcher(text)  # raises PatternRefused
     return text
 
 

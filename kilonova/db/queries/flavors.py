@@ -8,7 +8,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from kilonova.core import clock
+from kilonova.core import clock, regex
 from kilonova.core.scheduling.request_spec import FlavorSpec
 from kilonova.db.api_schema import flavor_extra_specs, flavor_projects, flavors
 from kilonova.sql.connection import Connection
@@ -118,8 +118,7 @@ def list_page(database: Database, filters: FlavorFilter, limit: int, marker: Fla
         conditions.append(_F.memory_mb >= filters.min_ram)
     if filters.min_disk is not None:
         conditions.append(_F.root_gb >= filters.min_disk)
-    if filters.name is not None:
-        conditions.append(_F.name.regexp_match(filters.name))
+    matches = None if filters.name is None else regex.compile_matcher(filters.name)
     column = flavors.c[filters.sort]
     statement = sa.select(flavors).where(*conditions)
     statement = statement.order_by(column.desc() if filters.descending else column.asc(), _F.id)
@@ -128,7 +127,7 @@ def list_page(database: Database, filters: FlavorFilter, limit: int, marker: Fla
         if marker is not None:
             at = next((index for index, row in enumerate(rows) if row.id == marker.id), len(rows))
             rows = rows[at + 1 :]
-        rows = rows[:limit]
+        rows = [row for row in rows if matches is None or matches(row.name)][:limit]
         specs = _read_extra_specs(connection, [row.id for row in rows])
         return [from_row(row, specs.get(row.id, {})) for row in rows]
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import product
+from math import prod
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
@@ -67,20 +69,33 @@ _VALUES: Final[dict[str, Sequence[Any]]] = {
     "progress": range(101),
 }  # fmt: skip
 """Columns with few possible values. Patterns are matched against these in Python, and become IN conditions."""
+_MAX_SPELLINGS: Final = 256
+"""An exact text with at most this many spellings in upper and lower case is looked up in an index."""
 
 
-def to_terms(filters: ServerFilter) -> Terms:
+def matches_value(pattern: str, name: str, value: Any) -> bool:
+    """Return whether the value of a server's column matches a pattern, as it does in the databases."""
+    if isinstance(value, datetime):
+        value = value.isoformat(" ", "seconds")
+    elif isinstance(value, bool):
+        if name == "config_drive" and regex.sql_regexp(pattern, "True" if value else ""):  # as Nova stores it
+            return True
+        value = int(value)
+    return value is not None and regex.sql_regexp(pattern, str(value))
+
+
+def to_terms(filters: ServerFilter, dialect: str) -> Terms:
     """Convert a server list's filters, except `deleted`, to filter conditions (`Term`) paired with their values."""
-    return dict(_iter_terms(filters))
+    return dict(_iter_terms(filters, dialect))
 
 
-def _iter_terms(filters: ServerFilter) -> Iterator[tuple[Term, tuple[Any, ...]]]:
+def _iter_terms(filters: ServerFilter, dialect: str) -> Iterator[tuple[Term, tuple[Any, ...]]]:
     for name, values in filters.exact.items():
         yield _build_value_term(name, values)
     for name, pattern in filters.regex.items():
-        yield _build_regex_term(name, pattern)
+        yield _build_regex_term(name, pattern, dialect)
     for version, pattern in filters.addresses.items():
-        yield _build_address_term(version, pattern)
+        yield _build_address_term(version, pattern, dialect)
     if filters.deleted is False and not filters.soft_deleted:
         yield Term("is_not", "vm_state"), (states.SOFT_DELETED,)
     if filters.changed_since is not None:
@@ -104,25 +119,39 @@ def _build_value_term(name: str, values: Sequence[Any]) -> tuple[Term, tuple[Any
     return (Term("is", name), (values[0],)) if len(values) == 1 else (Term("among", name), (list(values),))
 
 
-def _build_regex_term(name: str, pattern: str) -> tuple[Term, tuple[Any, ...]]:
+def _build_regex_term(name: str, pattern: str, dialect: str) -> tuple[Term, tuple[Any, ...]]:
     if name in _VALUES:
-        return _build_value_term(name, [value for value in _VALUES[name] if regex.sql_regexp(pattern, str(int(value)))])
+        return _build_value_term(name, [value for value in _VALUES[name] if matches_value(pattern, name, value)])
     plain = regex.parse_literal(pattern)
-    if plain is not None and plain.at_start and plain.at_end and isinstance(_I[name].type, sa.String):
-        return Term("is", name), (plain.text,)
-    if plain is not None and not (plain.at_start or plain.at_end):
-        return Term("contains", name), (plain.text,)
-    return Term("matches", name), (pattern,)
+    if plain is not None:
+        cases = [regex.list_cases(char) for char in plain.text]
+        spellings = prod(map(len, cases))
+        if plain.at_start and plain.at_end and isinstance(_I[name].type, sa.String) and spellings <= _MAX_SPELLINGS:
+            return _build_value_term(name, ["".join(chars) for chars in product(*cases)])
+        if spellings == 1 and not (plain.at_start or plain.at_end):
+            return Term("contains", name), (plain.text,)
+        if dialect == "sqlite" and plain.text.isascii():  # its LIKE ignores the case of ASCII, and is fast
+            escaped = "".join(f"/{char}" if char in "/%_" else char for char in plain.text)
+            return Term("like", name), ("%" * (not plain.at_start) + escaped + "%" * (not plain.at_end),)
+    kind, translated = _translate(pattern, dialect)
+    return Term(kind, name), (translated,)
 
 
-def _build_address_term(version: int, pattern: str) -> tuple[Term, tuple[Any, ...]]:
+def _translate(pattern: str, dialect: str) -> tuple[str, str]:
+    """Return the kind of term for a pattern, and its value. `server_search` evaluates the kind `complex`."""
+    translated = pattern if dialect == "sqlite" else regex.translate_for_server(pattern, dialect)
+    return ("complex", pattern) if translated is None else ("matches", translated)
+
+
+def _build_address_term(version: int, pattern: str, dialect: str) -> tuple[Term, tuple[Any, ...]]:
     """Build the term for an IP address filter.
 
     Digits and dots match literally. A complete IPv4 address also matches addresses that contain it as a substring.
     """
     plain, on = regex.parse_literal(pattern, literal="."), str(version)
     if plain is None or plain.at_start != plain.at_end:
-        return Term("address_matches", on), (version, pattern)
+        kind, translated = _translate(pattern, dialect)
+        return Term(f"address_{kind}", on), (version, translated)
     text = plain.text.lower()
     if plain.at_start:
         return Term("address_is", on), (version, [text])
@@ -204,14 +233,25 @@ def _build_column_condition(term: Term, column: Any, dialect: str) -> Any:
             return column.is_not(None)
         case "unset":
             return column.is_(None)
-    # Text columns are not cast, because in MariaDB a cast loses the column's collation.
-    text = column if isinstance(column.type, sa.String) else sa.cast(column, sa.String)
-    return _build_text_search(text, _bind(term, 0, sa.String()), term.kind, dialect)
+        case "listed":
+            listed = _bind(term, 0, sa.String())
+            return column == sa.any_(sa.cast(listed, sa.ARRAY(sa.BigInteger)))
+    return _build_text_search(to_text(column), _bind(term, 0, sa.String()), term.kind, dialect)
+
+
+def to_text(column: Any) -> Any:
+    """Return the SQL expression for a column as the text that patterns are matched against. Times have no fraction."""
+    if isinstance(column.type, sa.String):
+        return column  # in MariaDB, a cast would lose the column's collation
+    text = sa.cast(column, sa.String)
+    return sa.func.substr(text, 1, 19, type_=sa.String) if isinstance(column.type, sa.DateTime) else text
 
 
 def _build_text_search(text: Any, pattern: Any, kind: str, dialect: str) -> Any:
     if kind.endswith("matches"):
         return text.regexp_match(pattern)
+    if kind == "like":
+        return text.like(pattern, escape="/")
     place = sa.func.strpos if dialect == "postgresql" else sa.func.instr
     return place(text, pattern) > 0
 

@@ -71,7 +71,7 @@ def list_page(
     with database.read() as connection:
         lists = [
             _read_page(connection, terms, deleted, order, limit, marker)
-            for deleted, terms in _split_by_deleted(filters)
+            for deleted, terms in _split_by_deleted(filters, database.dialect)
         ]
     return lists[0] if len(lists) == 1 else order.sorted(server for servers in lists for server in servers)[:limit]
 
@@ -79,9 +79,9 @@ def list_page(
 _SOFT_DELETED: Final = Term("is", "vm_state"), (states.SOFT_DELETED,)
 
 
-def _split_by_deleted(filters: ServerFilter) -> Iterator[tuple[bool, Terms]]:
+def _split_by_deleted(filters: ServerFilter, dialect: str) -> Iterator[tuple[bool, Terms]]:
     """Split a filter into separate queries for deleted and non-deleted servers. Yields (deleted, terms)."""
-    terms = server_filters.to_terms(filters)
+    terms = server_filters.to_terms(filters, dialect)
     if filters.deleted is not False:
         yield True, terms
     if not filters.deleted:

@@ -14,8 +14,9 @@ from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 
+from kilonova.core import regex
 from kilonova.core.errors import Invalid
-from kilonova.db.cell_schema import instances
+from kilonova.db.cell_schema import instance_addresses, instances
 from kilonova.db.cell_schema.server_indexes import INDEXED, INDEXED_FOR_DELETED
 from kilonova.db.queries.server_filters import (
     Term,
@@ -25,6 +26,7 @@ from kilonova.db.queries.server_filters import (
     build_time_condition,
     get_unindexed_columns,
     to_parameters,
+    to_text,
 )
 from kilonova.sql.connection import Connection
 
@@ -38,7 +40,7 @@ MATCHED_IDS: Final = Term("among", "id")
 _I = instances.c
 _LOW_CARDINALITY: Final = ("vm_state", "project_id")
 """Columns whose values many servers share, the most common last."""
-_PATTERNS: Final = frozenset(("contains", "matches", "address_contains", "address_matches"))
+_PATTERNS: Final = frozenset(("contains", "like", "matches", "address_contains", "address_matches"))
 _INDEXED: Final = {False: frozenset(INDEXED), True: frozenset(INDEXED_FOR_DELETED)}
 
 
@@ -69,6 +71,8 @@ def choose_plan(
     In these conditions, a pattern may be replaced by the ids of the servers that match it. by_time: the list is sorted
     by creation time. Raises SearchTooWide if a pattern would have to be tested against too many servers.
     """
+    if any(term.kind.endswith("complex") for term in conditions):
+        return _match_in_python(connection, conditions, deleted)
     options = tuple(term for term in conditions if _has_index(term, deleted))
     ranges = [term for term in options if by_time and term.kind in ("is", "unset")]
     patterns = [term for term in conditions if term.kind in _PATTERNS]
@@ -87,6 +91,24 @@ def choose_plan(
             rest = {other: values for other, values in conditions.items() if other != term}
             return ScanPlan(MATCHED_IDS, few=True), rest | {MATCHED_IDS: (matched_ids,)}
     return ScanPlan(min(ranges, key=_rank_by_frequency) if ranges else None), conditions
+
+
+def _match_in_python(connection: Connection, conditions: Terms, deleted: bool) -> tuple[ScanPlan, Terms]:
+    """Replace the patterns that a database server cannot evaluate by the ids of the servers that match them."""
+    dialect = connection.dialect.name
+    patterns = {term: values[-1] for term, values in conditions.items() if term.kind.endswith("complex")}
+    rest = {term: values for term, values in conditions.items() if term not in patterns}
+    matches = []
+    for term, pattern in patterns.items():
+        statement = _select_texts(term, tuple(rest), deleted, dialect)
+        rows = connection.execute(statement, to_parameters(rest) | {"most": MAX_SEARCHED + 1}).all()
+        if len(rows) > MAX_SEARCHED:
+            raise SearchTooWide(most=MAX_SEARCHED)
+        matches.append({server_id for server_id, text in rows if regex.sql_regexp(pattern, text)})
+    ids = sorted(set.intersection(*matches))
+    if dialect == "postgresql" and len(ids) > MAX_SORTED:  # a statement has at most 65,535 parameters
+        return ScanPlan(), rest | {Term("listed", "id"): ("{" + ",".join(map(str, ids)) + "}",)}
+    return ScanPlan(MATCHED_IDS, few=True), rest | {MATCHED_IDS: (ids,)}
 
 
 def _has_index(term: Term, deleted: bool) -> bool:
@@ -150,6 +172,19 @@ def _select_count(query: sa.Select[Any]) -> sa.Select[Any]:
 @lru_cache(256)
 def _select_counts(terms: tuple[Term, ...], deleted: bool, dialect: str) -> sa.Select[Any]:
     return sa.select(*[_select_count(select_ids(term, deleted, dialect)).scalar_subquery() for term in terms])
+
+
+@lru_cache(64)
+def _select_texts(term: Term, conditions: tuple[Term, ...], deleted: bool, dialect: str) -> sa.Select[Any]:
+    """Build a SELECT of (id, text to match against the term's pattern) for the servers that meet the conditions."""
+    where = [build_condition(other, _I.__getitem__, dialect) for other in conditions]
+    if term.on in _I:
+        query = sa.select(_I.id, to_text(_I[term.on]))
+    else:
+        addresses = instance_addresses.alias().c  # the conditions may have a subquery of this table
+        query = sa.select(_I.id, addresses.address).where(addresses.instance_uuid == _I.uuid)
+        where.append(addresses.version == int(term.on))
+    return query.where(build_deleted_condition(deleted), *where).limit(sa.bindparam("most", type_=sa.Integer))
 
 
 @lru_cache(16)

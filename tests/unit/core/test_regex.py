@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 
-from kilonova.core.regex import compile_matcher, is_regex, sql_regexp
+from kilonova.core.regex import PatternRefused, compile_matcher, is_regex, sql_regexp
 from kilonova.sql.engine import Database
 
 
@@ -22,7 +22,10 @@ from kilonova.sql.engine import Database
         ("[xy]", "abc", False),
         ("ä", "ä", True),
         ("a|b", "b", True),
-        ("A", "a", False),
+        ("A", "a", True),
+        ("^[[:alpha:]]+[[:digit:]]$", "web1", True),
+        ("[[:digit:]]", "digit:]", False),
+        (r"^\w{1,255}$", "ä" * 255, True),
         ("a{2}", "aa", True),
     ],
 )
@@ -31,27 +34,32 @@ def test_an_expression_is_found_anywhere(pattern: str, text: str, found: bool) -
     assert sql_regexp(pattern, text) is found
 
 
-@pytest.mark.parametrize(
-    "pattern",
-    [
-        "",
-        "(",
-        "*",
-        "[a",
-        "a{2,1}",
-        r"(a)\1",
-        "(?=a)",
-        "((a{1,1000}){1,1000}){1,1000}",
-        "(" * 5000,
-    ],
-)
+@pytest.mark.parametrize("pattern", ["", "(", "*", "[a", "a{2,1}", r"\p{L}", "(?<n>a)", "a{99999999999}", "(" * 5000])
 def test_invalid_expressions(pattern: str) -> None:
     assert not is_regex(pattern)
 
 
-def test_null_and_invalid_expressions_match_nothing() -> None:
-    assert not sql_regexp("a", None)
-    assert not sql_regexp("(", "(")
+@pytest.mark.parametrize(
+    ("pattern", "why"),
+    [
+        ("^(?!x)a", "look-around is not supported"),
+        ("(?<=a)b", "look-around is not supported"),
+        (r"(a)\1", "back references are not supported"),
+        ("a++", "possessive quantifiers are not supported"),
+        ("((a{1,1000}){1,1000}){1,1000}", "repeats too much"),
+        ("a" * 2001, "too long"),
+        (r"\ud800", "surrogate"),
+    ],
+    ids=lambda value: value[:20],
+)
+def test_a_valid_expression_that_cannot_be_searched_for_is_refused_with_the_reason(pattern: str, why: str) -> None:
+    assert is_regex(pattern)
+    with pytest.raises(PatternRefused, match=why):
+        compile_matcher(pattern)
+
+
+def test_null_matches_nothing() -> None:
+    assert not sql_regexp("a*", None)
 
 
 @pytest.mark.parametrize("pattern", ["(a+)+$", "^(a|a)*$", "(.*)*(.*)*(.*)*b", "^(([a-z])+.)+[A-Z]$"])

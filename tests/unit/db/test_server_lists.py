@@ -101,7 +101,7 @@ def matches(row: Server, tags: set[str], wanted: ServerFilter) -> bool:
         wanted.deleted in (None, row.deleted) or (wanted.soft_deleted and row.vm_state == "soft-delete"),
         wanted.deleted is not False or wanted.soft_deleted or row.vm_state != "soft-delete",
         all(getattr(row, name) in values for name, values in wanted.exact.items()),
-        all(re.search(pattern, texts[name]) for name, pattern in wanted.regex.items()),
+        all(re.search(pattern, texts[name], re.IGNORECASE) for name, pattern in wanted.regex.items()),
         all(
             not row.deleted and any(version == one and re.search(pattern, text) for one, text in fixed)
             for version, pattern in wanted.addresses.items()

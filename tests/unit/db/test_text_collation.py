@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from datetime import datetime
+
 import msgspec
 
 from kilonova.core import clock
@@ -50,15 +53,42 @@ def test_tags_that_are_like_each_other_are_different_tags(cell: Database) -> Non
         assert names(cell, ServerFilter(not_tags=[name])) == ([] if name == "a" else ["s"])
 
 
-def test_an_expression_holds_in_its_own_case_only(api: Database, cell: Database) -> None:
+def test_an_expression_ignores_case(api: Database, cell: Database) -> None:
     add(cell, server("web-1"), server("WEB-2"), server("9"))
-    assert names(cell, ServerFilter(regex={"display_name": "^web"})) == ["web-1"]
+    assert sorted(names(cell, ServerFilter(regex={"display_name": "^web"}))) == ["WEB-2", "web-1"]
     assert sorted(names(cell, ServerFilter(regex={"display_name": "[12]$"}))) == ["WEB-2", "web-1"]
     assert names(cell, ServerFilter(regex={"vcpus": "^1$", "display_name": "9"})) == ["9"]
     with api.write() as connection:
         for name in ("small", "SMALL"):
             flavors.insert(connection, {"name": name, "flavorid": name, "memory_mb": 1, "vcpus": 1, "root_gb": 1})
-    assert [row.name for row in flavors.list_page(api, flavors.FlavorFilter(name="^s"), 10, None)] == ["small"]
+    found = flavors.list_page(api, flavors.FlavorFilter(name="^s"), 10, None)
+    assert sorted(row.name for row in found) == ["SMALL", "small"]
+
+
+TEXTS = (
+    "Rep.node-10", "rep node 2", "WEB_1", "web%1", "a" * 255, "a" * 40 + "!", "Ärger", "тест-٣", "😀x", "two\nlines",
+    "a|b", "[x]\\/", "a-very-long-name-of-a-server",
+)  # fmt: skip
+PATTERNS = (
+    "rep.node", "(?i)rep", "(?-i:rep)", "^web_1$", "B_1", "b%", "^A-VERY-long-name-of-a-server$", "äRGER", "^[а-я]+-",
+    "ТЕСТ", r"-\d$", r"^\w+$", r"[\W]x", r"\bnode\b", r"\Brg", r"node\s\d", "a{300}", "^a{255}$", "a{,2}!", "^.x",
+    "^(a+)+b|!", "a.*a.*a.*a.*a.*!", "two.lines", "(?s)two.lines", "(?m)^lines", r"\Aweb.1\Z", "^[^A-Z]", "(?P<n>eb)",
+    "(?x) w e b", "web|rep", r"a\|b", r"[\]\\]/", r"\x41\u0072?!", "e.*?1$", "^(rep|web|)[._]", "x{", r"[^\x00-z]",
+)  # fmt: skip
+
+
+def test_an_expression_finds_on_every_database_what_python_finds(cell: Database) -> None:
+    add(cell, *map(server, TEXTS))
+    backtracking = {"^(a+)+b|!": "!", "a.*a.*a.*a.*a.*!": "a!"}  # equivalents that Python matches quickly
+    for pattern in PATTERNS:
+        expected = [text for text in TEXTS if re.search(backtracking.get(pattern, pattern), text, re.IGNORECASE)]
+        assert sorted(names(cell, ServerFilter(regex={"display_name": pattern}))) == sorted(expected), pattern
+
+
+def test_times_and_config_drives_are_matched_as_nova_stores_them(cell: Database) -> None:
+    add(cell, server("a", launched_at=datetime(2026, 1, 2, 3, 4, 5, 600), config_drive=True), server("b"))
+    for wanted in ({"launched_at": "^2026-01-02 03:04:05$"}, {"launched_at": r":\d5$"}, {"config_drive": "true"}):
+        assert names(cell, ServerFilter(regex=wanted)) == ["a"], wanted
 
 
 def test_servers_without_a_value_come_first_ascending_and_last_descending_also_over_pages(cell: Database) -> None:
