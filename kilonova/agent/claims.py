@@ -60,7 +60,7 @@ class Claims:
     """Thread-safe claims of pinned CPUs, huge pages and PCI devices on an agent's hosts."""
 
     def __init__(self, driver: Driver, settings: AgentSettings) -> None:
-        self._driver, self._settings = driver, settings
+        self._driver, self.settings = driver, settings
         self._inventory = need(driver, Inventory)
         self.memory = MemoryClaims(driver, settings)
         self._lock = threading.Lock()
@@ -129,7 +129,7 @@ class Claims:
         others = list(dict.fromkeys((*existing.values(), *pending)))
         offered_hardware = self._get_hardware(host)
         ratios = Limits(**limits) if limits else None
-        pack = self._settings.packing_host_numa_cells_allocation_strategy
+        pack = self.settings.packing_host_numa_cells_allocation_strategy
         available = self._compute_free_hardware(offered_hardware, others)
         cards = to_addresses(self._inventory.identity(host).uuid, providers, available.pools) if providers else None
         fitted = fit(available, request, ratios, providers=cards, pack=pack)
@@ -145,7 +145,7 @@ class Claims:
         offered_hardware = self._hardware_cache.get(kind)
         if offered_hardware is None:
             offered_hardware = _Hardware(
-                hardware.build_topology(state, self._settings), hardware.list_assignable_devices(state, self._settings)
+                hardware.build_topology(state, self.settings), hardware.list_assignable_devices(state, self.settings)
             )
             self._hardware_cache[kind] = offered_hardware
         return offered_hardware
@@ -154,7 +154,7 @@ class Claims:
         topology = offered_hardware.topology
         if topology is not None:
             topology = add_all_usage(topology, (load_guest(row.numa_topology) for row in held if row.numa_topology))
-        providers = self._settings.report_in_placement
+        providers = self.settings.report_in_placement
         return FreeHardware(
             topology, pci.build_pools(offered_hardware.devices, _list_used_addresses(held), providers=providers)
         )
@@ -168,7 +168,7 @@ class Claims:
         self, devices: Sequence[AssignableDevice], fitted: Fitted, others: Sequence[DedicatedResources]
     ) -> tuple[str, ...]:
         """Choose the addresses of free devices from the selected PCI pools, lowest first."""
-        families, providers = pci.find_families(devices), self._settings.report_in_placement
+        families, providers = pci.find_families(devices), self.settings.report_in_placement
         chosen: list[str] = []
         for picks in fitted.devices:
             for kind, count in picks:

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from kilonova.agent.consoles import get_proxy_urls
 from kilonova.bus.live_migration import Steering
+from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 from kilonova.core.pci.devices import DeviceSpec, parse_specs
 
@@ -51,14 +52,19 @@ class AgentSettings:
     live_migration_completion_timeout: int = option("libvirt.live_migration_completion_timeout")
     live_migration_timeout_action: Steering = option("libvirt.live_migration_timeout_action")
     live_migration_permit_post_copy: bool = option("libvirt.live_migration_permit_post_copy")
+    force_config_drive: bool = option("DEFAULT.force_config_drive")
+    shutdown_timeout: int = option("DEFAULT.shutdown_timeout")
+    max_disk_devices_to_attach: int = option("compute.max_disk_devices_to_attach")
     report_only: bool = option("reconcilers.report_only")
 
     @classmethod
     def from_conf(cls, conf: Any) -> AgentSettings:
-        """Read the settings from the configuration. Raises DeviceSpecInvalid.
+        """Read the settings from the configuration. Raises ConfigError or DeviceSpecInvalid.
 
         An allocation ratio of 0 means unset, as in Nova.
         """
+        if conf.compute.max_disk_devices_to_attach == 0:
+            raise ConfigError("[compute] max_disk_devices_to_attach must not be 0: set -1 for no limit.")
         ratios = {name: getattr(conf, name) or None for name in _RATIOS}
         devices, proxies = parse_specs(conf.pci.device_spec), get_proxy_urls(conf)
         return read_settings(cls, conf, device_spec=devices, console_proxies=proxies, **ratios)

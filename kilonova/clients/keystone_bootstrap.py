@@ -155,12 +155,12 @@ class KeystoneBootstrap:
             yield BootstrapResult("user", service.name, "made")
         elif password and not self._has_password(user["id"], password):
             what = f"setting the password of {service.name}"
-            self._send("PATCH", f"/users/{user['id']}", {"user": {"password": password}}, what=what)
+            self._send("PATCH", f"/users/{quote_segment(user['id'])}", {"user": {"password": password}}, what=what)
             yield BootstrapResult("user", service.name, "changed")
         else:
             yield BootstrapResult("user", service.name, "there")
         for role in service.roles:
-            path = f"/projects/{project}/users/{user['id']}/roles/{roles[role]}"
+            path = f"/projects/{quote_segment(project)}/users/{quote_segment(user['id'])}/roles/{roles[role]}"
             given = self._send("HEAD", path, what=f"looking for the role {role}", missing=True) is not None
             if not given:
                 self._send("PUT", path, what=f"giving the role {role} to {service.name}")

@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol, Self
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
 from kilonova.core import context, json
 from kilonova.core.errors import Conflict, Forbidden, Invalid, KilonovaError, NotFound, OverQuota, TryAgain, Unavailable
+from kilonova.core.escaping import to_header_value, to_url_segment
 
 Doc = dict[str, Any]
 Body = bytes | Iterable[bytes] | None
@@ -204,7 +205,7 @@ class RestClient:
         if ctx is not None:
             headers["X-OpenStack-Request-ID"] = ctx.global_request_id or ctx.request_id
         if extra:
-            headers.update(extra)
+            headers.update({name: to_header_value(value) for name, value in extra.items()})
         return headers
 
     def request(
@@ -357,7 +358,7 @@ def quote_segment(value: object) -> str:
     text = str(value)
     if text.strip(".") in ("", "detail"):
         raise NotFound
-    return quote(text, safe="")
+    return to_url_segment(text)
 
 
 def format_query(pairs: Mapping[str, Any]) -> str:

@@ -18,6 +18,7 @@ from typing import NamedTuple, NoReturn
 from kilonova import __version__
 from kilonova.core import stack_dump
 from kilonova.core.errors import KilonovaError
+from kilonova.core.escaping import to_printable
 
 
 class CommandGroup(NamedTuple):
@@ -101,7 +102,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         return int(module.run(parsed))
     except KilonovaError as error:
-        print(f"kilonova: {error.text}", file=sys.stderr)
+        print(f"kilonova: {to_printable(error.text, keep_lines=True)}", file=sys.stderr)
         return 1
     except BrokenPipeError:  # standard output was closed, for example by `head`
         sys.stderr.close()

@@ -73,7 +73,10 @@ def get_log_before(api: ApiContext, text: str | None = None) -> UsageAuditLog:
     Raises AuditTimeInvalid.
     """
     moment = clock.utcnow() if text is None else _parse_time(text)
-    start, end = api.settings.usage_audit_period.get_last_completed(moment)
+    try:
+        start, end = api.settings.usage_audit_period.get_last_completed(moment)
+    except OverflowError:  # the period would start before the year 1
+        raise AuditTimeInvalid(value=text) from None
     hosts: list[str] = []
     records: list[UsageAudit] = []
     for _, in_cell in read_each(

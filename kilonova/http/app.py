@@ -9,6 +9,7 @@ from typing import Any, Generic
 
 from kilonova.core import json
 from kilonova.core.errors import KilonovaError, NotFound
+from kilonova.core.escaping import to_header_value
 from kilonova.http import faults
 from kilonova.http.error_format import REASONS, ErrorFormat, format_unauthorized
 from kilonova.http.operation import (
@@ -82,7 +83,7 @@ class App:
     def __call__(self, environ: dict[str, Any], start_response: StartResponse) -> Iterable[bytes]:
         request: AnyRequest = Request(self, environ, environ.get("kilonova.context"))
         status, headers, body = self._respond(request)
-        headers = [*headers, *request.version_headers]
+        headers = [*((name, to_header_value(value)) for name, value in headers), *request.version_headers]
         if isinstance(body, bytes):
             headers.append(("Content-Length", str(len(body))))
             body = (body,) if environ["REQUEST_METHOD"] != "HEAD" else ()

@@ -6,10 +6,10 @@ import io
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
-from urllib.parse import quote
 
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.escaping import to_url_path
 from kilonova.http.client_address import IN_PROCESS
 from kilonova.http.masking import mask_url
 from kilonova.http.middleware import WsgiApp
@@ -98,5 +98,5 @@ def with_observers(app: WsgiApp, *observers: Callable[[Exchange], None]) -> Wsgi
 
 
 def _get_masked_path(environ: Mapping[str, Any]) -> str:
-    path, query = quote(environ.get("PATH_INFO", ""), "/:", "latin-1", "replace"), environ.get("QUERY_STRING")
+    path, query = to_url_path(environ.get("PATH_INFO", "")), environ.get("QUERY_STRING")
     return mask_url(f"{path}?{query}" if query else path)

@@ -13,13 +13,13 @@ import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, Protocol
-from urllib.parse import quote
 
 from oslo_context import context as oslo
 
 from kilonova.conf.settings import option, read_settings
 from kilonova.core import clock, ids, log
 from kilonova.core.context import Context
+from kilonova.core.escaping import to_url_path
 from kilonova.core.metrics import NO_OPERATION, OFF, Meters
 from kilonova.http import database_unavailable
 from kilonova.http.auth import Authenticator, set_anonymous_context
@@ -95,7 +95,7 @@ def build_pipeline(
             _is_proxied, chain, _create_lazy_layer("http_proxy_to_wsgi", "HTTPProxyToWSGI", chain, settings.conf)
         )
     if settings.cors:
-        chain = _apply_if(_has_origin, chain, _create_lazy_layer("cors", "CORS", chain, settings.conf))
+        chain = _apply_if(_has_origin, chain, _create_lazy_layer("cors", "CORS", _join_vary(chain), settings.conf))
     return chain
 
 
@@ -105,6 +105,20 @@ def _is_proxied(environ: dict[str, Any]) -> bool:
 
 def _has_origin(environ: dict[str, Any]) -> bool:
     return "HTTP_ORIGIN" in environ
+
+
+def _join_vary(app: WsgiApp) -> WsgiApp:
+    """Wrap an application so that it sends one Vary header. The CORS layer keeps only the last of several."""
+
+    def call(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
+        def start(status: str, headers: list[tuple[str, str]], *exc_info: Any) -> Any:
+            vary = ",".join(value for name, value in headers if name.lower() == "vary")
+            others = [header for header in headers if header[0].lower() != "vary"]
+            return start_response(status, [*others, ("Vary", vary)] if vary else others, *exc_info)
+
+        return app(environ, start)
+
+    return call
 
 
 def _apply_if(test: Callable[[dict[str, Any]], bool], bypass: WsgiApp, layered: WsgiApp) -> WsgiApp:
@@ -323,5 +337,5 @@ def _get_raw_uri(environ: dict[str, Any]) -> str:
     if uri:
         return str(uri)
     query = environ.get("QUERY_STRING")
-    path = quote(environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", ""), encoding="latin-1")
+    path = to_url_path(environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", ""))
     return f"{path}?{query}" if query else path

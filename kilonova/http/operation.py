@@ -12,6 +12,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 from kilonova.core.context import Context
 from kilonova.core.errors import KilonovaError
+from kilonova.core.escaping import to_url_path
 from kilonova.http.error_format import ErrorFormat
 from kilonova.http.fields import Query, Type
 from kilonova.http.links import get_link_base
@@ -286,13 +287,18 @@ class Request(Generic[Api, Target_co]):
     def base_url(self) -> str:
         """The application's URL for links, `scheme://host/prefix`, without a trailing slash."""
         if not self._base_url:
-            self._base_url = get_link_base(self.environ) + str(self.environ.get("SCRIPT_NAME", ""))
+            self._base_url = get_link_base(self.environ) + to_url_path(self.environ.get("SCRIPT_NAME", ""))
         return self._base_url
 
     @property
     def path_info(self) -> str:
         """The path below `base_url`."""
         return str(self.environ.get("PATH_INFO", ""))
+
+    @property
+    def url(self) -> str:
+        """The request's URL without its query."""
+        return self.base_url + to_url_path(self.path_info)
 
     @property
     def collection_url(self) -> str:

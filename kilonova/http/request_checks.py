@@ -38,6 +38,12 @@ class NullInQuery(Invalid):
     code, message = "null_in_query", "The query parameter {name!r} may not hold a null character."
 
 
+class NullInBody(Invalid):
+    """A string in the body holds a null character, which PostgreSQL can neither store nor search for."""
+
+    code, message = "null_in_body", "Invalid input for field/attribute {name}. It may not hold a null character."
+
+
 class QueryEncodingInvalid(Invalid):
     """A query parameter holds bytes that are not UTF-8."""
 
@@ -174,6 +180,8 @@ def read_body(request: AnyRequest) -> None:
         request.body = body.read(None if document is NO_DOCUMENT else document)
     elif document is not NO_DOCUMENT:
         request.body = document
+    if b"\\u0000" in request.environ.get(BODY, b""):
+        _refuse_null_characters(request.op.action or "body", document)
 
 
 def require_content_type(request: AnyRequest) -> None:
@@ -262,6 +270,19 @@ def _check_media_type(request: AnyRequest) -> None:
 def _find_parameter_with(char: str, query: str) -> str:
     """Return the name of the first query parameter that contains the character."""
     return next((name for name, value in parse_qsl(query, keep_blank_values=True) if char in name + value), "")
+
+
+def _refuse_null_characters(name: str, value: Any) -> None:
+    """Raise NullInBody if a key or string in the value holds a null character. name: that of the value's field."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            _refuse_null_characters(name, key)
+            _refuse_null_characters(key, item)
+    elif isinstance(value, list):
+        for item in value:
+            _refuse_null_characters(name, item)
+    elif isinstance(value, str) and "\0" in value:
+        raise NullInBody(name=name)
 
 
 _MAX_DEPTH: Final = 50

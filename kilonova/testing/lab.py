@@ -10,12 +10,13 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 from urllib.error import HTTPError
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 from urllib.request import ProxyHandler, Request, build_opener
 
 from kilonova.cmd.cloud import env
 from kilonova.cmd.support import client_files
 from kilonova.core import clock
+from kilonova.core.escaping import to_url_segment
 
 if TYPE_CHECKING:
     from openstack.connection import Connection
@@ -66,7 +67,7 @@ class Lab:
 
     def remove_fault(self, fault: int) -> None:
         """Remove an injected fault by its id."""
-        self.call("DELETE", f"/faults/{fault}")
+        self.call("DELETE", f"/faults/{to_url_segment(fault)}")
 
     def reset(self) -> None:
         """Reset the cloud to the state of its first start."""
@@ -78,7 +79,7 @@ class Lab:
 
     def restore(self, name: str) -> None:
         """Restore the cloud's state from a snapshot."""
-        self.call("POST", f"/snapshots/{quote(name, safe='')}/restore")
+        self.call("POST", f"/snapshots/{to_url_segment(name)}/restore")
 
     @contextmanager
     def new_cloud(self, **options: Any) -> Iterator[Lab]:

@@ -9,6 +9,7 @@ from kilonova.api.compute.request_types import ServerOp, ServerRequest
 from kilonova.api.compute.server_metadata import find_server
 from kilonova.api.compute.server_view import build_links
 from kilonova.compute.servers import tags
+from kilonova.core.escaping import to_url_segment
 from kilonova.http.fields import TAGS, Field, Null, Obj, wrap
 from kilonova.http.operation import Op, Response
 from kilonova.http.response_types import TEXTS
@@ -42,7 +43,7 @@ def update(req: ServerRequest) -> Response:
     if not tags.add_tag(req.api, req.ctx, req.target, req.path["id"]):
         return Response(status=204)
     server_url = build_links(req, "servers", req.target.server.uuid)[0]["href"]
-    return Response(status=201, headers=(("Location", f"{server_url}/tags/{req.path['id']}"),))
+    return Response(status=201, headers=(("Location", f"{server_url}/tags/{to_url_segment(req.path['id'])}"),))
 
 
 def delete(req: ServerRequest) -> None:

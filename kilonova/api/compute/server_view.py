@@ -14,6 +14,7 @@ from kilonova.api.compute.request_types import ComputeRequest
 from kilonova.compute.servers.details import ExpectedAttrs, ServerDetail
 from kilonova.compute.servers.fault_text import redact
 from kilonova.core import clock, states
+from kilonova.core.escaping import to_url_segment
 from kilonova.core.image_properties import KNOWN_PROPERTIES
 from kilonova.core.server import Server
 from kilonova.http.fields import AnyOf, Arr, Enum, Field, Map
@@ -38,6 +39,7 @@ def build_links(req: ComputeRequest, collection: str, identifier: str) -> list[d
     """Return the self and bookmark links of a resource."""
     root = req.base_url.rpartition("/")[0]
     project = f"/{req.project_in_url}" if req.project_in_url else ""
+    identifier = to_url_segment(identifier)
     return [
         {"rel": "self", "href": f"{req.collection_url}/{collection}/{identifier}"},
         {"rel": "bookmark", "href": f"{root}{project}/{collection}/{identifier}"},

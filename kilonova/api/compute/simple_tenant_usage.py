@@ -9,6 +9,7 @@ from kilonova.compute import tenant_usage
 from kilonova.compute.api_context import ApiContext
 from kilonova.compute.tenant_usage import ServerUsage
 from kilonova.core import clock
+from kilonova.core.escaping import to_url_segment
 from kilonova.http import paging
 from kilonova.http.fields import AnyOf, Arr, Field, Obj, Param, Query
 from kilonova.http.operation import Op, Request
@@ -76,7 +77,7 @@ def _get_page(req: ComputeRequest, project: str | None) -> tuple[list[ServerUsag
     size = paging.get_page_size(req, req.api.settings.max_limit)
     period = tenant_usage.parse_period(req.query.get("start"), req.query.get("end"))
     server_usages = tenant_usage.list_server_usages(req.api, period, project, req.query.get("marker"), size)
-    path = "os-simple-tenant-usage" + (f"/{project}" if project is not None else "")
+    path = "os-simple-tenant-usage" + (f"/{to_url_segment(project)}" if project is not None else "")
     link = paging.build_next_link(
         req, path, len(server_usages), size, server_usages[-1].server.uuid if server_usages else ""
     )

@@ -9,11 +9,12 @@ import argparse
 import json
 import shlex
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
 from kilonova.cmd.support import api_clients, server_names
 from kilonova.core import ids
 from kilonova.core.errors import KilonovaError, NotFound
+from kilonova.core.escaping import to_url_segment
 
 
 class DecisionNotFound(NotFound):
@@ -40,7 +41,7 @@ def run(arguments: argparse.Namespace) -> int:
 
     reference = _resolve_reference(arguments)
     try:
-        decision = _fetch_decision(arguments, f"/decisions/{quote(reference, safe='')}")
+        decision = _fetch_decision(arguments, f"/decisions/{to_url_segment(reference)}")
     except RemoteNotFound as error:
         raise DecisionNotFound(reference=arguments.reference) from error
     if arguments.format == "json":

@@ -11,6 +11,7 @@ from typing import Any, Final
 from kilonova.cmd.support import api_clients, server_names
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
+from kilonova.core.escaping import to_printable_document
 
 _WIDTH: Final = 79
 _AXIS_WIDTH: Final = 22  # columns
@@ -51,6 +52,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _format_timeline(timeline: dict[str, Any]) -> Iterator[str]:
+    timeline = to_printable_document(timeline)
     yield from _wrap(f"Server {timeline['name']} ({timeline['server']}) is {timeline['status']}.", 0)
     for action in timeline["actions"]:
         started = action["started_at"][:19].replace("T", " ")

@@ -14,6 +14,7 @@ import msgspec
 from kilonova.cmd.support import api_clients, credentials, lab_api, state_dir
 from kilonova.cmd.support.api_clients import FileUnusable
 from kilonova.cmd.support.subcommands import Subcommands
+from kilonova.core.escaping import to_printable
 from kilonova.core.humanize import format_count
 from kilonova.lab.calls.recording import Recording
 from kilonova.lab.calls.recording_diff import build_steps, diff
@@ -80,7 +81,7 @@ def _write(path: Path, text: str) -> None:
 
 def _diff(arguments: argparse.Namespace) -> int:
     lines = list(diff(_read(arguments.old), _read(arguments.new)))
-    print(*lines or ["No difference."], sep="\n")
+    print(*map(to_printable, lines or ["No difference."]), sep="\n")
     return 1 if lines else 0
 
 
@@ -94,7 +95,7 @@ def _replay(arguments: argparse.Namespace) -> int:
     steps = build_steps(recording.calls)
     for step in steps:
         if lines := replay.run(step):
-            print(f"The cloud answers differently to {step}", *lines, sep="\n    ")
+            print(*map(to_printable, (f"The cloud answers differently to {step}", *lines)), sep="\n    ")
             print("The replay stopped here. What it has created is still there.")
             return 1
     print(f"No difference in {format_count(len(steps), 'call')}, not counting logins and polling.")

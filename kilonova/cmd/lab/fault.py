@@ -8,6 +8,7 @@ from typing import Final
 
 from kilonova.cmd.support import api_clients, lab_api, table_output
 from kilonova.cmd.support.subcommands import Subcommands
+from kilonova.core.escaping import to_url_segment
 from kilonova.lab.faults.kinds import KINDS, FaultKind
 
 _TYPES: Final = {"string": str, "integer": int, "number": float}
@@ -75,7 +76,7 @@ def _list(arguments: argparse.Namespace) -> None:
 
 
 def _remove(arguments: argparse.Namespace) -> None:
-    lab_api.call(arguments, "DELETE", f"/faults/{arguments.id}")
+    lab_api.call(arguments, "DELETE", f"/faults/{to_url_segment(arguments.id)}")
     print(f"Removed fault {arguments.id}.")
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import argparse
 from typing import Any
-from urllib.parse import quote
 
 from kilonova.cmd.support import api_clients, lab_api, table_output
 from kilonova.cmd.support.subcommands import Subcommands
+from kilonova.core.escaping import to_url_segment
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -59,7 +59,7 @@ def _delete(arguments: argparse.Namespace) -> None:
 
 
 def _build_path(arguments: argparse.Namespace) -> str:
-    return f"/snapshots/{quote(arguments.name, safe='')}"
+    return f"/snapshots/{to_url_segment(arguments.name)}"
 
 
 def _get_size_mib(snapshot: dict[str, Any]) -> float:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kilonova.cmd.support import config_options
+from kilonova.core.escaping import to_printable
 
 if TYPE_CHECKING:
     from kilonova.operate.doctor.report import Finding, Report
@@ -98,6 +99,9 @@ def _run_checks(report: Report, arguments: argparse.Namespace) -> None:
 
 
 def _print_finding(finding: Finding) -> None:
-    print(f"{finding.result.name.lower():<8} {finding.check}: {finding.details}", flush=True)
+    print(
+        f"{finding.result.name.lower():<8} {finding.check}: {to_printable(finding.details, keep_lines=True)}",
+        flush=True,
+    )
     if finding.fix:
         print(f"{'':<8} Fix: {finding.fix}", flush=True)

@@ -12,11 +12,11 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import quote
 
 from kilonova.cmd.support import api_clients, table_output
 from kilonova.core import clock
 from kilonova.core.errors import Conflict, Invalid, NotFound
+from kilonova.core.escaping import to_url_segment
 
 if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
@@ -57,7 +57,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Start, control or show the host's drain or restore, and print the status of each server."""
     call = partial(_call, api_clients.create_scheduler_client(arguments))
-    path = f"/hosts/{quote(arguments.host, safe='')}"
+    path = f"/hosts/{to_url_segment(arguments.host)}"
     if arguments.plan:
         return _show_plan(call("GET", f"{path}/drain-plan")["servers"], arguments.format)
     method, body = _build_request(arguments)

@@ -10,10 +10,10 @@ import argparse
 import json
 import sys
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
 
 from kilonova.cmd.support import api_clients, table_output
 from kilonova.core.errors import Invalid, KilonovaError
+from kilonova.core.escaping import to_printable_document, to_url_segment
 
 if TYPE_CHECKING:
     from kilonova.clients.rest import RestClient
@@ -66,7 +66,8 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.format == "json":
         print(json.dumps(result, indent=2))
     else:
-        print(*_format_result(result, dry_run=arguments.dry_run, apply_all=arguments.apply_all), sep="\n")
+        lines = _format_result(to_printable_document(result), dry_run=arguments.dry_run, apply_all=arguments.apply_all)
+        print(*lines, sep="\n")
     unapplied = result["left"] if arguments.apply else arguments.apply_all and any(map(_is_too_new, result["left"]))
     return 1 if unapplied and not arguments.dry_run else 0
 
@@ -84,7 +85,7 @@ def _reconcile(client: RestClient, name: str, **body: Any) -> dict[str, Any]:
     from kilonova.clients.rest import RemoteConflict, RemoteNotFound
 
     try:
-        result = api_clients.call(client, "POST", f"/reconcilers/{quote(name, safe='')}", {"reconcile": body})
+        result = api_clients.call(client, "POST", f"/reconcilers/{to_url_segment(name)}", {"reconcile": body})
     except (RemoteNotFound, RemoteConflict) as error:  # drop the scheduler's name: its API only relays the error
         raise type(error)(error.details["reason"]) from error
     return dict(result["reconciled"])

@@ -12,6 +12,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from kilonova.core.escaping import to_printable, to_printable_document
 from kilonova.core.humanize import format_count, format_list
 
 Doc = dict[str, Any]
@@ -21,7 +22,7 @@ MAX_RANKED_HOSTS: Final = 5
 
 def print_paragraph(text: str) -> None:
     """Print a text, wrapped to the terminal's width."""
-    _create_console().print(Text(text))
+    _create_console().print(Text(to_printable(text)))
 
 
 def print_decision(doc: Doc, *, stages: bool, note: str = "") -> None:
@@ -30,7 +31,7 @@ def print_decision(doc: Doc, *, stages: bool, note: str = "") -> None:
     stages: print all stages.
     note: an extra line after the summary.
     """
-    console = _create_console()
+    console, doc, note = _create_console(), to_printable_document(doc), to_printable(note)
     console.print(Text(doc["answer"], "bold" if doc["outcome"] == "placed" else "bold red"))
     if note:
         console.print(Text(note, "yellow"))
@@ -44,7 +45,7 @@ def print_decision(doc: Doc, *, stages: bool, note: str = "") -> None:
 
 def print_capacity(doc: Doc) -> None:
     """Print how many more servers fit."""
-    console = _create_console()
+    console, doc = _create_console(), to_printable_document(doc)
     limits = ", ".join(f"{row['name']} on {format_count(row['hosts'], 'host')}" for row in doc["limits"])
     console.print(Text(doc.get("answer") or f"{doc['fits']} more fit.", "bold"))
     if not doc["fits"]:
@@ -64,7 +65,7 @@ def print_capacity(doc: Doc) -> None:
 def print_comparison(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
     """Print a table that compares two runs of `kilonova replay`; print nothing if it has no rows."""
     if rows:
-        _create_console().print(_build_table(head, rows))
+        _create_console().print(_build_table(head, to_printable_document(rows)))
 
 
 def _create_console() -> Console:
@@ -134,7 +135,7 @@ def _render_request_filters(stage: Doc) -> Iterator[RenderableType]:
 
 
 def _render_query(stage: Doc) -> Iterator[RenderableType]:
-    yield Text(unquote_plus(stage["query"].replace("&", "  ")) or "not sent")
+    yield Text(to_printable(unquote_plus(stage["query"].replace("&", "  "))) or "not sent")
 
 
 def _render_candidates(stage: Doc) -> Iterator[RenderableType]:

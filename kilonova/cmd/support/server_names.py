@@ -28,6 +28,7 @@ def find_id(arguments: argparse.Namespace, name: str) -> str | None:
         servers = api_clients.call(compute, "GET", f"{path}&all_tenants=1")["servers"]
     except api_clients.AdminRequired:
         servers = api_clients.call(compute, "GET", path)["servers"]
+    servers = [server for server in servers if server["name"] == name]  # the filter ignores case
     if len(servers) > 1:
         raise ServerNameAmbiguous(name=name, uuids=format_list([server["id"] for server in servers]))
     return str(servers[0]["id"]) if servers else None

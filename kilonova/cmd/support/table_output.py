@@ -10,6 +10,8 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from kilonova.core.escaping import to_printable
+
 
 def add_format_option(parser: argparse.ArgumentParser) -> None:
     """Add the option --format."""
@@ -25,7 +27,7 @@ def show(columns: Sequence[str], rows: Iterable[Sequence[Any]], form: str = "tab
         keys = [column.lower().replace(" ", "_") for column in columns]
         print(json.dumps([dict(zip(keys, row, strict=True)) for row in rows], indent=2))
         return
-    texts = [["" if value is None else str(value) for value in row] for row in rows]
+    texts = [["" if value is None else to_printable(str(value)) for value in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(columns, *texts, strict=True)]
     rule = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
     print(rule, _format_row(columns, widths), rule, *(_format_row(row, widths) for row in texts), rule, sep="\n")

@@ -114,10 +114,9 @@ def list_page(database: Database, filters: FlavorFilter, limit: int, marker: Fla
         conditions.append(public)
     if filters.disabled is not None:
         conditions.append(_F.disabled == (sa.true() if filters.disabled else sa.false()))
-    if filters.min_ram is not None:
-        conditions.append(_F.memory_mb >= filters.min_ram)
-    if filters.min_disk is not None:
-        conditions.append(_F.root_gb >= filters.min_disk)
+    for size, least in ((_F.memory_mb, filters.min_ram), (_F.root_gb, filters.min_disk)):
+        if least is not None:  # PostgreSQL refuses to compare with a number beyond the column's 32 bits
+            conditions.append(size >= max(least, 0) if least < 2**31 else sa.false())
     matches = None if filters.name is None else regex.compile_matcher(filters.name)
     column = flavors.c[filters.sort]
     statement = sa.select(flavors).where(*conditions)

@@ -10,6 +10,7 @@ import sqlalchemy as sa
 
 from kilonova.core import ids
 from kilonova.core.errors import NotFound
+from kilonova.core.escaping import to_url_segment
 from kilonova.embedded.database_access import Row, Rows
 from kilonova.embedded.identity.model import Op, Request
 from kilonova.embedded.list_queries import Conditions, Term, condition, match_columns
@@ -82,7 +83,7 @@ def render_page(req: Request, resource: Resource, documents: list[Row], page: Pa
 
 def render_list(req: Request, plural: str, objects: list[Any]) -> Row:
     """Return a Keystone list response body: the objects under the key `plural`, and the `links`."""
-    here, query = f"{req.base_url}{req.path_info}", req.environ.get("QUERY_STRING")
+    here, query = req.url, req.environ.get("QUERY_STRING")
     return {plural: objects, "links": {"next": None, "self": f"{here}?{query}" if query else here, "previous": None}}
 
 
@@ -116,7 +117,7 @@ def declare(
     """
 
     def build_links(row: Row, req: Request) -> Row:
-        return {"self": f"{req.base_url}/v3/{name}s/{row['id']}"}
+        return {"self": f"{req.base_url}/v3/{name}s/{to_url_segment(row['id'])}"}
 
     all_attributes = (Attribute("id"), *attributes, Attribute("links", column="", get=links or build_links))
     return Resource(

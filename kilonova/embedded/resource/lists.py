@@ -56,4 +56,4 @@ def render_page(req: AnyRequest, resource: Resource, documents: list[Row], page:
 def _build_next_links(req: AnyRequest, marker: str) -> list[dict[str, str]]:
     pairs = parse_qsl(req.environ.get("QUERY_STRING", ""), keep_blank_values=True)
     query = [pair for pair in pairs if pair[0] not in ("marker", "offset")]
-    return [{"rel": "next", "href": f"{req.base_url}{req.path_info}?{urlencode([*query, ('marker', marker)])}"}]
+    return [{"rel": "next", "href": f"{req.url}?{urlencode([*query, ('marker', marker)])}"}]

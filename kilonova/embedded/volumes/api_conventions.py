@@ -13,6 +13,7 @@ import sqlalchemy as sa
 from kilonova.clients.images import Images as ImageService
 from kilonova.core import clock
 from kilonova.core.context import Context
+from kilonova.core.escaping import to_url_segment
 from kilonova.embedded.database_access import Row
 from kilonova.embedded.external_events import Event, Notifier
 from kilonova.embedded.list_queries import EVERYTHING, Conditions, Term, condition, match_columns
@@ -189,7 +190,7 @@ def build_links_getter(kind: str) -> Getter:
     """Return a getter for a resource's `self` and `bookmark` links; `kind` is its collection in the URL."""
 
     def get(row: Row, req: Request) -> list[dict[str, str]]:
-        path = f"{row['project_id']}/{kind}/{row['id']}"
+        path = f"{to_url_segment(row['project_id'])}/{kind}/{row['id']}"
         addresses = {"self": f"{req.base_url}/v3/{path}", "bookmark": f"{req.base_url}/{path}"}
         return [{"rel": rel, "href": address} for rel, address in addresses.items()]
 

@@ -197,6 +197,17 @@ def test_cross_origin_pages_are_answered_only_where_configured(echo: Echo) -> No
     assert "access-control-allow-origin" not in call(plain, HTTP_ORIGIN="https://horizon.test")[1]
 
 
+def test_a_cross_origin_response_varies_by_all_headers() -> None:
+    def versioned(environ: dict[str, Any], start_response: Any) -> list[bytes]:
+        start_response("200 OK", [("Vary", "OpenStack-API-Version"), ("Vary", "X-OpenStack-Nova-API-Version")])
+        return []
+
+    conf = load(overrides={"cors.allowed_origin": ["https://horizon.test"]}, warn=False)
+    app = build_pipeline(versioned, service="compute", settings=load_settings(conf))
+    vary = call(app, HTTP_ORIGIN="https://horizon.test")[1]["vary"]
+    assert vary == "OpenStack-API-Version,X-OpenStack-Nova-API-Version,Origin"
+
+
 @pytest.mark.parametrize(("enabled", "scheme"), [(True, "https"), (False, "http")])
 def test_proxy_headers_are_believed_only_where_configured(echo: Echo, enabled: bool, scheme: str) -> None:
     conf = load(overrides={"oslo_middleware.enable_proxy_headers_parsing": enabled}, warn=False)

@@ -1,0 +1,146 @@
+"""Sends values that databases treat differently in every field, path variable and filter of every operation.
+
+PostgreSQL and MariaDB refuse values that SQLite stores. If no such value reaches them, all three give the same answers.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import quote
+
+import pytest
+
+from kilonova.http.validate import Validator
+from kilonova.http.versions import at, parse
+from tests.databases import KINDS, CloudDatabases, DatabasePool
+from tests.http.bad_input.existing_resources import ExistingResources
+from tests.http.bad_input.list_requests import send_request
+from tests.http.bad_input.request_bodies import FieldPath, build_minimal_value, iter_field_paths, with_value
+from tests.http.bad_input.services import TARGETS, Case, Target
+from tests.scenario.running_cloud import RunningCloud, start_cloud
+
+pytestmark = [pytest.mark.full, pytest.mark.parametrize("target", TARGETS, ids=lambda target: target.name)]
+
+NUMBERS = (2**31 - 1, 2**31, -(2**31) - 1, 2**63 - 1, 2**63, 1e308)
+TIMES = ("0001-01-01T00:00:00", "0001-01-01T00:00:00+23:59", "9999-12-31T23:59:59.999999", "9999-12-31T23:59:59-23:59")
+TEXTS = ("a\0b", "😀", "😀" * 255, "x" * 37, "x" * 65, "x" * 256, "x" * 1025, "x" * 4097, "😀" * 20_000, "[" * 20_000)
+IN_BODIES = (*NUMBERS, *map(str, NUMBERS), *TIMES, *TEXTS, *({text: "x"} for text in TEXTS[:6]), {"x": TEXTS[-2]})
+IN_URLS = (
+    *map(str, NUMBERS), "9" * 5000, "²", *map(quote, TIMES), "0001-01-01%2000:00:00", "9999-12-31%2023:59:59", "a%00b",
+    "%ED%A0%80", "%FF", "%0D%0A%1B", quote("😀"), "x" * 300, "a%7B300%7D", f"gt:{2**63}", f"lt:{quote(TIMES[1])}",
+)  # fmt: skip
+
+
+@pytest.fixture(scope="module", params=KINDS)
+def cloud_databases(request: pytest.FixtureRequest, shared: DatabasePool) -> CloudDatabases:
+    return shared.cloud_databases(str(request.param))
+
+
+@pytest.fixture(scope="module")
+def cloud(tmp_path_factory: pytest.TempPathFactory, cloud_databases: CloudDatabases) -> Iterator[RunningCloud]:
+    with start_cloud(tmp_path_factory.mktemp("extreme") / "state", cloud_databases, hosts=4) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def resources(cloud: RunningCloud) -> ExistingResources:
+    return ExistingResources(cloud.admin)
+
+
+class Sender:
+    """A sender of requests that collects those that failed, or that only the database refused."""
+
+    def __init__(self, resources: ExistingResources, log: pytest.LogCaptureFixture) -> None:
+        self.resources, self.log = resources, log
+        self.faults: dict[str, str] = {}
+
+    def send(self, case: Case, path: str, body: Any, where: object, value: Any) -> tuple[int, Any]:
+        self.log.clear()
+        sent = {case.op.action: body} if case.op.action else body
+        data = None if sent is None else json.dumps(sent, ensure_ascii=False).encode()
+        status, document, headers = send_request(
+            self.resources.admin, case.target, case.op.method, path, data, version=case.version
+        )
+        errors = [record for record in self.log.records if record.exc_info]
+        fault = str(errors[0].exc_info[1])[:120] if errors else ""
+        if not all(text.isascii() and text.isprintable() for text in headers.values()):
+            fault = f"headers {headers}"
+        if (status >= 500 and status != 501) or (status < 400 and value in ("a\0b", {"a\0b": "x"})):
+            fault = f"{status} {fault or document}"[:200]
+        if fault:
+            self.faults.setdefault(f"{case} {where}", f"{str(value)[:22]!r} × {len(str(value))}: {fault}")
+        return status, document
+
+
+@pytest.fixture
+def sender(resources: ExistingResources, caplog: pytest.LogCaptureFixture) -> Sender:
+    caplog.set_level(logging.WARNING)
+    return Sender(resources, caplog)
+
+
+def list_cases(target: Target) -> list[Case]:
+    """Return the service's operations at its oldest and newest microversion."""
+    return [
+        Case(target, op, version)
+        for version in target.versions for op in target.ops()
+        if not op.stream and (version is None or parse(version) in op.range)
+    ]  # fmt: skip
+
+
+def get_schema(case: Case) -> dict[str, Any]:
+    kind = at(case.op.body, case.number)
+    return {} if kind is None else kind.schema(case.number)
+
+
+def iter_valid_bodies(case: Case, resources: ExistingResources) -> Iterator[tuple[FieldPath, Any, Any]]:
+    """Yield (field, value, body) for each extreme value that the schema accepts in a field."""
+    schema = get_schema(case)
+    validator = Validator(schema)
+    for place in dict.fromkeys(iter_field_paths(schema)):
+        for value in IN_BODIES if schema else ():
+            if validator.is_valid(body := with_value(schema, place, value)):
+                yield place, value, resources.complete(case, body, place) if place else body
+
+
+def assert_no_faults(sender: Sender) -> None:
+    assert not sender.faults, "\n".join(f"{request}: {fault}" for request, fault in sender.faults.items())
+
+
+def test_path_variables(target: Target, sender: Sender, resources: ExistingResources) -> None:
+    for case in list_cases(target):
+        schema = get_schema(case)
+        field = next((place for place in iter_field_paths(schema) if place), None)
+        body = resources.complete(case, build_minimal_value(schema), ()) if field else None
+        for position in range(case.op.path.count("{")):
+            for value in IN_URLS:
+                sender.send(case, resources.get_path(case, {position: value}), body, position, value)
+    assert_no_faults(sender)
+
+
+def test_filters(target: Target, sender: Sender, resources: ExistingResources) -> None:
+    for case in list_cases(target):
+        if case.op.query is None or case.op.method != "GET":
+            continue
+        path, names = resources.get_path(case), set(case.op.query.get_params(case.number))
+        if case.op.query.open and "{" not in case.op.path.rpartition("/")[2]:  # any attribute may be a filter
+            document = sender.send(case, path, None, "", "")[1]
+            rows = [rows[0] for rows in document.values() if isinstance(rows, list) and rows] if document else []
+            names |= {"limit", "marker", "offset", *(name for row in rows if isinstance(row, dict) for name in row)}
+        for name in sorted(names):
+            for value in IN_URLS:
+                sender.send(case, f"{path}?{quote(name)}={value}", None, name, value)
+    assert_no_faults(sender)
+
+
+def test_fields(target: Target, sender: Sender, resources: ExistingResources) -> None:
+    for case in list_cases(target):
+        for place, value, body in iter_valid_bodies(case, resources):
+            status, document = sender.send(case, resources.get_path(case), body, place, value)
+            if status == 202 and isinstance(document, dict) and "server" in document and not case.op.action:
+                resources.admin.request("DELETE", f"/servers/{document['server']['id']}")
+            elif status < 300 and target.name == "compute" and case.op.path.endswith("s/{id}/action"):
+                resources.replace_server()
+    assert_no_faults(sender)
