@@ -9,6 +9,7 @@ from kilonova.bus import calls
 from kilonova.bus.calls import CacheImages
 from kilonova.compute.aggregates import Aggregate
 from kilonova.compute.api_context import ApiContext
+from kilonova.compute.images import fetch_existing
 from kilonova.core.context import Context
 from kilonova.core.errors import Invalid, Unavailable
 
@@ -24,11 +25,13 @@ class ImagesRepeated(Invalid):
 def cache(api: ApiContext, ctx: Context, aggregate: Aggregate, images: Sequence[str]) -> None:
     """Ask the hosts of an aggregate to pre-cache images, skipping hosts whose agent is unreachable.
 
-    Raises ImagesRepeated.
+    Raises ImagesRepeated, and ImageUnusable for an unknown image.
     """
     repeated = sorted({image for image in images if images.count(image) > 1})
     if repeated:
         raise ImagesRepeated(images=", ".join(repeated))
+    for image in images:
+        fetch_existing(api, ctx, image)
     by_agent: dict[str, list[str]] = {}
     for host in aggregate.hosts:
         host_agent = api.agent_of(host)

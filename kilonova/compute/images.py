@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from kilonova.clients.images import ImageNotFound
 from kilonova.compute.api_context import ApiContext
+from kilonova.core import image_properties
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
-from kilonova.core.image_properties import get_boot_images
+from kilonova.core.image_properties import ImagePropertyInvalid, get_boot_images
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 
 GIB = 1024**3
@@ -19,6 +21,9 @@ _FIELDS = frozenset((
     "container_format", "checksum", "os_hash_algo", "os_hash_value", "os_hidden", "protected", "tags", "created_at",
     "updated_at", "self", "file", "schema", "direct_url", "locations", "stores",
 ))  # fmt: skip
+_VOLUME_FIELDS = frozenset(
+    ("min_ram", "min_disk", "size", "disk_format", "container_format", "image_id", "image_name", "checksum")
+)
 
 FILTERS = {
     "name": "name", "status": "status", "changes-since": "updated_at", "server": "instance_uuid", "type": "image_type",
@@ -34,7 +39,7 @@ BLOCK_DEVICE_PROPERTIES = frozenset(
 
 
 class ImageUnusable(Invalid):
-    """A new server names an image that does not exist, is hidden from the caller, or is not active."""
+    """A request names an image that does not exist, is hidden from the caller, or is not active."""
 
     code, message = "image_unusable", "Image {image} {why}."
 
@@ -112,15 +117,47 @@ def get_auto_disk_config(record: dict[str, Any]) -> bool | None:
 
 
 def get_for_boot(api: ApiContext, ctx: Context, image_id: str) -> ImageSpec:
-    """Return the image for a new server. Raises ImageUnusable."""
-    try:
-        record = api.images.as_user(ctx).show(image_id)
-    except (ImageNotFound, Forbidden):
-        raise ImageUnusable(image=image_id, why="could not be found") from None
-    if record.get("status") != "active":
-        raise ImageUnusable(image=image_id, why=f"is not active but {record.get('status')}")
+    """Return the image for the root disk of a new or rebuilt server. Raises ImageUnusable and ImagePropertyInvalid."""
+    record = fetch_active(api, ctx, image_id)
+    image_properties.check(record)
     check_boot_images(api, ctx, record)
     return to_spec(record)
+
+
+def fetch_active(api: ApiContext, ctx: Context, image_id: str) -> dict[str, Any]:
+    """Fetch an image whose data is needed. Raises ImageUnusable."""
+    record = fetch_existing(api, ctx, image_id)
+    if record.get("status") != "active":
+        raise ImageUnusable(image=image_id, why=f"is not active but {record.get('status')}")
+    return record
+
+
+def fetch_existing(api: ApiContext, ctx: Context, image_id: str) -> dict[str, Any]:
+    """Fetch an image that a request's body names. Raises ImageUnusable if the caller cannot see it."""
+    try:
+        return fetch_image(api, ctx, image_id)
+    except (ImageNotFound, Forbidden):
+        raise ImageUnusable(image=image_id, why="could not be found") from None
+
+
+def from_volume(volume: Mapping[str, Any]) -> ImageSpec:
+    """Return the image that a volume's `volume_image_metadata` describes. Raises ImagePropertyInvalid."""
+    metadata: dict[str, Any] = volume.get("volume_image_metadata") or {}
+    image_properties.check(metadata)
+    return ImageSpec(
+        min_ram=_parse_minimum(metadata, "min_ram"),
+        min_disk=_parse_minimum(metadata, "min_disk"),
+        disk_format=metadata.get("disk_format"),
+        container_format=metadata.get("container_format"),
+        properties={key: value for key, value in metadata.items() if key not in _VOLUME_FIELDS},
+    )
+
+
+def _parse_minimum(metadata: Mapping[str, Any], name: str) -> int:
+    with suppress(ValueError):
+        if abs(minimum := int(metadata.get(name) or 0)) < 2**31:
+            return minimum
+    raise ImagePropertyInvalid(name=name, value=str(metadata[name])[:255], valid="a 32-bit integer")
 
 
 def check_boot_images(api: ApiContext, ctx: Context, image: dict[str, Any]) -> None:

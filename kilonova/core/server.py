@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from kilonova.core import states
+
+STRICT_HARDWARE: Final = "strict_hardware"
+"""The key of `system_metadata` that is set on new servers: see `Server.strict_hardware`."""
 
 
 class Server(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,6 +84,14 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
     def image_properties(self) -> dict[str, Any]:
         """The image's properties, as copied when the server was created."""
         return {key[6:]: value for key, value in self.system_metadata.items() if key.startswith("image_")}
+
+    @property
+    def strict_hardware(self) -> bool:
+        """Whether every setting of the guest's hardware is either applied or refused.
+
+        Earlier releases ignored some settings. Their servers keep their hardware, and are not checked for these.
+        """
+        return STRICT_HARDWARE in self.system_metadata
 
 
 class ServerExtra(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

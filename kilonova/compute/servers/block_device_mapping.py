@@ -11,14 +11,14 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from kilonova.compute.servers import device_names
-from kilonova.core import ids
+from kilonova.core import ids, json
 from kilonova.core.errors import Invalid
+from kilonova.core.image_properties import DEVICE_TYPES, DISK_BUSES, is_true
 from kilonova.core.scheduling.request_spec import ImageSpec
 from kilonova.core.server import BlockDevice
 
 SWAP: Final = "swap"
 EPHEMERAL: Final = "ephemeral"
-_BUSES: Final = frozenset(("virtio", "ide", "scsi", "usb", "sata", "fdc", "xen", "lxc", "uml", "nvme"))
 
 
 class DeviceInvalid(Invalid):
@@ -94,8 +94,9 @@ def from_v2(entry: dict[str, Any], *, has_image: bool) -> BlockDevice:
     volume_type = entry.get("volume_type")
     if volume_type and (destination == "local" or source == "volume"):
         raise DeviceInvalid(why="volume_type is only for volumes that are created.")
-    if entry.get("disk_bus") and entry["disk_bus"] not in _BUSES:
-        raise DeviceInvalid(why=f"disk bus {entry['disk_bus']!r} is unknown.")
+    for field, valid in (("disk_bus", DISK_BUSES), ("device_type", DEVICE_TYPES)):
+        if entry.get(field) and entry[field] not in valid:
+            raise DeviceInvalid(why=f"{field.replace('_', ' ')} {entry[field]!r} is unknown: use {', '.join(valid)}.")
     return BlockDevice(
         uuid=ids.new_uuid(),
         source_type=source or "blank",
@@ -167,7 +168,7 @@ def get_root_device_name(image: ImageSpec | None) -> str:
 def parse_image_mappings(image: ImageSpec, root: str) -> list[BlockDevice]:
     """Parse the block device mappings in an image's properties. Raises DeviceInvalid."""
     entries = _parse_list_property(image, "block_device_mapping", list[_ImageDevice])
-    if str(_get_property(image, "bdm_v2")).lower() in ("true", "1"):
+    if is_true(_get_property(image, "bdm_v2")):
         mapped = [_from_image(entry) for entry in entries]
     else:
         mapped = [from_legacy(msgspec.structs.asdict(entry), root) for entry in entries]
@@ -198,6 +199,6 @@ def _parse_list_property(image: ImageSpec, name: str, kind: Any) -> Any:
     if not value:
         return []
     try:
-        return msgspec.convert(msgspec.json.decode(value) if isinstance(value, str) else value, kind, strict=False)
-    except msgspec.MsgspecError as error:
+        return msgspec.convert(json.loads(value) if isinstance(value, str) else value, kind, strict=False)
+    except (ValueError, msgspec.MsgspecError) as error:
         raise DeviceInvalid(why=f"the image's property {name} cannot be read: {error}.") from None

@@ -13,7 +13,7 @@ import msgspec
 
 from kilonova.clients.volumes import SnapshotNotFound, VolumeNotFound
 from kilonova.compute.api_context import ApiContext
-from kilonova.compute.images import check_fits, get_for_boot
+from kilonova.compute.images import check_fits, fetch_active, from_volume, get_for_boot
 from kilonova.compute.servers import block_device_mapping, device_names
 from kilonova.compute.servers.block_device_mapping import EPHEMERAL, SWAP, DeviceInvalid
 from kilonova.compute.servers.volume_zones import choose_zone
@@ -55,7 +55,7 @@ def from_request(
     legacy: block_device_mapping.
     modern: block_device_mapping_v2.
     zone: the requested availability zone.
-    Raises DeviceInvalid, VolumeInOtherZone and ImageUnusable.
+    Raises DeviceInvalid, VolumeInOtherZone, ImageUnusable and ImagePropertyInvalid.
     """
     if legacy and modern:
         raise DeviceInvalid(why="block_device_mapping and block_device_mapping_v2 cannot be used together.")
@@ -227,7 +227,7 @@ def _resolve_size(
         elif device.snapshot_id:
             size = size or int(api.volumes.show_snapshot(ctx, device.snapshot_id)["size"])
         elif device.image_id:
-            get_for_boot(api, ctx, device.image_id)
+            fetch_active(api, ctx, device.image_id)
     except SnapshotNotFound:
         raise DeviceInvalid(why=f"snapshot {device.snapshot_id} could not be found.") from None
     if not size:
@@ -245,21 +245,4 @@ def _get_image_from_volume(
         volume = api.volumes.show(ctx, api.volumes.show_snapshot(ctx, root.snapshot_id)["volume_id"])
     else:
         return None
-    metadata: dict[str, Any] = volume.get("volume_image_metadata") or {}
-    image_fields = {
-        "min_ram",
-        "min_disk",
-        "size",
-        "disk_format",
-        "container_format",
-        "image_id",
-        "image_name",
-        "checksum",
-    }
-    return ImageSpec(
-        min_ram=int(metadata.get("min_ram") or 0),
-        min_disk=int(metadata.get("min_disk") or 0),
-        disk_format=metadata.get("disk_format"),
-        container_format=metadata.get("container_format"),
-        properties={key: value for key, value in metadata.items() if key not in image_fields},
-    )
+    return from_volume(volume)

@@ -35,7 +35,7 @@ from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid, OverQuota
 from kilonova.core.pci.requests import to_json
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec, RequestSpec
-from kilonova.core.server import BlockDevice, Server, ServerExtra
+from kilonova.core.server import STRICT_HARDWARE, BlockDevice, Server, ServerExtra
 from kilonova.db.queries import build_requests as request_queries
 from kilonova.db.queries import journal
 from kilonova.db.queries.new_workflow import ActionRecord, NewWorkflow
@@ -170,7 +170,7 @@ def create(api: ApiContext, ctx: Context, request: CreateRequest) -> CreateResul
     _check_root(request, flavor, devices)
     check_limits(api, ctx, request.metadata, request.personality)
     boot_image = devices.image or ImageSpec()
-    pci_requests = flavor_image_validation.check(flavor, boot_image, api.settings.pci_aliases)
+    pci_requests = flavor_image_validation.check(flavor, boot_image, api.settings.pci_aliases, strict=True)
     profile_groups = accelerators.fetch_resource_groups(api, ctx, flavor)
     interfaces = boot_networks.resolve_interfaces(
         api, ctx, request.networks, may_attach_external=request.may_attach_external
@@ -296,7 +296,8 @@ def _build_template(
         config_drive=request.config_drive or properties.get("img_config_drive") == "mandatory",
         auto_disk_config=_get_auto_disk_config(request, properties),
         metadata=request.metadata,
-        system_metadata=images.build_system_metadata(image) | {"boot_roles": ",".join(ctx.roles or ())},
+        system_metadata=images.build_system_metadata(image)
+        | {"boot_roles": ",".join(ctx.roles or ()), STRICT_HARDWARE: "true"},
         flavor=msgspec.to_builtins(flavor),
         security_groups=list(request.security_groups),
         created_at=clock.utcnow(),

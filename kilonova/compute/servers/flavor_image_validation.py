@@ -6,14 +6,13 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from kilonova.core.errors import Invalid
-from kilonova.core.numa.guest_topology import build_guest_topology
+from kilonova.core.image_properties import is_true
+from kilonova.core.numa import cpu_topology
+from kilonova.core.numa.guest_topology import TopologyInvalid, build_guest_topology, parse_number
 from kilonova.core.pci.requests import Alias, PciRequest, from_flavor
 from kilonova.core.scheduling.request_spec import FlavorSpec, ImageSpec
 
-_TRUE: Final = frozenset({"1", "t", "true", "on", "y", "yes"})
-_BOOLEAN_KEYS: Final = (
-    "hw:pmu", "hw:vif_multiqueue_enabled", "hw:virtio_packed_ring", "hw:ephemeral_encryption", "hw:mem_encryption",
-)  # fmt: skip
+_BOOLEAN_KEYS: Final = ("hw:pmu", "hw:virtio_packed_ring", "hw:ephemeral_encryption", "hw:mem_encryption")
 _STRING_KEYS: Final = (
     "hw:ephemeral_encryption_format", "hw:mem_encryption_model", "hw:tpm_version", "hw:tpm_model",
     "hw:maxphysaddr_mode", "hw:sound_model", "hw:usb_model", "hw:redirected_usb_ports", "os:secure_boot",
@@ -26,15 +25,20 @@ class FlavorImageConflict(Invalid):
     code, message = "guest_impossible", "{why}"
 
 
-def check(flavor: FlavorSpec, image: ImageSpec, aliases: Mapping[str, Alias]) -> tuple[PciRequest, ...]:
+def check(
+    flavor: FlavorSpec, image: ImageSpec, aliases: Mapping[str, Alias], *, strict: bool = False
+) -> tuple[PciRequest, ...]:
     """Validate that a flavor and an image are compatible, and return the server's PCI requests.
 
+    strict: also make the checks that not all stored servers pass; see `Server.strict_hardware`.
     Raises FlavorImageConflict, TopologyInvalid, AliasUnknown, AliasRequestInvalid.
     """
     specs, properties = flavor.extra_specs, image.properties
-    build_guest_topology(flavor.vcpus, flavor.memory_mb, specs, properties)
-    for key in _BOOLEAN_KEYS:
-        if _is_set_in_both(specs, properties, key) and _is_true(specs[key]) != _is_true(
+    build_guest_topology(flavor.vcpus, flavor.memory_mb, specs, properties, strict=strict)
+    if strict:
+        cpu_topology.get_constraints(specs, properties)
+    for key in _BOOLEAN_KEYS + (("hw:vif_multiqueue_enabled",) if flavor.vcpus > 1 else ()):
+        if _is_set_in_both(specs, properties, key) and is_true(specs[key]) != is_true(
             properties[_to_property_name(key)]
         ):
             _raise_mismatch(key)
@@ -43,7 +47,7 @@ def check(flavor: FlavorSpec, image: ImageSpec, aliases: Mapping[str, Alias]) ->
             properties[_to_property_name(key)]
         ):
             _raise_mismatch(key)
-    _check_serial_ports(specs, properties)
+    _check_serial_ports(specs, properties, strict=strict)
     _check_tpm(specs, properties)
     _check_encrypted_memory(specs, properties)
     return from_flavor(specs, properties, aliases)
@@ -65,17 +69,19 @@ def _normalize(value: Any) -> str:
     return str(value).strip().lower()
 
 
-def _is_true(value: Any) -> bool:
-    return _normalize(value) in _TRUE
-
-
 def _raise_mismatch(key: str) -> None:
     raise FlavorImageConflict(why=f"The flavor's {key} and the image's {_to_property_name(key)} must be equal.")
 
 
-def _check_serial_ports(specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:
-    limit, requested = specs.get("hw:serial_port_count"), properties.get("hw_serial_port_count")
-    if limit is not None and requested is not None and int(requested) > int(limit):
+def _check_serial_ports(specs: Mapping[str, str], properties: Mapping[str, Any], *, strict: bool) -> None:
+    try:
+        limit = parse_number(specs.get("hw:serial_port_count") or None, "hw:serial_port_count")
+        requested = parse_number(properties.get("hw_serial_port_count"), "hw_serial_port_count")
+    except TopologyInvalid:
+        if strict:
+            raise
+        return
+    if limit and requested and requested > limit:
         raise FlavorImageConflict(
             why=f"The image's hw_serial_port_count {requested} is above the flavor's limit of {limit}."
         )
@@ -88,7 +94,7 @@ def _check_tpm(specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:
 
 
 def _check_encrypted_memory(specs: Mapping[str, str], properties: Mapping[str, Any]) -> None:
-    if not _is_true(_get_setting(specs, properties, "hw:mem_encryption")):
+    if not is_true(_get_setting(specs, properties, "hw:mem_encryption")):
         return
     model = _get_setting(specs, properties, "hw:mem_encryption_model")
     machine = _normalize(properties.get("hw_machine_type") or "q35")
@@ -96,7 +102,7 @@ def _check_encrypted_memory(specs: Mapping[str, str], properties: Mapping[str, A
         (_normalize(properties.get("hw_firmware_type") or "") != "uefi", "hw_firmware_type=uefi"),
         ("q35" not in machine, "a q35 machine in hw_machine_type"),
         (
-            model in ("amd-sev-snp", "intel-tdx") and not _is_true(properties.get("hw_firmware_stateless")),
+            model in ("amd-sev-snp", "intel-tdx") and not is_true(properties.get("hw_firmware_stateless")),
             "hw_firmware_stateless=true",
         ),
         (model == "intel-tdx" and _normalize(properties.get("hw_video_model")) != "none", "hw_video_model=none"),

@@ -10,10 +10,9 @@ from kilonova.compute import hosts
 from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
+from kilonova.core.image_properties import is_true
 from kilonova.core.server import Server
 from kilonova.db.queries import shares
-
-_TRUE: Final = frozenset({"1", "t", "true", "on", "y", "yes"})
 
 
 class FeatureUnsupported(Invalid):
@@ -68,6 +67,6 @@ VTPM: Final = Feature("an emulated TPM", lambda _api, server: get_hw_setting(ser
 ACCELERATOR_PORTS: Final = Feature("ports with accelerators", _has_accelerator_ports)
 ACCELERATORS: Final = Feature("accelerators", _has_accelerators)
 ENCRYPTED_MEMORY: Final = Feature(
-    "encrypted memory", lambda _api, server: str(get_hw_setting(server, "hw:mem_encryption")).strip().lower() in _TRUE
+    "encrypted memory", lambda _api, server: is_true(get_hw_setting(server, "hw:mem_encryption"))
 )
 SHARES: Final = Feature("shares", _has_shares, SharesAttached)

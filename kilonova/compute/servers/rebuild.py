@@ -193,7 +193,7 @@ def _check_image(
     flavor = msgspec.convert(server.flavor, FlavorSpec)
     images.check_use(image, is_bfv=is_bfv, resized=body.get("OS-DCF:diskConfig") == "AUTO")
     images.check_fits(image, flavor, root_gb=_get_root_device(devices).volume_size if is_bfv else flavor.root_gb)
-    flavor_image_validation.check(flavor, image, api.settings.pci_aliases)
+    flavor_image_validation.check(flavor, image, api.settings.pci_aliases, strict=server.strict_hardware)
     if other:
         size = (flavor.vcpus, flavor.memory_mb, flavor.extra_specs)
         if build_guest_topology(*size, image.properties) != build_guest_topology(*size, server.image_properties):

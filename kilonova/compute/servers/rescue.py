@@ -13,7 +13,7 @@ from kilonova.compute.api_context import ApiContext
 from kilonova.compute.servers import actions, lookup, volume_status
 from kilonova.compute.servers.action_start import start_action
 from kilonova.compute.servers.lookup import FoundServer
-from kilonova.core import ids
+from kilonova.core import ids, image_properties
 from kilonova.core.context import Context
 from kilonova.core.errors import Forbidden, Invalid
 from kilonova.core.server import Server, boots_from_volume
@@ -55,7 +55,7 @@ def rescue(
     """Start rescuing a server from the given image, by default the image it was created from.
 
     Returns the rescue system's administrator password; None if none was given and passwords cannot be stored. Raises
-    RescueInvalid, VolumeBusy, and the errors of `start_action`.
+    RescueInvalid, ImagePropertyInvalid, VolumeBusy, and the errors of `start_action`.
     """
     server = found.server
     actions.check(api, actions.ROWS["rescue"], server, ctx)
@@ -85,6 +85,8 @@ def _fetch_rescue_image(api: ApiContext, ctx: Context, server: Server, image: st
         raise RescueInvalid(server=server.uuid, why=f"image {image_id} is {record.get('status')}, not active")
     if record.get("block_device_mapping") or record.get("img_block_device_mapping"):
         raise RescueInvalid(server=server.uuid, why=f"image {image_id} is a snapshot of volumes")
+    if image:  # the server's own image is not checked again
+        image_properties.check(record)
     images.check_boot_images(api, ctx, record)
     return record
 

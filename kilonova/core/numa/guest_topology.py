@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from typing import Any, Final, cast
 
 from kilonova.core.errors import Invalid
+from kilonova.core.image_properties import is_true
 from kilonova.core.numa.cells import CellLayout, CellsInvalid, build_guest_cells
 from kilonova.core.numa.cpus import CpuSetInvalid, parse, range_mask
 from kilonova.core.numa.topology import ANY, LARGE, SMALL, CpuPolicy, EmulatorPolicy, GuestTopology, ThreadPolicy
 
-TRUE: Final = frozenset({"1", "t", "true", "on", "y", "yes"})
 HYPERTHREADING: Final = "trait:HW_CPU_HYPERTHREADING"
 
 _PINNING: Final = frozenset({"dedicated", "mixed"})
@@ -38,6 +38,14 @@ class GuestSettings:
     memory_mb: int
     extra_specs: Mapping[str, str]
     properties: Mapping[str, Any]
+    strict: bool = False
+
+    def is_checked(self, flag: str | None) -> bool:
+        """Return whether a boolean setting is true, and its preconditions must hold.
+
+        Stored servers were accepted without this check if the word had a capital letter.
+        """
+        return is_true(flag) and (self.strict or flag == str(flag).lower())
 
     def get_extra_spec(self, name: str) -> str | None:
         """Return the extra spec `hw:name`."""
@@ -49,13 +57,14 @@ class GuestSettings:
 
 
 def build_guest_topology(
-    cpus: int, memory_mb: int, extra_specs: Mapping[str, str], properties: Mapping[str, Any]
+    cpus: int, memory_mb: int, extra_specs: Mapping[str, str], properties: Mapping[str, Any], *, strict: bool = False
 ) -> GuestTopology | None:
     """Compute a guest's NUMA topology from its flavor and image; None if they require none.
 
-    Raises TopologyInvalid if the settings are invalid or contradict each other.
+    strict: also make the checks that not all stored servers pass. The result is the same. Raises TopologyInvalid if the
+    settings are invalid or contradict each other.
     """
-    settings = GuestSettings(cpus, memory_mb, extra_specs, properties)
+    settings = GuestSettings(cpus, memory_mb, extra_specs, properties, strict)
     try:
         return _build_topology(settings)
     except (CpuSetInvalid, CellsInvalid) as error:
@@ -66,8 +75,8 @@ def _build_topology(settings: GuestSettings) -> GuestTopology | None:
     policy = _get_cpu_policy(settings)
     threads = _get_thread_policy(settings)
     emulator = _get_emulator_policy(settings)
-    realtime = _get_realtime_mask(settings, emulator)
     dedicated = _get_dedicated_mask(settings)
+    realtime = _get_realtime_mask(settings, emulator, pins=policy == "mixed" and not dedicated)
     _check_policy(policy, threads, emulator, realtime, dedicated)
     pinned = 0
     if policy == "dedicated":
@@ -145,8 +154,10 @@ def _get_emulator_policy(settings: GuestSettings) -> EmulatorPolicy | None:
     return cast("EmulatorPolicy | None", _check_choice(policy, "hw:emulator_threads_policy", ("share", "isolate")))
 
 
-def _get_realtime_mask(settings: GuestSettings, emulator: EmulatorPolicy | None) -> int:
-    if settings.get_extra_spec("cpu_realtime") not in TRUE:
+def _get_realtime_mask(settings: GuestSettings, emulator: EmulatorPolicy | None, *, pins: bool) -> int:
+    """Return the mask of the realtime CPUs. pins: it decides which CPUs are pinned."""
+    flag = settings.get_extra_spec("cpu_realtime")
+    if not (is_true(flag) if pins else settings.is_checked(flag)):
         return 0
     all_cpus = range_mask(settings.cpus)
     text = settings.get_image_property("cpu_realtime_mask") or settings.get_extra_spec("cpu_realtime_mask")
@@ -227,9 +238,10 @@ def parse_page_size(text: str) -> int:
 
 def _check_locked_memory(settings: GuestSettings, size: int | None) -> None:
     by_flavor, by_image = settings.get_extra_spec("locked_memory"), settings.get_image_property("locked_memory")
-    if by_flavor is not None and by_image is not None and (by_flavor in TRUE) != (by_image in TRUE):
+    locked = [settings.is_checked(flag) for flag in (by_flavor, by_image) if flag is not None]
+    if any(locked) and len(locked) == 2 and is_true(by_flavor) != is_true(by_image):
         raise TopologyInvalid(why="The flavor's hw:locked_memory and the image's hw_locked_memory must be equal.")
-    if (by_flavor in TRUE or by_image in TRUE) and size is None:
+    if any(locked) and size is None:
         raise TopologyInvalid(why="Locked memory needs a page size: set hw:mem_page_size.")
 
 
@@ -244,7 +256,7 @@ def _get_cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | 
     by_flavor, by_image = settings.get_extra_spec("numa_nodes"), settings.get_image_property("numa_nodes")
     if by_flavor is not None and by_image is not None:
         raise TopologyInvalid(why="The image may not set hw_numa_nodes where the flavor sets hw:numa_nodes.")
-    count = _parse_number(by_flavor if by_flavor is not None else by_image, "hw:numa_nodes")
+    count = parse_number(by_flavor if by_flavor is not None else by_image, "hw:numa_nodes")
     if count is None:
         if not implied:  # then hw:numa_cpus and hw:numa_mem mean nothing
             return None
@@ -259,7 +271,7 @@ def _get_cell_layout(settings: GuestSettings, *, implied: bool) -> CellLayout | 
         raise TopologyInvalid(
             why=f"hw:numa_cpus.N and hw:numa_mem.N must be given for each of the {count} cells, or for none."
         )
-    sizes = tuple(_parse_number(text, "hw:numa_mem") or 0 for text in memory)
+    sizes = tuple(parse_number(text, "hw:numa_mem") or 0 for text in memory)
     return CellLayout(count, tuple(parse(text) for text in cpus), sizes)
 
 
@@ -289,7 +301,8 @@ def _check_choice(value: str | None, name: str, words: tuple[str, ...]) -> str |
     return value
 
 
-def _parse_number(value: str | None, name: str) -> int | None:
+def parse_number(value: str | None, name: str) -> int | None:
+    """Parse the value of an integer extra spec or image property, if it is set. Raises TopologyInvalid."""
     if value is None:
         return None
     try:

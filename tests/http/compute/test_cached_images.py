@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from kilonova.core import ids
 from kilonova.virt.simulated.store import GuestStore
 from tests.scenario.running_cloud import start_cloud
 from tests.support.waiting import wait_until
@@ -24,6 +25,8 @@ def test_the_hosts_of_an_aggregate_load_the_images(tmp_path: Path) -> None:
         twice = {"cache": [{"id": image}, {"id": image}]}
         assert f"Duplicate images in the request: {image}" in admin.refused(400, "POST", f"{path}/images", twice)
         admin.refused(400, "POST", f"{path}/images", {"cache": []})
+        unknown = {"cache": [{"id": image}, {"id": ids.new_uuid()}]}
+        assert "could not be found" in admin.refused(400, "POST", f"{path}/images", unknown)
         admin.refused(404, "POST", "/os-aggregates/999/images", {"cache": [{"id": image}]})
         cloud.demo.at("2.81").refused(403, "POST", f"{path}/images", {"cache": [{"id": image}]})
         admin.at("2.80").refused(404, "POST", f"{path}/images", {"cache": [{"id": image}]})

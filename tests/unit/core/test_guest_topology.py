@@ -214,3 +214,23 @@ def test_sets_of_cpus_are_read(written: str, expected: list[int]) -> None:
 def test_what_is_no_set_of_cpus_is_refused(written: str) -> None:
     with pytest.raises(CpuSetInvalid):
         parse(written)
+
+
+@pytest.mark.parametrize(
+    ("specs", "image", "words"),
+    [
+        ({"hw:cpu_realtime": "True", "hw:cpu_realtime_mask": "^0"}, {}, "needs pinned CPUs"),
+        ({"hw:locked_memory": "True"}, {}, "needs a page size"),
+        ({}, {"hw_locked_memory": "YES"}, "needs a page size"),
+        ({"hw:locked_memory": "True"}, {"hw_locked_memory": "no"}, "must be equal"),
+    ],
+)
+def test_a_flag_in_capitals_is_checked_for_new_servers_and_blocks_no_stored_one(specs, image, words) -> None:
+    assert build_guest_topology(4, 4096, specs, image) is None
+    with pytest.raises(TopologyInvalid, match=words):
+        build_guest_topology(4, 4096, specs, image, strict=True)
+
+
+def test_a_flag_in_capitals_means_true() -> None:
+    assert dealt({"cpu_policy": "mixed", "cpu_realtime": "True", "cpu_realtime_mask": "^0"}) == [("0", "1-3", 4096)]
+    assert topology({"locked_memory": "True", "mem_page_size": "small"}, {"locked_memory": "yes"}) is not None
