@@ -99,7 +99,14 @@ class Claims:
             held = self._allocate(host, guest.uuid, request, limits, providers, beside)
             self._pending.setdefault(host, {})[guest.uuid] = held
         try:
-            yield msgspec.structs.replace(guest, numa_topology=held.numa_topology, pci_devices=held.pci_devices)
+            offered = self._get_hardware(host).devices
+            unmanaged = {row.device.address for row in offered if row.tags.get("managed") == "false"}
+            yield msgspec.structs.replace(
+                guest,
+                numa_topology=held.numa_topology,
+                pci_devices=held.pci_devices,
+                unmanaged_pci_devices=tuple(address for address in held.pci_devices if address in unmanaged),
+            )
         finally:
             with self._lock:
                 if self._pending[host].get(guest.uuid) is held:  # else another start of the guest has taken it over

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
@@ -12,6 +12,7 @@ import msgspec
 from kilonova.agent import hardware
 from kilonova.agent.claims import NO_FREE_RESOURCES, FreeResources
 from kilonova.agent.hardware import get_cpu_sets
+from kilonova.agent.provider_config import ProviderConfigInvalid, find_config
 from kilonova.agent.settings import AgentSettings
 from kilonova.bus.calls import HostReport
 from kilonova.core import json
@@ -25,23 +26,26 @@ DISABLED: Final = "COMPUTE_STATUS_DISABLED"
 HYPERTHREADING: Final = "HW_CPU_HYPERTHREADING"
 _ALWAYS: Final = frozenset({"COMPUTE_NODE", "OWNER_NOVA"})
 
+_TRAITS_OF_TAGS: Final = {"live_migratable": "HW_PCI_LIVE_MIGRATABLE", "one_time_use": "HW_PCI_ONE_TIME_USE"}
+
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
 class CardSpecInvalid(Invalid):
-    """A PCI card is offered both whole and as virtual functions, which Placement cannot represent."""
+    """The devices of a PCI card are offered in different ways, which Placement cannot represent."""
 
     code = "card_divided"
-    message = "[pci]device_spec offers the card {address} of {host} and its virtual functions; offer one of them."
+    message = "[pci]device_spec offers the card {address} of {host} {how}."
 
 
 @dataclass(frozen=True, slots=True)
 class Provider:
     """The desired state of a host's resource provider in Placement.
 
-    An allocation_ratio of None keeps the ratio that Placement has.
+    An allocation_ratio of None keeps the ratio that Placement has, and likewise for the reserved amount.
     children: the providers of the host's PCI cards.
     absent: standard traits that the host lacks, and that must be removed from the provider.
+    configured: the resource classes that come from provider.yaml.
     """
 
     uuid: str
@@ -51,6 +55,7 @@ class Provider:
     traits: frozenset[str]
     children: tuple[Provider, ...] = ()
     absent: frozenset[str] = frozenset()
+    configured: frozenset[str] = frozenset()
 
     @property
     def fingerprint(self) -> bytes:
@@ -62,9 +67,18 @@ class Provider:
 
 
 def build_provider(
-    identity: HostIdentity, state: HostState, settings: AgentSettings, capabilities: frozenset[str], *, disabled: bool
+    identity: HostIdentity,
+    state: HostState,
+    settings: AgentSettings,
+    capabilities: frozenset[str],
+    *,
+    disabled: bool,
+    used: frozenset[str] = frozenset(),
 ) -> Provider:
-    """Build the resource provider that Placement should have for a host: UUID, name, inventory and traits."""
+    """Build the resource provider that Placement should have for a host: UUID, name, inventory and traits.
+
+    used: addresses of PCI devices that guests have used since the last update.
+    """
     disk_reserved = state.local_gb if state.full else -(-settings.reserved_host_disk_mb // 1024)
     memory_reserved = state.memory_mb if state.full else settings.reserved_host_memory_mb + state.overhead_mb
     shared, dedicated = get_cpu_sets(state, settings)
@@ -86,32 +100,58 @@ def build_provider(
     if any(core.bit_count() > 1 for cell in state.cells for core in cell.cores):
         traits |= {HYPERTHREADING}
     traits |= {name for name, present in state.traits.items() if present}
-    cards = build_card_providers(identity, state, settings) if settings.report_in_placement else ()
+    cards = build_card_providers(identity, state, settings, used) if settings.report_in_placement else ()
     absent = frozenset(name for name, present in state.traits.items() if not present)
-    return Provider(identity.uuid, identity.node, offered, initial, traits, cards, absent)
+    provider = Provider(identity.uuid, identity.node, offered, initial, traits, cards, absent)
+    return _add_configured(provider, settings, is_host=True)
 
 
-def build_card_providers(identity: HostIdentity, state: HostState, settings: AgentSettings) -> tuple[Provider, ...]:
+def _add_configured(provider: Provider, settings: AgentSettings, *, is_host: bool) -> Provider:
+    """Add the traits and inventories of provider.yaml. Raises ProviderConfigInvalid."""
+    config = find_config(settings.provider_configs, provider.uuid, provider.name, is_host=is_host)
+    if config is None:
+        return provider
+    if taken := sorted(config.inventory.keys() & provider.inventory.keys()):
+        raise ProviderConfigInvalid(place=config.place, why=f"the agent itself reports {taken[0]} for {provider.name}")
+    inventory, traits = {**provider.inventory, **config.inventory}, provider.traits | config.traits
+    return replace(provider, inventory=inventory, traits=traits, configured=frozenset(config.inventory))
+
+
+def build_card_providers(
+    identity: HostIdentity, state: HostState, settings: AgentSettings, used: frozenset[str]
+) -> tuple[Provider, ...]:
     """Build a child provider for each PCI card with assignable devices, named after the card's address.
 
-    Raises CardSpecInvalid if a card is offered both whole and as virtual functions.
+    Devices of a physical network are for ports, and get no provider. Raises CardSpecInvalid.
     """
     cards: dict[str, list[AssignableDevice]] = {}
     for item in hardware.list_assignable_devices(state, settings):
-        cards.setdefault(item.device.parent or item.device.address, []).append(item)
-    return tuple(_build_card_provider(identity, address, card_devices) for address, card_devices in cards.items())
+        if not item.tags.get("physical_network"):
+            cards.setdefault(item.device.parent or item.device.address, []).append(item)
+    providers = (_build_card_provider(identity, address, items, address in used) for address, items in cards.items())
+    return tuple(_add_configured(provider, settings, is_host=False) for provider in providers)
 
 
-def _build_card_provider(identity: HostIdentity, address: str, card_devices: Sequence[AssignableDevice]) -> Provider:
-    if len({item.device.dev_type for item in card_devices}) > 1:
-        raise CardSpecInvalid(host=identity.host, address=address)
+def _build_card_provider(
+    identity: HostIdentity, address: str, card_devices: Sequence[AssignableDevice], is_used: bool
+) -> Provider:
+    if len({item.device.parent for item in card_devices}) > 1:
+        raise CardSpecInvalid(host=identity.host, address=address, how="and its virtual functions; offer one of them")
+    traits, *others = {_get_card_traits(item.tags) for item in card_devices}
+    if others:
+        raise CardSpecInvalid(host=identity.host, address=address, how="with different traits for its functions")
     names = [get_resource_class(item.tags, item.device.vendor_id, item.device.product_id) for item in card_devices]
     inventory = {name: _build_inventory(names.count(name), 0, 1.0) for name in names}
-    traits = frozenset({"OWNER_NOVA", "COMPUTE_MANAGED_PCI_DEVICE"}).union(
-        *(traits_of(item.tags) for item in card_devices)
-    )
+    if card_devices[0].tags.get("one_time_use") == "true":  # only the operator releases it, after cleaning it
+        inventory[names[0]]["reserved"] = 1 if is_used else None
     uuid, name = provider_uuid(identity.uuid, address), f"{identity.node}_{address.upper()}"
-    return Provider(uuid, name, inventory, dict.fromkeys(inventory, 1.0), traits)
+    absent = frozenset(_TRAITS_OF_TAGS.values()) - traits
+    return Provider(uuid, name, inventory, dict.fromkeys(inventory, 1.0), traits, absent=absent)
+
+
+def _get_card_traits(tags: Mapping[str, str]) -> frozenset[str]:
+    implied = {trait for tag, trait in _TRAITS_OF_TAGS.items() if tags.get(tag) == "true"}
+    return traits_of(tags) | implied | {"OWNER_NOVA", "COMPUTE_MANAGED_PCI_DEVICE"}
 
 
 def _build_inventory(total: int, reserved: int, ratio: float | None) -> dict[str, Any]:
@@ -136,7 +176,8 @@ def merge_inventory(desired: Provider, existing: Mapping[str, Mapping[str, Any]]
         ratio = row["allocation_ratio"]
         if ratio is None:
             ratio = existing.get(name, {}).get("allocation_ratio", desired.initial_ratios[name])
-        merged[name] = {**row, "allocation_ratio": ratio}
+        reserved = existing.get(name, {}).get("reserved", 0) if row["reserved"] is None else row["reserved"]
+        merged[name] = {**row, "allocation_ratio": ratio, "reserved": reserved}
     return merged
 
 
@@ -167,7 +208,7 @@ def build_host_report(
         uuid=identity.uuid,
         hypervisor_type=identity.hypervisor_type,
         hypervisor_version=identity.hypervisor_version,
-        vcpus=state.vcpus,
+        vcpus=get_cpu_sets(state, settings)[0].bit_count() if settings.vcpu_pin_set else state.vcpus,
         memory_mb=state.memory_mb,
         local_gb=state.local_gb,
         host_ip=identity.host_ip,

@@ -14,15 +14,16 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final, Protocol
 
-from kilonova.agent import inventory
+from kilonova.agent import hardware, inventory
 from kilonova.agent.inventory import Provider
 from kilonova.agent.persistent_state import AgentState
+from kilonova.agent.provider_config import EVERY_HOST
 from kilonova.agent.settings import AgentSettings
 from kilonova.core import clock, context, seeded_random
 from kilonova.core.concurrency import run_token, threads
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.core.pci.placement import provider_uuid
-from kilonova.virt.driver import Driver, Inventory, need
+from kilonova.virt.driver import Driver, Inventory, Pinning, need
 from kilonova.virt.host import HostState
 
 LOG = logging.getLogger(__name__)
@@ -60,11 +61,16 @@ class ResourceTracker:
     """A queue of hosts to sync to Placement, with worker threads that run only while it is not empty."""
 
     def __init__(self, placement: Providers, driver: Driver, state: AgentState, settings: AgentSettings) -> None:
-        """Create the tracker, and validate the first host's provider. Raises CardSpecInvalid or CpuSetsInvalid."""
+        """Create the tracker, and check the configuration against the hosts. Raises Invalid."""
         self._placement, self._state, self._settings = placement, state, settings
+        is_one_time = any(spec.tags.get("one_time_use") == "true" for spec in settings.device_spec)
+        self._pinning = need(driver, Pinning) if is_one_time else None
+        self._used: dict[str, frozenset[str]] = {}  # PCI devices that guests have used since the host's last sync
         self._inventory, self._capabilities = need(driver, Inventory), driver.capabilities()
         self._fingerprints = state.get_fingerprints("provider")
-        self._computed: dict[str, tuple[tuple[HostState, bool], bytes]] = {}  # inputs and their fingerprint
+        self._computed: dict[
+            str, tuple[tuple[HostState, bool, frozenset[str]], bytes]
+        ] = {}  # inputs and their fingerprint
         self._disabled: set[str] = set()
         self._full = frozenset[str]()
         self._lock = threading.Lock()
@@ -74,8 +80,19 @@ class ResourceTracker:
         self._waiting = frozenset[str]()
         self._stopping = threading.Event()
         self.first_done = threading.Event()
-        for host in self._inventory.hosts()[:1]:
-            self._build_desired(host)  # fail at startup if the configuration is invalid
+        self._check_configuration()
+
+    def _check_configuration(self) -> None:
+        """Raise Invalid if the options do not fit the hosts, and warn about those that have no effect."""
+        hosts, configs = self._inventory.hosts(), self._settings.provider_configs
+        for host in hosts[:1]:
+            hardware.check_device_specs(self._inventory.state(host).devices, self._settings)
+        unused = configs.keys() - {EVERY_HOST}
+        for host in hosts if unused else hosts[:1]:
+            root = self._build_desired(host)
+            unused -= {key for provider in (root, *root.children) for key in (provider.uuid, provider.name)}
+        for identifier in sorted(unused):
+            LOG.warning("%s: this agent has no resource provider %s", configs[identifier].place, identifier)
 
     def start(self, hosts: Sequence[str]) -> None:
         """Detect hosts whose provider is missing from Placement, and queue the first batch of hosts for syncing.
@@ -94,6 +111,7 @@ class ResourceTracker:
         """Queue a Placement sync for each of these hosts whose resource provider changed since its last sync."""
         with self._lock:
             for host in hosts:
+                self._note_used_devices(host)
                 if host not in self._queued and self._differs(host):
                     self._queue.append(host)
                     self._queued.add(host)
@@ -145,16 +163,27 @@ class ResourceTracker:
         return replace(state, full=True) if host in self._full else state
 
     def _build_desired(self, host: str) -> Provider:
-        return self._build_provider(host, self._get_host_state(host), host in self._disabled)
+        return self._build_provider(host, *self._get_facts(host))
 
-    def _build_provider(self, host: str, state: HostState, disabled: bool) -> Provider:
+    def _get_facts(self, host: str) -> tuple[HostState, bool, frozenset[str]]:
+        return self._get_host_state(host), host in self._disabled, self._used.get(host, frozenset())
+
+    def _note_used_devices(self, host: str) -> None:
+        """Remember the devices of the host's guests, so that one-time devices are reserved even if a guest is brief."""
+        if self._pinning is not None:
+            held = (row.pci_devices for row in self._pinning.held([host]).get(host, ()))
+            self._used[host] = self._used.get(host, frozenset()).union(*held)
+
+    def _build_provider(self, host: str, state: HostState, disabled: bool, used: frozenset[str]) -> Provider:
         identity = self._inventory.identity(host)
-        return inventory.build_provider(identity, state, self._settings, self._capabilities, disabled=disabled)
+        return inventory.build_provider(
+            identity, state, self._settings, self._capabilities, disabled=disabled, used=used
+        )
 
     def _differs(self, host: str) -> bool:
         if host not in self._fingerprints:
             return True
-        facts = self._get_host_state(host), host in self._disabled
+        facts = self._get_facts(host)
         known = self._computed.get(host)
         if known is None or known[0] != facts:
             known = self._computed[host] = facts, self._build_provider(host, *facts).fingerprint
@@ -221,7 +250,8 @@ class ResourceTracker:
                 self.first_done.set()
 
     def _sync(self, host: str) -> None:
-        desired = self._build_desired(host)
+        facts = self._get_facts(host)
+        desired = self._build_provider(host, *facts)
         for attempt in range(_TRIES):
             try:
                 self._send(desired)
@@ -232,6 +262,10 @@ class ResourceTracker:
                     raise
         self._fingerprints[host] = desired.fingerprint
         self._state.store_fingerprints("provider", {host: self._fingerprints[host]})
+        if facts[2]:
+            with self._lock:
+                self._used[host] -= facts[2]
+                self._note_used_devices(host)
         if self._differs(host):  # disabled or enabled while it was being sent
             self._sync(host)
 
@@ -240,10 +274,6 @@ class ResourceTracker:
         if not self._settings.report_in_placement:
             return
         for card in desired.children:
-            for name in filter(_is_custom, card.inventory):
-                self._placement.ensure_resource_class(name)
-            for name in filter(_is_custom, card.traits):
-                self._placement.ensure_trait(name)
             self._send(card, desired.uuid)
         known = {card.uuid for card in desired.children}
         for row in self._placement.list_providers(in_tree=desired.uuid):
@@ -260,6 +290,10 @@ class ResourceTracker:
                 LOG.error("The card %s is no longer offered but still in use: %s", row["name"], error.text)
 
     def _send(self, desired: Provider, parent: str | None = None) -> None:
+        for name in filter(_is_custom, desired.inventory):
+            self._placement.ensure_resource_class(name)
+        for name in filter(_is_custom, desired.traits):
+            self._placement.ensure_trait(name)
         generation = self._placement.ensure_provider(desired.uuid, desired.name, parent)
         existing: dict[str, Any] = {}
         traits: list[str] = []
@@ -271,7 +305,24 @@ class ResourceTracker:
             generation = self._placement.set_inventory(desired.uuid, sent, generation)
         names = inventory.merge_traits(desired, traits)
         if names != frozenset(traits):
-            self._placement.set_traits(desired.uuid, names, generation)
+            generation = self._placement.set_traits(desired.uuid, names, generation)
+        if any(map(_is_custom, sent)):
+            self._remove_unconfigured(desired, sent, generation)
+
+    def _remove_unconfigured(self, desired: Provider, sent: dict[str, dict[str, Any]], generation: int) -> None:
+        """Remove the inventories that provider.yaml had and no longer has, unless servers still use them."""
+        key = f"configured classes of {desired.uuid}"
+        before = frozenset((self._state.get_value(key) or "").split())
+        removed = (before & sent.keys()) - desired.inventory.keys()
+        try:
+            if removed:
+                rest = {name: row for name, row in sent.items() if name not in removed}
+                self._placement.set_inventory(desired.uuid, rest, generation)
+                removed = frozenset()
+        except Conflict as error:
+            LOG.error("%s keeps %s, which provider.yaml no longer has: %s", desired.name, min(removed), error.text)
+        if before != desired.configured | removed:
+            self._state.set_value(key, " ".join(desired.configured | removed))
 
 
 def _is_custom(name: str) -> bool:

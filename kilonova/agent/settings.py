@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import logging
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final
 
 from kilonova.agent.consoles import get_proxy_urls
+from kilonova.agent.provider_config import ProviderConfig, load_directory
 from kilonova.bus.live_migration import Steering
 from kilonova.conf.load import ConfigError
 from kilonova.conf.settings import option, read_settings
 from kilonova.core.pci.devices import DeviceSpec, parse_specs
+
+LOG = logging.getLogger(__name__)
 
 _RATIOS: Final = ("cpu_allocation_ratio", "ram_allocation_ratio", "disk_allocation_ratio")
 
@@ -39,12 +45,14 @@ class AgentSettings:
     initial_ram_allocation_ratio: float = option("DEFAULT.initial_ram_allocation_ratio")
     initial_disk_allocation_ratio: float = option("DEFAULT.initial_disk_allocation_ratio")
     image_type_exclude_list: tuple[str, ...] = option("compute.image_type_exclude_list")
+    vcpu_pin_set: str | None = option("DEFAULT.vcpu_pin_set")
     cpu_shared_set: str | None = option("compute.cpu_shared_set")
     cpu_dedicated_set: str | None = option("compute.cpu_dedicated_set")
     packing_host_numa_cells_allocation_strategy: bool = option("compute.packing_host_numa_cells_allocation_strategy")
     reserved_huge_pages: tuple[Mapping[str, str], ...] = option("DEFAULT.reserved_huge_pages", default=())
     device_spec: tuple[DeviceSpec, ...] = ()
     report_in_placement: bool = option("pci.report_in_placement")
+    provider_configs: Mapping[str, ProviderConfig] = field(default_factory=dict)
     sqlite_synchronous: str = option("DEFAULT.sqlite_synchronous")
     my_shared_fs_storage_ip: str | None = option("DEFAULT.my_shared_fs_storage_ip", default=None)
     console_proxies: Mapping[str, str] = field(default_factory=dict)
@@ -59,7 +67,7 @@ class AgentSettings:
 
     @classmethod
     def from_conf(cls, conf: Any) -> AgentSettings:
-        """Read the settings from the configuration. Raises ConfigError or DeviceSpecInvalid.
+        """Read the settings from the configuration. Raises ConfigError, DeviceSpecInvalid, ProviderConfigInvalid.
 
         An allocation ratio of 0 means unset, as in Nova.
         """
@@ -67,4 +75,16 @@ class AgentSettings:
             raise ConfigError("[compute] max_disk_devices_to_attach must not be 0: set -1 for no limit.")
         ratios = {name: getattr(conf, name) or None for name in _RATIOS}
         devices, proxies = parse_specs(conf.pci.device_spec), get_proxy_urls(conf)
-        return read_settings(cls, conf, device_spec=devices, console_proxies=proxies, **ratios)
+        configs = _load_provider_configs(conf)
+        return read_settings(
+            cls, conf, device_spec=devices, provider_configs=configs, console_proxies=proxies, **ratios
+        )
+
+
+def _load_provider_configs(conf: Any) -> dict[str, ProviderConfig]:
+    directory = conf.compute.provider_config_location
+    if directory and os.path.lexists(directory):
+        return load_directory(Path(directory))
+    if directory and conf.get_location("provider_config_location", "compute").location.is_user_controlled:
+        LOG.warning("[compute]provider_config_location %s does not exist, so no provider.yaml is read", directory)
+    return {}

@@ -124,6 +124,7 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     disks: all disks, including the root disk, ephemeral disks and swap. The flavor limits the sizes of those three.
     numa_topology: the NUMA cells that the agent claimed for the guest, serialized by `core.numa.serialization`.
     pci_devices: the addresses of the claimed PCI devices.
+    unmanaged_pci_devices: those among them that stay bound to their host driver (`managed` is false).
     accelerators: the devices that Cyborg bound to the guest, with their attach handles.
     shares: the file shares to mount before the guest starts.
     existing: the guest has run before, so a missing root disk is an error and must not be recreated.
@@ -157,3 +158,4 @@ class GuestSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     shares: tuple[Share, ...] = ()
     existing: bool = False
     addresses: tuple[DeviceAddress, ...] = ()
+    unmanaged_pci_devices: tuple[str, ...] = ()

@@ -95,7 +95,7 @@ def from_conf(conf: Any) -> ComputeSettings:
         quotas={name: getattr(conf.quota, name) for name in QUOTA_RESOURCES},
         quota_driver=conf.quota.driver.rpartition(".")[2],
         service_down_time=liveness.get_down_time(conf.report_interval, conf.service_down_time),
-        pci_aliases=parse_aliases(conf.pci.alias),
+        pci_aliases=parse_aliases(conf.pci.alias, in_placement=conf.filter_scheduler.pci_in_placement),
         usage_audit_period=_audit_period(conf),
     )
 

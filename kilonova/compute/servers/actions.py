@@ -17,6 +17,7 @@ from kilonova.compute.servers.guest_features import (
     ACCELERATORS,
     ENCRYPTED_MEMORY,
     SHARES,
+    UNMOVABLE_PCI_DEVICES,
     VTPM,
     Feature,
 )
@@ -183,7 +184,8 @@ ACTIONS: Final[tuple[Action, ...]] = (
     Action("evacuate", "evacuate", (s.ACTIVE, s.STOPPED, s.ERROR), ANY, refuses=(SHARES, ACCELERATOR_PORTS, VTPM),
            lock=False, host=True, task_state="rebuilding",
            workflow="evacuate", event="rebuild_server", notification="rebuild"),
-    Action("os-migrateLive", "live-migration", (s.ACTIVE, s.PAUSED), refuses=(SHARES, ACCELERATORS, ENCRYPTED_MEMORY),
+    Action("os-migrateLive", "live-migration", (s.ACTIVE, s.PAUSED),
+           refuses=(SHARES, ACCELERATORS, ENCRYPTED_MEMORY, UNMOVABLE_PCI_DEVICES),
            task_state="migrating", workflow="live_migration", event="conductor_live_migrate_instance"),
     Action("abort", "live_migration_cancel", tasks=("migrating",)),
     Action("force_complete", "live_migration_force_complete", (s.ACTIVE,), ("migrating",)),

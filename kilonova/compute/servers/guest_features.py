@@ -11,8 +11,9 @@ from kilonova.compute.accelerators import get_profile_name
 from kilonova.compute.api_context import ApiContext
 from kilonova.core.errors import Conflict, Invalid, KilonovaError
 from kilonova.core.image_properties import is_true
+from kilonova.core.pci.requests import from_json
 from kilonova.core.server import Server
-from kilonova.db.queries import shares
+from kilonova.db.queries import servers, shares
 
 
 class FeatureUnsupported(Invalid):
@@ -63,6 +64,14 @@ def _has_shares(api: ApiContext, server: Server) -> bool:
     )
 
 
+def _has_unmovable_pci_devices(api: ApiContext, server: Server) -> bool:
+    if server.host is None or not (server.flavor.get("extra_specs") or {}).get("pci_passthrough:alias"):
+        return False
+    extra = servers.get_extras(hosts.get_cell(api, server.host).database, [server.uuid])[server.uuid]
+    return not all(request.is_live_migratable for request in from_json(extra.pci_requests or "[]"))
+
+
+UNMOVABLE_PCI_DEVICES: Final = Feature("PCI devices whose alias is not live_migratable", _has_unmovable_pci_devices)
 VTPM: Final = Feature("an emulated TPM", lambda _api, server: get_hw_setting(server, "hw:tpm_version") is not None)
 ACCELERATOR_PORTS: Final = Feature("ports with accelerators", _has_accelerator_ports)
 ACCELERATORS: Final = Feature("accelerators", _has_accelerators)

@@ -73,6 +73,11 @@ def parse(text: str, *, all_cpus: int = 0) -> int:
     return (all_cpus if only_exclusions else included) & ~excluded
 
 
+def parse_option(text: str, all_cpus: int) -> int:
+    """Parse an option's set of host CPUs as `parse` does, but skip the empty parts that templates leave."""
+    return parse(",".join(part for part in text.split(",") if part.strip()), all_cpus=all_cpus)
+
+
 def format_mask(mask: int) -> str:
     """Format a CPU mask as ranges, like `0-3,8`; an empty mask gives an empty string."""
     parts: list[str] = []

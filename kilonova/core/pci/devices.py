@@ -2,23 +2,31 @@
 
 from __future__ import annotations
 
-import re
+import logging
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from fnmatch import fnmatchcase
+from difflib import get_close_matches
 from typing import Any, Final, Literal
 
 import msgspec
 
 from kilonova.core import json
 from kilonova.core.errors import Invalid
+from kilonova.core.pci.addresses import AddressPattern, normalize_hex, parse_pattern
+
+LOG = logging.getLogger(__name__)
 
 DeviceType = Literal["type-PCI", "type-PF", "type-VF", "type-VDPA"]
 TYPES: Final = ("type-PCI", "type-PF", "type-VF", "type-VDPA")
 
-_ADDRESS = re.compile(r"[0-9a-f]{4}:[0-9a-f]{2}:[0-9a-f]{2}\.[0-7]")
-_ID = re.compile(r"[0-9a-f]{4}|\*")
-_PARTS = ("domain", "bus", "slot", "function")  # of an address
+_CONDITIONS: Final = ("vendor_id", "product_id", "address", "devname")  # all other keys are tags
+_BOOLEANS: Final = ("remote_managed", "trusted", "managed", "live_migratable", "one_time_use")
+_KEYS: Final = (*_CONDITIONS, *_BOOLEANS, "physical_network", "resource_class", "traits")
+_OVERRIDES: Final = ("dev_type", "numa_node")
+"""Tags that take the place of what the host reports about a device."""
+_TRUTH: Final = dict.fromkeys(("1", "t", "true", "on", "y", "yes"), "true") | dict.fromkeys(
+    ("0", "f", "false", "off", "n", "no"), "false"
+)
 
 
 class DeviceSpecInvalid(Invalid):
@@ -43,34 +51,26 @@ class PciDevice(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 class DeviceSpec:
     """One entry of `[pci] device_spec`: selects devices that may be assigned to guests, and tags them.
 
-    address: patterns for domain, bus, slot and function; empty for any address.
-    regex: whether these are regular expressions rather than shell patterns.
+    text: the entry as JSON, for messages.
     """
 
     vendor_id: str = "*"
     product_id: str = "*"
-    address: tuple[str, ...] = ()
-    regex: bool = False
+    address: AddressPattern = field(default_factory=AddressPattern)
     devname: str | None = None
     tags: Mapping[str, str] = field(default_factory=dict)
+    text: str = ""
 
-    def matches(self, device: PciDevice) -> bool:
-        """Return whether the device matches. The address of a physical function also matches its virtual functions."""
+    def matches(self, device: PciDevice, parent: PciDevice | None = None) -> bool:
+        """Return whether the device matches. parent: its physical function.
+
+        The name or the exact address of a physical function also selects its virtual functions.
+        """
         if self.vendor_id not in ("*", device.vendor_id) or self.product_id not in ("*", device.product_id):
             return False
         if self.devname is not None:
-            return device.devname == self.devname
-        return self._matches_address(device.address) or (
-            device.parent is not None and self._matches_address(device.parent)
-        )
-
-    def _matches_address(self, address: str) -> bool:
-        if not self.address:
-            return True
-        parts = _split_address(address)
-        if self.regex:
-            return all(re.fullmatch(pattern, part) for pattern, part in zip(self.address, parts, strict=True))
-        return all(fnmatchcase(part, pattern) for pattern, part in zip(self.address, parts, strict=True))
+            return self.devname in (device.devname, parent and parent.devname)
+        return self.address.matches(device.address) or self.address.is_exactly(device.parent)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,11 +83,13 @@ class AssignableDevice:
 
 def list_assignable(devices: Iterable[PciDevice], specs: Sequence[DeviceSpec]) -> tuple[AssignableDevice, ...]:
     """Return the devices that match a device spec, sorted by address, with the tags of the first matching spec."""
+    by_address = {device.address: device for device in devices}
     assignable = []
-    for device in sorted(devices, key=lambda device: device.address):
-        spec = next((spec for spec in specs if spec.matches(device)), None)
+    for _, device in sorted(by_address.items()):
+        spec = next((spec for spec in specs if spec.matches(device, by_address.get(device.parent or ""))), None)
         if spec is not None:
-            assignable.append(AssignableDevice(device, spec.tags))
+            node = int(spec.tags["numa_node"]) if "numa_node" in spec.tags else device.numa_node
+            assignable.append(AssignableDevice(msgspec.structs.replace(device, numa_node=node), spec.tags))
     return tuple(assignable)
 
 
@@ -96,74 +98,58 @@ def parse_specs(texts: Iterable[str]) -> tuple[DeviceSpec, ...]:
 
     Raises DeviceSpecInvalid if a value is malformed.
     """
-    return tuple(_parse_spec(row, text) for text in texts for row in _parse_entries(text))
+    specs: list[DeviceSpec] = []
+    for text in texts:
+        try:
+            parsed = parse_json(text)
+            specs += map(_parse_spec, parsed if isinstance(parsed, list) else [parsed])
+        except ValueError as error:
+            raise DeviceSpecInvalid(text=text, why=str(error)) from None
+    return tuple(specs)
 
 
-def _parse_entries(text: str) -> list[Any]:
+def parse_json(text: str) -> Any:
+    """Parse the JSON in an option's value. Raises ValueError, with a clause for the operator."""
     try:
-        parsed = json.loads(text)
-    except ValueError:
-        raise DeviceSpecInvalid(text=text, why="it is not JSON") from None
-    return parsed if isinstance(parsed, list) else [parsed]
+        return json.loads(text)
+    except ValueError as error:
+        raise ValueError(f"it is not JSON ({str(error).removeprefix('JSON is malformed: ')})") from None
 
 
-def _parse_spec(row: Any, text: str) -> DeviceSpec:
+def parse_boolean(key: str, value: Any) -> str:
+    """Return `true` or `false` for one of oslo's words for them. Raises ValueError."""
+    if (word := _TRUTH.get(str(value).strip().lower())) is None:
+        raise ValueError(f"{key} is neither true nor false")
+    return word
+
+
+def _parse_spec(row: Any) -> DeviceSpec:
     if not isinstance(row, dict):
-        raise DeviceSpecInvalid(text=text, why="it is no map")
-    tags = {key: _parse_tag(key, value) for key, value in row.items() if key not in _CONDITIONS}
-    for key in ("vendor_id", "product_id"):
-        if not _ID.fullmatch(str(row.get(key, "*")).lower()):
-            raise DeviceSpecInvalid(text=text, why=f"{key} is neither four hexadecimal digits nor *")
-    if "address" in row and "devname" in row:
-        raise DeviceSpecInvalid(text=text, why="it has an address and a devname; one of them is enough")
-    if not _CONDITIONS & row.keys():
-        raise DeviceSpecInvalid(text=text, why="it names no device")
-    address, regex = _parse_address(row.get("address"), text)
+        raise ValueError("it is not a JSON object")
+    text = json.dump_str(row)
+    if row.get("address") and row.get("devname"):
+        raise ValueError("it has an address and a devname; one of them is enough")
+    for key in sorted(row.keys() - {*_KEYS, *_OVERRIDES}):
+        if similar := get_close_matches(key.lower(), _KEYS, 1, 0.8):  # a misspelt condition would select every device
+            raise ValueError(f"there is no key {key}, but {similar[0]}")
+        LOG.warning("[pci]device_spec %s: %s is a tag that no alias or port can ask for", text, key)
     return DeviceSpec(
-        str(row.get("vendor_id", "*")).lower(),
-        str(row.get("product_id", "*")).lower(),
-        address,
-        regex,
-        row.get("devname"),
-        tags,
+        normalize_hex("vendor_id", str(row.get("vendor_id", "*")), 0xFFFF),
+        normalize_hex("product_id", str(row.get("product_id", "*")), 0xFFFF),
+        parse_pattern(row.get("address") or ""),
+        str(row.get("devname") or "") or None,
+        {key: _parse_tag(key, value) for key, value in row.items() if key not in _CONDITIONS and value is not None},
+        text,
     )
 
 
-_CONDITIONS = frozenset({"vendor_id", "product_id", "address", "devname"})  # all other keys are tags
-_BOOLEANS = frozenset({"remote_managed", "trusted", "managed", "live_migratable", "one_time_use"})
-
-
 def _parse_tag(key: str, value: Any) -> str:
-    text = "" if value is None else str(value)
     if key in _BOOLEANS:
-        return "true" if text.strip().lower() in ("true", "yes", "1", "on", "t", "y") else "false"
-    return text
-
-
-def _parse_address(value: Any, text: str) -> tuple[tuple[str, ...], bool]:
-    if value is None:
-        return (), False
-    if isinstance(value, dict):
-        parts = tuple(str(value.get(part, ".*")) for part in _PARTS)
-        try:
-            for part in parts:
-                re.compile(part)
-        except re.error:
-            raise DeviceSpecInvalid(text=text, why="a part of its address is no regular expression") from None
-        return parts, True
-    match = re.fullmatch(r"(?:([^:.]*):)?([^:.]*):([^:.]*)(?:\.([^:.]*))?", str(value).lower())
-    if match is None:
-        raise DeviceSpecInvalid(text=text, why="its address is not of the form domain:bus:slot.function")
-    domain, bus, slot, function = (part or "*" for part in match.groups())
-    return (domain, bus, slot, function), False
-
-
-def _split_address(address: str) -> tuple[str, str, str, str]:
-    domain, bus, rest = address.split(":")
-    slot, function = rest.split(".")
-    return domain, bus, slot, function
-
-
-def is_address(text: str) -> bool:
-    """Return whether the text is a full PCI address."""
-    return _ADDRESS.fullmatch(text) is not None
+        return parse_boolean(key, value)
+    if key in ("physical_network", "resource_class", "traits") and not isinstance(value, str):
+        raise ValueError(f"{key} is not a string")
+    if key == "dev_type" and value not in TYPES:
+        raise ValueError(f"dev_type is none of {', '.join(TYPES)}")
+    if key == "numa_node" and not str(value).isdecimal():
+        raise ValueError("numa_node is not a number")
+    return str(value)

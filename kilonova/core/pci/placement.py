@@ -37,18 +37,20 @@ def get_resource_class(settings: Mapping[str, str], vendor_id: str, product_id: 
     chosen = settings.get("resource_class")
     if not chosen:
         return f"CUSTOM_PCI_{vendor_id}_{product_id}".upper()
-    name = _normalize(chosen)
-    return name if name in _CLASSES or name.startswith("CUSTOM_") else f"CUSTOM_{name}"
+    name = chosen.strip().upper()
+    return name if name in _CLASSES else _to_custom(name)
 
 
 def parse_traits(settings: Mapping[str, str]) -> frozenset[str]:
     """Return the traits in the comma-separated `traits` of an alias or device spec."""
-    names = (_normalize(part) for part in settings.get("traits", "").split(",") if part.strip())
-    return frozenset(name if name in _TRAITS or name.startswith("CUSTOM_") else f"CUSTOM_{name}" for name in names)
+    names = (part.strip() for part in settings.get("traits", "").split(",") if part.strip())
+    return frozenset(name if name in _TRAITS else _to_custom(name.upper()) for name in names)
 
 
-def _normalize(name: str) -> str:
-    return re.sub(r"[^A-Z0-9_]", "_", name.strip().upper())
+def _to_custom(name: str) -> str:
+    if name.startswith("CUSTOM_"):
+        return re.sub(r"[^A-Z0-9_]", "_", name)
+    return str(os_traits.normalize_name(name))
 
 
 def build_request_groups(requests: Sequence[PciRequest]) -> tuple[ResourceGroup, ...]:

@@ -187,12 +187,13 @@ def _matches(pool: Pool, request: PciRequest) -> bool:
 
 
 def _matches_spec(pool: Pool, spec: Mapping[str, str]) -> bool:
-    if pool.dev_type in _ONLY_BY_TYPE and spec.get("dev_type") != pool.dev_type:
+    defaults = dict.fromkeys(("live_migratable", "remote_managed", "trusted"), "false")
+    properties = {**defaults, "dev_type": pool.dev_type, **dict(pool.tags)}
+    if properties["dev_type"] in _ONLY_BY_TYPE and spec.get("dev_type") != properties["dev_type"]:
         return False
-    properties = dict.fromkeys(("live_migratable", "remote_managed", "trusted"), "false") | dict(pool.tags)
     if properties["remote_managed"] == "true" and spec.get("remote_managed") != "true":
         return False
-    properties |= {"vendor_id": pool.vendor_id, "product_id": pool.product_id, "dev_type": pool.dev_type}
+    properties |= {"vendor_id": pool.vendor_id, "product_id": pool.product_id}
     return all(properties.get(key) == value for key, value in spec.items() if key not in _CHECKED_BY_PLACEMENT)
 
 

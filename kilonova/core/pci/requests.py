@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -9,9 +10,11 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from kilonova.core import ids, json
+from kilonova.core import ids
 from kilonova.core.errors import Invalid
-from kilonova.core.pci.devices import TYPES
+from kilonova.core.pci.devices import parse_boolean, parse_json
+
+LOG = logging.getLogger(__name__)
 
 NumaPolicy = Literal["required", "legacy", "preferred", "socket"]
 NUMA_POLICIES: Final = ("required", "legacy", "preferred", "socket")
@@ -21,6 +24,7 @@ _ALIAS_KEYS = frozenset({
     "live_migratable",
 })  # fmt: skip
 _ALIAS_AND_COUNT = re.compile(r"\s*([^:,]+):(\d+)\s*")
+_ALIAS_TYPES: Final = ("type-PCI", "type-PF", "type-VF")  # only ports can request vDPA devices
 _ID = re.compile(r"[0-9a-f]{4}")
 
 
@@ -64,58 +68,73 @@ class PciRequest(msgspec.Struct, frozen=True, omit_defaults=True):
     numa_policy: NumaPolicy | None = None
     requester: str | None = None
 
+    @property
+    def is_live_migratable(self) -> bool:
+        """Whether the request asks only for devices that can move with a running guest."""
+        return all(spec.get("live_migratable") == "true" for spec in self.specs)
 
-def parse_aliases(texts: Iterable[str]) -> dict[str, Alias]:
+
+def parse_aliases(texts: Iterable[str], *, in_placement: bool = False) -> dict[str, Alias]:
     """Parse the values of `[pci] alias`, each a JSON object. Values with the same name are alternatives.
+
+    in_placement: `[filter_scheduler] pci_in_placement`.
 
     Raises AliasInvalid if a value is malformed or alternatives conflict.
     """
     aliases: dict[str, Alias] = {}
     for text in texts:
-        name, spec, policy = _parse_alias(text)
-        existing = aliases.get(name)
-        if existing is None:
-            aliases[name] = Alias(name, (spec,), policy)
-            continue
-        if existing.numa_policy != policy or existing.specs[0].get("dev_type") != spec.get("dev_type"):
-            raise AliasInvalid(text=text, why=f"another alias {name} has another device_type or numa_policy")
-        aliases[name] = Alias(name, (*existing.specs, spec), policy)
+        try:
+            alias = _parse_alias(parse_json(text), in_placement)
+            aliases[alias.name] = (
+                _add_alternative(aliases[alias.name], alias, in_placement) if alias.name in aliases else alias
+            )
+        except ValueError as error:
+            raise AliasInvalid(text=text, why=str(error)) from None
     return aliases
 
 
-def _parse_alias(text: str) -> tuple[str, dict[str, str], NumaPolicy | None]:
-    try:
-        row = json.loads(text)
-    except ValueError:
-        raise AliasInvalid(text=text, why="it is not JSON") from None
-    if not isinstance(row, dict) or not str(row.get("name", "")).strip():
-        raise AliasInvalid(text=text, why="it is no map with a name")
-    unknown = sorted(row.keys() - _ALIAS_KEYS)
-    if unknown:
-        raise AliasInvalid(text=text, why=f"it has no {', '.join(unknown)}")
-    kind, policy = row.get("device_type"), row.get("numa_policy")
-    if kind is not None and kind not in TYPES:
-        raise AliasInvalid(text=text, why=f"device_type is none of {', '.join(TYPES)}")
-    if policy is not None and policy not in NUMA_POLICIES:
-        raise AliasInvalid(text=text, why=f"numa_policy is none of {', '.join(NUMA_POLICIES)}")
-    return str(row["name"]), _parse_spec(row, kind, text), policy
+def _add_alternative(first: Alias, other: Alias, in_placement: bool) -> Alias:
+    if in_placement:
+        raise ValueError("with [filter_scheduler]pci_in_placement, a name has one alias; use a common resource_class")
+    if len({(alias.numa_policy or "legacy", alias.specs[0].get("dev_type")) for alias in (first, other)}) > 1:
+        raise ValueError(f"another alias {first.name} has another device_type or numa_policy")
+    return Alias(first.name, first.specs + other.specs, first.numa_policy)
 
 
-def _parse_spec(row: Mapping[str, Any], kind: str | None, text: str) -> dict[str, str]:
+def _parse_alias(row: Any, in_placement: bool) -> Alias:
+    if not isinstance(row, dict) or not isinstance(row.get("name"), str) or not 0 < len(row["name"].strip()) <= 256:
+        raise ValueError("it is not a JSON object with a name of 1 to 256 characters")
+    if unknown := sorted(row.keys() - _ALIAS_KEYS):
+        raise ValueError(f"an alias has no {', '.join(unknown)}")
+    for key, choices in (("device_type", _ALIAS_TYPES), ("numa_policy", NUMA_POLICIES), ("capability_type", ("pci",))):
+        if key in row and row[key] not in choices:
+            raise ValueError(f"{key} is none of {', '.join(choices)}")
+    spec, name = _parse_spec(row), row["name"].strip()
+    known_ids = spec.keys() & {"vendor_id", "product_id"}
+    if in_placement and len(known_ids) < 2 and "resource_class" not in spec:
+        raise ValueError("it needs vendor_id and product_id, or a resource_class")
+    if not in_placement and not known_ids:
+        raise ValueError("it needs vendor_id and product_id, unless [filter_scheduler]pci_in_placement is set")
+    if not in_placement and spec.keys() & {"resource_class", "traits"}:
+        LOG.warning("[pci]alias %s: resource_class and traits need [filter_scheduler]pci_in_placement", name)
+    return Alias(name, (spec,), row.get("numa_policy"))
+
+
+def _parse_spec(row: Mapping[str, Any]) -> dict[str, str]:
     spec: dict[str, str] = {}
     for key in ("vendor_id", "product_id"):
         if key in row:
             spec[key] = str(row[key]).lower()
             if not _ID.fullmatch(spec[key]):
-                raise AliasInvalid(text=text, why=f"{key} is not four hexadecimal digits")
-    if kind is not None:
-        spec["dev_type"] = kind
+                raise ValueError(f"{key} is not four hexadecimal digits")
+    if "device_type" in row:
+        spec["dev_type"] = row["device_type"]
     if "live_migratable" in row:
-        spec["live_migratable"] = "true" if str(row["live_migratable"]).lower() in ("yes", "true") else "false"
-    spec |= {key: str(row[key]) for key in ("resource_class", "traits") if row.get(key)}
-    if not spec.keys() & {"vendor_id", "product_id", "resource_class"}:
-        raise AliasInvalid(text=text, why="it needs vendor_id and product_id, or a resource_class")
-    return spec
+        spec["live_migratable"] = parse_boolean("live_migratable", row["live_migratable"])
+    for key in ("resource_class", "traits"):
+        if not isinstance(row.get(key, ""), str):
+            raise ValueError(f"{key} is not a string")
+    return spec | {key: row[key] for key in ("resource_class", "traits") if row.get(key)}
 
 
 def from_flavor(

@@ -34,6 +34,7 @@ class LibvirtSettings:
     cpu_mode: str | None = option("libvirt.cpu_mode")
     cpu_models: tuple[str, ...] = option("libvirt.cpu_models")
     cpu_model_extra_flags: tuple[str, ...] = option("libvirt.cpu_model_extra_flags")
+    vcpu_pin_set: str | None = option("DEFAULT.vcpu_pin_set")
     cpu_shared_set: str | None = option("compute.cpu_shared_set")
     hw_machine_type: tuple[str, ...] = option("libvirt.hw_machine_type", default=())
     num_pcie_ports: int = option("libvirt.num_pcie_ports")

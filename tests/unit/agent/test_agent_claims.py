@@ -239,6 +239,26 @@ def test_cpu_sets_that_do_not_go_together_are_refused(driver: SimulatedDriver, s
         get_cpu_sets(driver.state(HOST), AgentSettings(cpu_shared_set=shared, cpu_dedicated_set=dedicated))
 
 
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"vcpu_pin_set": "0-3", "cpu_dedicated_set": "4"}, "vcpu_pin_set cannot be used: .*replaces it"),
+        ({"vcpu_pin_set": "1,^1"}, "vcpu_pin_set cannot be used: .*leaves no CPU"),
+        ({"vcpu_pin_set": "0-16"}, "vcpu_pin_set cannot be used: .*only the CPUs 0-15"),
+        ({"cpu_shared_set": "a"}, "cpu_shared_set cannot be used: 'a' is neither"),
+    ],
+)
+def test_a_wrong_cpu_set_is_named(driver: SimulatedDriver, options: dict[str, str], message: str) -> None:
+    with pytest.raises(CpuSetsInvalid, match=message):
+        get_cpu_sets(driver.state(HOST), AgentSettings(**options))
+
+
+def test_a_claim_names_the_devices_that_stay_with_their_host_driver(driver: SimulatedDriver) -> None:
+    specs = parse_specs(['[{"address": "80:00.0"}, {"vendor_id": "10de", "managed": "no"}]'])
+    with Claims(driver, AgentSettings(device_spec=specs)).claim(HOST, guest(requests=gpu(2))) as claimed:
+        assert (len(claimed.pci_devices), claimed.unmanaged_pci_devices) == (2, ("0000:81:00.0",))
+
+
 def test_a_card_is_reported_to_placement_whole_or_in_functions(driver: SimulatedDriver) -> None:
     identity, state = driver.identity(HOST), driver.state(HOST)
     reporting = dataclasses.replace(SETTINGS, report_in_placement=True)

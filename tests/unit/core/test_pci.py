@@ -61,7 +61,16 @@ def request(count: int = 1, policy: Any = None, **spec: Any) -> PciRequest:
         ({"address": "*:81:*.*"}, [PF, *VFS]),
         ({"address": "0000:81:00.0"}, [PF, *VFS]),
         ({"address": {"domain": ".*", "bus": "81", "slot": "02", "function": "[0-1]"}}, [*VFS[:2]]),
-        ({"devname": "eth0"}, [PF]),
+        ({"devname": "eth0"}, [PF, *VFS]),
+        ({"devname": "eth0", "product_id": "154C"}, [*VFS]),
+        ({"address": "00000000:80:00.0"}, [GPU]),
+        ({"address": "0:80:0.0", "vendor_id": "0x10DE"}, [GPU]),
+        ({"address": "0000:81:00.*"}, [PF]),
+        ({"address": "2.1"}, [VFS[1]]),
+        ({"address": ":81: "}, [PF, *VFS]),
+        ({"address": {"bus": "8", "slot": "00"}}, [GPU, PF]),
+        ({"address": {"domain": "0000", "bus": "81", "slot": "00", "function": "0"}}, [PF, *VFS]),
+        ({"physical_network": "a"}, [GPU, PF, *VFS]),
     ],
 )
 def test_a_device_spec_offers_devices(spec: dict[str, Any], expected: list[PciDevice]) -> None:
@@ -81,10 +90,16 @@ def test_the_first_spec_that_names_a_device_gives_it_its_tags() -> None:
     [
         "nothing",
         "3",
-        "{}",
-        '{"tag": 1}',
+        '{"vendorid": "10de"}',
+        '{"vendor_id": "10000"}',
+        '{"managed": "maybe"}',
+        '{"traits": ["a"]}',
+        '{"dev_type": "card"}',
+        '{"address": "0000:8*:00.0"}',
+        '{"address": "0000:80:20.0"}',
+        '{"address": {"func": "1"}}',
         '{"vendor_id": "xyz"}',
-        '{"address": "1", "vendor_id": "*"}',
+        '{"address": "0:0:0:1", "vendor_id": "*"}',
         '{"address": "80:00.0", "devname": "eth0"}',
         '{"address": {"bus": "("}}',
     ],
@@ -152,12 +167,30 @@ def test_a_request_that_cannot_be_read_is_refused(specs: dict[str, str], image: 
         ['{"name": "a", "vendor_id": "10de", "device_type": "card"}'],
         ['{"name": "a", "vendor_id": "10de", "x": 1}'],
         ['{"name": "a", "vendor_id": "10de", "numa_policy": "near"}'],
-        ['{"name": "a", "vendor_id": "10de"}', '{"name": "a", "vendor_id": "10de", "numa_policy": "legacy"}'],
+        ['{"name": "a", "vendor_id": "10de"}', '{"name": "a ", "vendor_id": "10de", "numa_policy": "required"}'],
+        ['{"name": "a", "vendor_id": "10de", "live_migratable": "maybe"}'],
+        ['{"name": "a", "vendor_id": "10de", "capability_type": "usb"}'],
+        ['{"name": "a", "resource_class": "gpu"}'],
     ],
 )
 def test_an_alias_that_cannot_be_read_stops_the_service(texts: list[str]) -> None:
     with pytest.raises(AliasInvalid):
         parse_aliases(texts)
+
+
+@pytest.mark.parametrize(
+    "texts", [['{"name": "a", "vendor_id": "10de"}'], ['{"name": "a", "resource_class": "b"}'] * 2]
+)
+def test_an_alias_that_placement_cannot_be_asked_for_stops_the_service(texts: list[str]) -> None:
+    with pytest.raises(AliasInvalid):
+        parse_aliases(texts, in_placement=True)
+
+
+def test_tags_replace_the_type_and_numa_node_of_a_device() -> None:
+    pools = build_pools(list_assignable([PF], parse_specs(['{"dev_type": "type-PCI", "numa_node": 1}'])))
+    assert not isinstance(
+        allocate(pools, [request(1, "required", vendor_id="8086")], NumaLocality(frozenset({1}))), NoDevice
+    )
 
 
 # -- pools

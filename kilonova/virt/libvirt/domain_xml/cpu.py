@@ -43,16 +43,17 @@ def add_cpus(domain: ET.Element, settings: LibvirtSettings, spec: GuestSpec, cel
     """Add the guest's CPU and memory elements to the domain. cells: the host's NUMA nodes."""
     claimed = load_guest(spec.numa_topology) if spec.numa_topology else None
     all_cpus = sum(cell.cpus for cell in cells)
-    shared = cpus.parse(settings.cpu_shared_set, all_cpus=all_cpus) if settings.cpu_shared_set else 0
+    shared = cpus.parse_option(settings.cpu_shared_set, all_cpus) if settings.cpu_shared_set else 0
+    unpinned = cpus.parse_option(settings.vcpu_pin_set, all_cpus) if settings.vcpu_pin_set else shared
     add(domain, "memory", spec.memory_mb, unit="MiB")
-    add(domain, "vcpu", spec.vcpus, cpuset=cpus.format_mask(shared) if shared and not claimed else None)
+    add(domain, "vcpu", spec.vcpus, cpuset=cpus.format_mask(unpinned) if unpinned and not claimed else None)
     domain.append(build_cpu_model(settings))
     for row, count in zip(properties.TOPOLOGY, _choose_topology(spec, claimed), strict=True):
         put(domain, row.becomes, count)
     if claimed:
         for cell in claimed.cells:
             _add_cell(domain, cell)
-        _add_pinning(domain, claimed, {cell.id: cell.cpus & (shared or all_cpus) for cell in cells}, shared)
+        _add_pinning(domain, claimed, {cell.id: cell.cpus & (unpinned or all_cpus) for cell in cells}, shared)
         _add_realtime(domain, settings, spec)
 
 

@@ -114,4 +114,5 @@ def _add_pci_devices(domain: ET.Element, spec: GuestSpec) -> None:
     )
     for address in (*spec.pci_devices, *map("{domain}:{bus}:{device}.{function}".format_map, handles)):
         parts = {name: f"0x{part}" for name, part in zip(_PCI_PARTS, re.split("[:.]", address), strict=True)}
-        add(add(domain, "devices/hostdev", mode="subsystem", type="pci", managed="yes"), "source/address", **parts)
+        managed = "no" if address in spec.unmanaged_pci_devices else "yes"
+        add(add(domain, "devices/hostdev", mode="subsystem", type="pci", managed=managed), "source/address", **parts)

@@ -9,7 +9,8 @@ from typing import Any
 from xml.etree import ElementTree as ET
 
 from kilonova.core.numa import cpus
-from kilonova.core.pci.devices import DeviceType, PciDevice, is_address
+from kilonova.core.pci.addresses import is_address
+from kilonova.core.pci.devices import DeviceType, PciDevice
 from kilonova.virt.host import CellFacts
 
 

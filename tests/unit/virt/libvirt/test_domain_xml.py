@@ -19,6 +19,7 @@ from kilonova.core.numa.topology import GuestCell, GuestTopology
 from kilonova.virt.driver import GuestAborted
 from kilonova.virt.host import CellFacts
 from kilonova.virt.libvirt.domain_xml import properties
+from kilonova.virt.libvirt.domain_xml.cpu import add_cpus
 from kilonova.virt.libvirt.domain_xml.domain import build_domain_xml
 from kilonova.virt.libvirt.guest.domain_metadata import Record
 from kilonova.virt.libvirt.host.hypervisor import Hypervisor
@@ -112,6 +113,17 @@ def test_the_guest_gets_what_the_agent_has_claimed() -> None:
     assert values(made, "numatune/memnode/@nodeset") == ["1"]
     assert values(made, "memoryBacking/hugepages/page/@size") == ["2048"]
     assert values(made, "devices/hostdev/source/address/@bus") == ["0x81"]
+
+
+def test_libvirt_does_not_rebind_an_unmanaged_device() -> None:
+    made = domain({}, pci_devices=("0000:81:02.1", "0000:81:02.2"), unmanaged_pci_devices=("0000:81:02.2",))
+    assert values(made, "devices/hostdev/@managed") == ["yes", "no"]
+
+
+def test_vcpu_pin_set_replaces_the_shared_set_for_unpinned_guests() -> None:
+    made, spec = ET.Element("domain"), GuestSpec("uuid", "name", "hostname", "project", "user", 4, 512, 1)
+    add_cpus(made, LibvirtSettings(cpu_shared_set="0", vcpu_pin_set="2-3"), spec, CELLS)
+    assert values(made, "vcpu/@cpuset") == ["2-3"]
 
 
 @pytest.mark.parametrize(("bus", "target"), [(None, "vda"), ("virtio", "vdb")])
